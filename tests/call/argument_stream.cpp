@@ -579,7 +579,7 @@ TEST_CASE("a function's peer that breaks the rules is cut off", "[call][streams]
         out.number(detail::stream_credit::items_max + 1);
         out.number(std::uint64_t{1});
         REQUIRE(h.other->send(h.of(frame_kind::credit, call->header.slot, wire::of_argument, call->header.generation), credit));
-        CHECK_THAT(h.other->end(), Catch::Contains("more than it may have"));
+        CHECK_THAT(h.other->end(), Catch::Contains("exceeds the limit of a stream"));
         caller.join();
         CHECK(h.rejected(call_rejection::credit_overflow) == 1);
     }

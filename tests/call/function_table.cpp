@@ -99,7 +99,7 @@ TEST_CASE("registering after the freeze ends the program with a message", "[call
     int status = 0;
     REQUIRE(::waitpid(child, &status, 0) == child);
     CHECK_FALSE((WIFEXITED(status) && WEXITSTATUS(status) == 0));
-    CHECK_THAT(text, Catch::Contains("covey test: late") && Catch::Contains("load the library"));
+    CHECK_THAT(text, Catch::Contains("covey test: late") && Catch::Contains("load its library"));
 }
 
 }  // namespace covey_test_table

@@ -320,7 +320,7 @@ TEST_CASE("a stranger's large values are taken as announced, or not at all", "[c
     }
     SECTION("a part of nothing") {
         REQUIRE(h.other->send(h.part(0), as_bytes_view(bytes)));
-        CHECK_THAT(h.other->end(), Catch::Contains("a part of no large value"));
+        CHECK_THAT(h.other->end(), Catch::Contains("a chunk of an unknown large value"));
         CHECK(h.rejected(call_rejection::bad_parts) == 1);
     }
     SECTION("more than announced") {
@@ -358,7 +358,7 @@ TEST_CASE("a stranger's large values are taken as announced, or not at all", "[c
         frame_header call = h.parted(0);
         call.flags = static_cast<std::uint8_t>(call.flags | GENERATE(wire::call_told, wire::call_once));
         REQUIRE(h.other->send(call, h.announced(10'000, 80'000)));
-        CHECK_THAT(h.other->end(), Catch::Contains("told, or must not run twice"));
+        CHECK_THAT(h.other->end(), Catch::Contains("one-way or at-most-once"));
     }
     SECTION("fewer than its arguments want: that call fails, its parts are dropped, and the link goes on") {
         REQUIRE(h.other->send(h.parted(0), h.announced(20'000, 80'000)));
@@ -442,7 +442,7 @@ TEST_CASE("a stranger's large results are taken as announced, or not at all", "[
     }
     SECTION("a part without its reply") {
         REQUIRE(h.other->send(part, as_bytes_view(bytes)));
-        CHECK_THAT(h.other->end(), Catch::Contains("a part of no large value"));
+        CHECK_THAT(h.other->end(), Catch::Contains("a chunk of an unknown large value"));
         caller.join();
         CHECK_FALSE(o.ended);
     }
@@ -451,7 +451,7 @@ TEST_CASE("a stranger's large results are taken as announced, or not at all", "[
         frame_header again = reply;
         again.flags = 0;
         REQUIRE(h.other->send(again));
-        CHECK_THAT(h.other->end(), Catch::Contains("still coming"));
+        CHECK_THAT(h.other->end(), Catch::Contains("still arriving"));
         caller.join();
         CHECK_FALSE(o.ended);
     }

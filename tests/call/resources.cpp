@@ -178,12 +178,12 @@ TEST_CASE("what no member can run fails at once, and says what is missing", "[ca
         CHECK(std::chrono::steady_clock::now() - begin < 1s);
         return o.text;
     };
-    CHECK_THAT(text_of({.gpus = 2}), Catch::Contains("needs 2 gpus; the mesh has 2 in all, and 1 at most on one peer (p"));
-    CHECK_THAT(text_of({.resources = "licences=5"}), Catch::Contains("needs 5 licences; the mesh has 4 in all, and 2 at most"));
+    CHECK_THAT(text_of({.gpus = 2}), Catch::Contains("needs 2 gpus; the mesh has 2 in total, and 1 at most on one peer (p"));
+    CHECK_THAT(text_of({.resources = "licences=5"}), Catch::Contains("needs 5 licences; the mesh has 4 in total, and 2 at most"));
     CHECK_THAT(text_of({.resources = "seats"}), Catch::Contains("needs 1 seats; the mesh has none"));
-    CHECK_THAT(text_of({.where = "zone=b"}), Catch::Contains("is to run where zone=b, and no member is like that"));
-    CHECK_THAT(text_of({.target = peers.id(1), .gpus = 2}), Catch::Contains("needs 2 gpus, and this peer has not so much at all"));
-    CHECK_THAT(text_of({.target = peers.id(0), .gpus = 2}), Catch::Contains("needs 2 gpus, and this peer has not so much at all"));
+    CHECK_THAT(text_of({.where = "zone=b"}), Catch::Contains("requires the labels zone=b, which no member matches"));
+    CHECK_THAT(text_of({.target = peers.id(1), .gpus = 2}), Catch::Contains("needs 2 gpus, more than this peer has in total"));
+    CHECK_THAT(text_of({.target = peers.id(0), .gpus = 2}), Catch::Contains("needs 2 gpus, more than this peer has in total"));
     CHECK(peers[0].run(remote({.gpus = 1, .resources = "licences=2", .where = "zone=a,zone!=b"}, where_with, 1)) != 0);
 }
 

@@ -187,14 +187,14 @@ TEST_CASE("breaking the protocol closes the link with a reason", "[call][service
         frame_header h = call_header(0, 0);
         h.kind = frame_kind::reply;
         REQUIRE(other.send(h, arguments));
-        CHECK_THAT(other.end(), Catch::Contains("an answer to a call that was not made"));
+        CHECK_THAT(other.end(), Catch::Contains("a reply to an unknown call"));
         CHECK(other.end_code() == errc::protocol_error);
     }
     SECTION("a failure of nothing") {
         frame_header h = call_header(7, 0);
         h.kind = frame_kind::failure;
         REQUIRE(other.send(h, arguments));
-        CHECK_THAT(other.end(), Catch::Contains("an answer to a call that was not made"));
+        CHECK_THAT(other.end(), Catch::Contains("a reply to an unknown call"));
     }
     SECTION("a call by name too short for the hashes") {
         frame_header h = call_header(0, 0);

@@ -530,7 +530,7 @@ TEST_CASE("a reader that grants too much is cut off, others are not", "[call][st
         REQUIRE(h.call(0, entry, 1, 1));
         REQUIRE((a = h.other->next()));  // so the function has begun
         REQUIRE(h.other->send(h.of(frame_kind::credit, 0), h.credit(detail::stream_credit::items_max + 1, 1)));
-        CHECK_THAT(h.other->end(), Catch::Contains("more than it may have"));
+        CHECK_THAT(h.other->end(), Catch::Contains("exceeds the limit of a stream"));
         CHECK(h.other->end_code() == errc::protocol_error);
         CHECK(gone.reaches(1));
         CHECK(h.rejected(call_rejection::credit_overflow) == 1);
@@ -538,14 +538,14 @@ TEST_CASE("a reader that grants too much is cut off, others are not", "[call][st
     SECTION("too many bytes") {
         REQUIRE(h.call(0, entry, 1, 1));
         REQUIRE(h.other->send(h.of(frame_kind::credit, 0), h.credit(1, UINT64_MAX)));
-        CHECK_THAT(h.other->end(), Catch::Contains("more than it may have"));
+        CHECK_THAT(h.other->end(), Catch::Contains("exceeds the limit of a stream"));
         CHECK(h.rejected(call_rejection::credit_overflow) == 1);
     }
     SECTION("credit for a call that gives one value") {
         REQUIRE(h.other->send(call_header(2, expose<waits>::entry.index)));
         REQUIRE(made.reaches(1));
         REQUIRE(h.other->send(h.of(frame_kind::credit, 2), h.credit(1, 1)));
-        CHECK_THAT(h.other->end(), Catch::Contains("gives no stream"));
+        CHECK_THAT(h.other->end(), Catch::Contains("non-streaming call"));
         CHECK(h.rejected(call_rejection::stray_credit) == 1);
     }
     SECTION("credit that is cut short") {
@@ -596,7 +596,7 @@ TEST_CASE("a writer that sends what nobody asked for is cut off", "[call][stream
 
     SECTION("an item of no stream") {
         REQUIRE(h.other->send(h.of(frame_kind::item, 0), seven));
-        CHECK_THAT(h.other->end(), Catch::Contains("not asked for"));
+        CHECK_THAT(h.other->end(), Catch::Contains("unknown stream"));
         CHECK(h.other->end_code() == errc::protocol_error);
         CHECK(h.rejected(call_rejection::stray_item) == 1);
     }
@@ -606,7 +606,7 @@ TEST_CASE("a writer that sends what nobody asked for is cut off", "[call][stream
         REQUIRE((call = h.other->next()));
         REQUIRE(call->header.kind == frame_kind::call);
         REQUIRE(h.other->send(h.of(frame_kind::item, call->header.slot, 0, call->header.generation), seven));
-        CHECK_THAT(h.other->end(), Catch::Contains("wants one value"));
+        CHECK_THAT(h.other->end(), Catch::Contains("non-streaming call"));
         caller.join();
         CHECK_FALSE(o.ended);
         CHECK(h.rejected(call_rejection::stray_item) == 1);

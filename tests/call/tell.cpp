@@ -291,7 +291,7 @@ TEST_CASE("tellings wait for the credit that calls wait for", "[call][tell]") {
         CHECK(outcome_of(a, impatient(target)).code == errc::timed_out);
         const outcome late = outcome_of(a, tell(on(target, {.deadline = 20ms}), hold, 5));
         CHECK(late.code == errc::timed_out);
-        CHECK_THAT(late.text, Catch::Contains("no room") && Catch::Contains("hold"));
+        CHECK_THAT(late.text, Catch::Contains("no capacity") && Catch::Contains("hold"));
         if (which == 1) CHECK(outcome_of(a, remote(on(target, {.deadline = 20ms}), hold, 5)).code == errc::timed_out);
         CHECK(held.value() == 4);
         let_go.add();

@@ -34,7 +34,7 @@ std::string call_each_other(const std::string& caller, const std::string& server
     CHECK_THAT(calling.out(), Catch::Contains("lambda: builds do not match"));
     CHECK_THAT(calling.out(), Catch::Contains("runs only on peers of the same build; this is build " + own));
     CHECK_THAT(calling.out(), Catch::Contains("scaled: builds do not match"));
-    CHECK_THAT(calling.out(), Catch::Contains("has other parameter or result types in build " + own));
+    CHECK_THAT(calling.out(), Catch::Contains("has different parameter or result types in build " + own));
     return calling.out();
 }
 

@@ -350,8 +350,8 @@ TEST_CASE("peerd why says what calls wait for: a thread, a GPU, a link, an answe
     const std::vector<std::string> all{
         "for a thread: the one here is busy, and none of 2 other members has asked for more work",
         "for 1 gpu at gpu: 1 of 1 gpus in use, by waits::stay of main",
-        "to be sent to narrow, which has as many calls of this peer as it takes (call_credit)",
-        "for the answer of gpu, where it runs or waits",
+        "to be sent to narrow, which has the maximum number of calls in flight from this peer (call_credit)",
+        "for the reply from gpu, where it is running or queued",
     };
     // A call may be on its way at the moment, and everybody is busy.
     const auto until = std::chrono::steady_clock::now() + limit(30s);

@@ -1,4 +1,4 @@
-// expect: covey: a function that reads a stream cannot be told, for nobody would write it: use remote
+// expect: covey: tell\(\) cannot call a function that takes a stream: use remote
 #include <covey/call/tell.hpp>
 
 covey::stream<int> numbers(int n) {

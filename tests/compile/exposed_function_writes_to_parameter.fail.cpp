@@ -1,4 +1,4 @@
-// expect: covey: a parameter is a non-const reference: what the function writes there would stay on the other peer
+// expect: covey: a parameter is a non-const reference: the caller would not see the changes
 #include <covey/call/expose.hpp>
 
 void fill(int& out) { out = 1; }

@@ -1,4 +1,4 @@
-// expect: covey: this function object has a pointer, which means nothing on another peer
+// expect: covey: this function object has a pointer, which is invalid on another peer
 #include <covey/call/remote.hpp>
 
 struct scaled {

@@ -1,4 +1,4 @@
-// expect: covey: this lambda captures something that cannot travel as bytes \(a reference, a string, a container\): pass it as an argument
+// expect: covey: this lambda has a capture that cannot be sent as bytes \(a reference, a string, a container\): pass it as an argument
 #include <covey/call/remote.hpp>
 
 covey::task<int> f(int factor) {

@@ -1,4 +1,4 @@
-// expect: covey: a parameter can be a std::span<const T>, but of no other kind
+// expect: covey: a span parameter must be a std::span<const T>
 #include <covey/call/expose.hpp>
 
 #include <span>

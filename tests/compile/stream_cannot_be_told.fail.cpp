@@ -1,4 +1,4 @@
-// expect: covey: a function that gives a stream cannot be told, for nobody would read it: use remote
+// expect: covey: tell\(\) cannot call a function that returns a stream: use remote
 #include <covey/call/tell.hpp>
 
 covey::stream<int> numbers(int n) {

@@ -1,4 +1,4 @@
-// expect: covey: a function returns a task of a stream: let it return the stream
+// expect: covey: a function returns a task of a stream: return the stream directly
 #include <covey/call/expose.hpp>
 
 covey::stream<int> numbers(int n) {

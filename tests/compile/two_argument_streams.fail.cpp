@@ -1,4 +1,4 @@
-// expect: covey: a function can read one stream from its caller: put what belongs together into one item
+// expect: covey: a function can read one stream from its caller: combine the streams into one
 #include <covey/call/expose.hpp>
 
 covey::task<void> reads(covey::stream<int> some, covey::stream<int> more) {

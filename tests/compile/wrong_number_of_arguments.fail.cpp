@@ -1,4 +1,4 @@
-// expect: covey: remote\(\) is called with another number of arguments than the function takes
+// expect: covey: remote\(\) is called with the wrong number of arguments for this function
 #include <covey/call/remote.hpp>
 
 int add(int a, int b) { return a + b; }

@@ -80,7 +80,7 @@ TEST_CASE("a gang has all its places, and gives them back", "[place][gang]") {
             static_cast<void>(co_await make_gang(1, {.deadline = 50ms, .gpus = 1}));
         } catch (const error& e) {
             is_late = e.code() == errc::timed_out;
-            CHECK_THAT(e.what(), Catch::Contains("a gang of 1 needs 1 gpu for each") && Catch::Contains("now there is for 0"));
+            CHECK_THAT(e.what(), Catch::Contains("a gang of 1 needs 1 gpu per slot") && Catch::Contains("free slots: 0"));
         }
         CHECK(is_late);
         const auto wait = []() -> task<std::size_t> {
@@ -105,9 +105,9 @@ TEST_CASE("a gang that cannot be fails at once", "[place][gang]") {
         CHECK(o.code == errc::no_such_resources);
         return o.text;
     };
-    CHECK_THAT(text_of(3, {.gpus = 1}), Catch::Contains("a gang of 3 needs 1 gpu for each; the mesh has room for 2 in all"));
-    CHECK_THAT(text_of(2, {.layout = gang_layout::strict_spread, .gpus = 1}), Catch::Contains("on as many machines"));
-    CHECK_THAT(text_of(1, {.gpus = 2}), Catch::Contains("needs 2 gpus; the mesh has 2 in all, and 1 at most on one peer"));
+    CHECK_THAT(text_of(3, {.gpus = 1}), Catch::Contains("a gang of 3 needs 1 gpu per slot; the mesh has capacity for 2 in total"));
+    CHECK_THAT(text_of(2, {.layout = gang_layout::strict_spread, .gpus = 1}), Catch::Contains("on separate machines"));
+    CHECK_THAT(text_of(1, {.gpus = 2}), Catch::Contains("needs 2 gpus; the mesh has 2 in total, and 1 at most on one peer"));
     CHECK_THROWS_AS(make_gang(0), error);
 }
 

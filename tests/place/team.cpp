@@ -220,15 +220,15 @@ TEST_CASE("a team that has too few places says what is missing", "[place][team]"
         return o.text;
     };
     CHECK_THAT(text_of({.least = 3, .gpus = 1}, errc::no_such_resources),
-               Catch::Contains("a team of 3 or more peers needs 1 gpu on each; 2 members have so much"));
-    CHECK_THAT(text_of({.gpus = 2}, errc::no_such_resources), Catch::Contains("0 members have so much"));
+               Catch::Contains("a team of 3 or more peers needs 1 gpu on each; 2 members have that much"));
+    CHECK_THAT(text_of({.gpus = 2}, errc::no_such_resources), Catch::Contains("0 members have that much"));
     CHECK_THROWS_AS(run_team({.least = 3, .most = 2}, fn<meet>), error);
     CHECK_THROWS_AS(run_team({.least = 0}, fn<meet>), error);
 
     // Both have a GPU, but one of them is in use.
     const gang taken = peers[0].run(make_gang(1, {.gpus = 1}));
     CHECK_THAT(text_of({.least = 2, .patience = 50ms, .gpus = 1}, errc::timed_out),
-               Catch::Contains("2 members have so much, and 1 of them free"));
+               Catch::Contains("2 members have that much, and 1 of them free"));
     CHECK(peers[0].run(run_team({.gpus = 1}, fn<meet>)) == 1);
 }
 

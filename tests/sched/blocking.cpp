@@ -344,7 +344,7 @@ TEST_CASE("where the system starts no thread a call is refused as overloaded", "
     if (words.empty()) {
         WARN("threads cannot be forbidden here");
     } else {
-        CHECK(words.find("no thread can be started") != std::string::npos);
+        CHECK(words.find("cannot start a thread") != std::string::npos);
     }
 }
 #endif

@@ -91,18 +91,16 @@ struct basic_signature {
     static constexpr bool large_arguments = wire::may_be_large<wire::kept_t<std::decay_t<Ps>>...>;
     static constexpr bool large_result = wire::may_be_large<item>;
 
-    static_assert(
-        ((!std::is_lvalue_reference_v<Ps> || std::is_const_v<std::remove_reference_t<Ps>>) && ...),
-        "covey: a parameter is a non-const reference: what the function writes there would stay on the other peer. Return it instead");
+    static_assert(((!std::is_lvalue_reference_v<Ps> || std::is_const_v<std::remove_reference_t<Ps>>) && ...),
+                  "covey: a parameter is a non-const reference: the caller would not see the changes. Return the value instead");
     static_assert(!is_coroutine || !detail::is_stream<result>,
-                  "covey: a function returns a task of a stream: let it return the stream, which may await what it likes");
-    static_assert(streams_read <= 1, "covey: a function can read one stream from its caller: put what belongs together into one item");
+                  "covey: a function returns a task of a stream: return the stream directly; its body can use co_await");
+    static_assert(streams_read <= 1, "covey: a function can read one stream from its caller: combine the streams into one");
     static_assert((!std::is_pointer_v<std::decay_t<Ps>> && ...),
-                  "covey: a parameter is a pointer, which means nothing on another peer: take a std::string, a std::vector or a value");
-    static_assert(
-        ((!wire::detail::is_span<std::decay_t<Ps>> || wire::element_view<std::decay_t<Ps>>) && ...),
-        "covey: a parameter can be a std::span<const T>, but of no other kind (nor of bool): what the function writes there would "
-        "stay on the other peer. Take a std::vector, and return it");
+                  "covey: a parameter is a pointer, which is invalid on another peer: take a std::string, a std::vector or a value");
+    static_assert(((!wire::detail::is_span<std::decay_t<Ps>> || wire::element_view<std::decay_t<Ps>>) && ...),
+                  "covey: a span parameter must be a std::span<const T> (T not bool): the caller would not see changes. Take a std::vector "
+                  "and return it");
 
     static constexpr bool check() {
         if constexpr (!std::is_void_v<item>) wire::require_serializable<item>();

@@ -94,10 +94,10 @@ template <template <class> class Way, class F, class... Args>
 auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> peers, const F& f, Args&&... args) {
     using target = call_target<F, Args...>;
     using signature = typename target::signature;
-    static_assert(signature::arity == sizeof...(Args), "covey: called with another number of arguments than the function takes");
+    static_assert(signature::arity == sizeof...(Args), "covey: wrong number of arguments for this function");
     static_assert(signature::template accepts<Args&&...>, "covey: an argument does not convert to the parameter type of the function");
     static_assert(!signature::reads_stream, "covey: a function that reads a stream is called on one peer at a time: use remote()");
-    static_assert(!signature::gives_stream, "covey: a function that gives a stream is called on one peer at a time: use remote()");
+    static_assert(!signature::gives_stream, "covey: a function that returns a stream is called on one peer at a time: use remote()");
     using values = typename signature::values;
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
     demands_ptr what = demands_of(options);

@@ -86,7 +86,7 @@ constexpr call_options on(peer_id id, call_options options) noexcept {
 /// `remote(on_any_of(ids), f, args...)`: run on the one of these peers that has the least to do for this one; retries go to the
 /// others first. Those that are no members are passed over. Throws errc::bad_argument if there is none in the list.
 constexpr call_options on_any_of(std::span<const peer_id> ids, call_options options = {}) {
-    if (ids.empty()) throw error(errc::bad_argument, "on_any_of() is given no peer: without a choice leave it out");
+    if (ids.empty()) throw error(errc::bad_argument, "on_any_of() needs at least one peer; omit it to allow any peer");
     options.target = {};
     options.any_of = ids;
     return options;

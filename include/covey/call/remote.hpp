@@ -92,14 +92,12 @@ auto start_fitting(call_options options, const F& f, Args&&... args) {
         }
     };
     if constexpr (signature::reads_stream) {
-        static_assert(Way<signature>::gives_result,
-                      "covey: a function that reads a stream cannot be told, for nobody would write it: use remote()");
+        static_assert(Way<signature>::gives_result, "covey: tell() cannot call a function that takes a stream: use remote()");
     }
     if constexpr (signature::reads_stream && !signature::gives_stream) {
         return argument_stream_call<signature, typename target::kept>(options, std::move(what), target::entry(f), target::keep(f), kept());
     } else if constexpr (signature::gives_stream) {
-        static_assert(Way<signature>::gives_result,
-                      "covey: a function that gives a stream cannot be told, for nobody would read it: use remote()");
+        static_assert(Way<signature>::gives_result, "covey: tell() cannot call a function that returns a stream: use remote()");
         return remote_stream_call<signature, typename target::kept>(options, std::move(what), target::entry(f), target::keep(f), kept());
     } else {
         return remote_call<Way<signature>, typename target::kept, values>(options, std::move(what), target::entry(f), target::keep(f),
@@ -110,8 +108,7 @@ auto start_fitting(call_options options, const F& f, Args&&... args) {
 template <template <class> class Way, class F, class... Args>
 auto start_remote(call_options options, const F& f, Args&&... args) {
     using signature = typename call_target<F, Args...>::signature;
-    static_assert(signature::arity == sizeof...(Args),
-                  "covey: remote() is called with another number of arguments than the function takes");
+    static_assert(signature::arity == sizeof...(Args), "covey: remote() is called with the wrong number of arguments for this function");
     static_assert(signature::arity != sizeof...(Args) || signature::template accepts<Args&&...>,
                   "covey: an argument of remote() does not convert to the parameter type of the function");
     if constexpr (signature::template accepts<Args&&...>) {

@@ -40,8 +40,7 @@ template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto spawn(call_options options, F&& f, Args&&... args) {
     auto call = detail::start_remote<detail::begun_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
-    static_assert(!detail::is_stream<decltype(call)>,
-                  "covey: a function that gives a stream is read, not awaited, and begins when it is: use remote_stream()");
+    static_assert(!detail::is_stream<decltype(call)>, "covey: spawn() cannot call a function that returns a stream: use remote_stream()");
     const task_context* const running = detail::running_context();
     const task_context caller = running != nullptr ? *running : task_context{};
     return detail::begin_beside(detail::calls_of(caller), caller, std::move(call));

@@ -16,7 +16,7 @@ bool was_thrown(const remote_error& e, const std::type_info& type);
 /// caller gets the name of the class alone.
 template <class... Exceptions>
 bool threw(const remote_error& e) {
-    static_assert(sizeof...(Exceptions) != 0, "covey: threw<...> names the exceptions");
+    static_assert(sizeof...(Exceptions) != 0, "covey: threw<...> needs at least one exception type");
     return (detail::was_thrown(e, typeid(Exceptions)) || ...);
 }
 

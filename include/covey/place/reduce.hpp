@@ -26,7 +26,7 @@ task<void> for_each(Range inputs, F f, map_options options = {}) {
 template <class Range, class F, class T, class Combine>
 task<T> map_reduce(Range inputs, F f, T initial, Combine combine, map_options options = {}) {
     using value = remote_result<F, detail::input_of<Range>>;
-    static_assert(!std::is_void_v<value>, "covey: map_reduce() needs a function that gives something: use for_each()");
+    static_assert(!std::is_void_v<value>, "covey: map_reduce() needs a function that returns a value: use for_each()");
     std::mutex mutex;
     const auto add = [&](std::size_t, result<value> one) {
         const std::lock_guard lock(mutex);

@@ -115,7 +115,7 @@ public:
         const detail::team_state last = co_await detail::last_state(m_call.caller(), m_epoch);
         if (last.state.state == nullptr) co_return false;
         if (last.schema != wire::type_schema<T>())
-            throw error(errc::bad_argument, "what this team has committed is of another type than what is to be restored");
+            throw error(errc::bad_argument, "team::restore: the committed state has a different type; restore the type that was committed");
         co_await detail::copy_out(object<T>(last.state.state), to);
         co_return true;
     }
@@ -265,7 +265,7 @@ template <auto F, class... Args>
 auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
-                  "covey: the arguments of run_team() do not convert to the parameters of the function behind its team&");
+                  "covey: the arguments of run_team() do not convert to the function's parameters after team&");
     detail::demands_ptr what = detail::demands_of_team(options);
     return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
 }

@@ -27,9 +27,9 @@ using cpu_set = std::unique_ptr<std::remove_pointer_t<hwloc_bitmap_t>, cpu_set_e
 
 inline topology load_topology() {
     hwloc_topology_t t = nullptr;
-    if (hwloc_topology_init(&t) != 0) throw error(errc::overloaded, "hwloc cannot begin to look at this machine: out of memory");
+    if (hwloc_topology_init(&t) != 0) throw error(errc::overloaded, "hwloc initialization failed: out of memory");
     topology result(t);
-    if (hwloc_topology_load(t) != 0) throw error(errc::overloaded, "hwloc cannot read how this machine is built");
+    if (hwloc_topology_load(t) != 0) throw error(errc::overloaded, "hwloc cannot read the machine's topology");
     return result;
 }
 
@@ -74,7 +74,7 @@ inline std::vector<unsigned> cpus_by_core() {
     const detail::topology machine = detail::load_topology();
     const detail::cpu_set allowed(hwloc_bitmap_alloc());
     if (!allowed || hwloc_get_cpubind(machine.get(), allowed.get(), HWLOC_CPUBIND_THREAD) != 0) {
-        throw error(errc::overloaded, "hwloc cannot tell on which CPUs this thread may run");
+        throw error(errc::overloaded, "hwloc cannot read this thread's CPU affinity");
     }
     return detail::cpus_by_core(machine.get(), allowed.get());
 }

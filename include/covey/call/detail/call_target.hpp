@@ -45,11 +45,11 @@ template <class L, class... Args>
 constexpr bool check_lambda() {
     static_assert(
         std::is_empty_v<L> || (std::is_trivially_copyable_v<L> && std::is_standard_layout_v<L>),
-        "covey: this lambda captures something that cannot travel as bytes (a reference, a string, a container): pass it as an argument");
+        "covey: this lambda has a capture that cannot be sent as bytes (a reference, a string, a container): pass it as an argument");
     static_assert(!shows_pointer<L>(),
-                  "covey: this function object has a pointer, which means nothing on another peer: pass what it points to as an argument");
+                  "covey: this function object has a pointer, which is invalid on another peer: pass what it points to as an argument");
     static_assert(plain_callable<L> || std::is_invocable_v<const L&, Args...>,
-                  "covey: this lambda cannot be called with these arguments, or changes what it has captured (mutable)");
+                  "covey: this lambda cannot be called with these arguments, or is mutable");
     return true;
 }
 

@@ -29,7 +29,7 @@ struct once_number {
         once_number n;
         n.sequence = reader.number<std::uint64_t>();
         n.floor = reader.number<std::uint64_t>();
-        if (n.sequence == 0 || n.floor > n.sequence) throw error(errc::bad_message, "a number of a call to be run at most once cannot be");
+        if (n.sequence == 0 || n.floor > n.sequence) throw error(errc::bad_message, "invalid sequence number in an at-most-once call");
         from = from.subspan(bytes);
         return n;
     }

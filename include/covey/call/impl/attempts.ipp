@@ -23,7 +23,7 @@ namespace covey::detail {
 
 COVEY_INLINE call_service& calls_of(const task_context& context) {
     if (context.peer != nullptr) return service_of<call_service>(*context.peer);
-    throw error(errc::no_peer, "a call was awaited by a coroutine that runs on no peer; start it with covey::run(...) or peer.run(...)");
+    throw error(errc::no_peer, "remote call outside a peer: start the coroutine with covey::run(...) or peer.run(...)");
 }
 
 COVEY_INLINE call_start::call_start(const task_context& context, const call_options& options)
@@ -41,8 +41,7 @@ COVEY_INLINE single_start::single_start(const task_context& context, const call_
       m_entry(entry) {
     if (what != nullptr && !what->needs.empty()) terms.needs = &what->needs;
     if (options.retries <= 0 && !options.at_most_once) return;
-    throw error(errc::bad_argument,
-                "a call with a stream is made once, for what was read of it cannot be made unread: leave out `retries` and `at_most_once`");
+    throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries` and `at_most_once` from call_options");
 }
 
 inline task<void> wait_in_line(resource_place& place) { co_await place.wait(); }
@@ -52,12 +51,13 @@ COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& serv
     if (terms.needs->reservation != 0) {
         std::shared_ptr<resource_place> reserved = ledger.reserved(terms.needs->reservation);
         if (reserved != nullptr) co_return reserved;
-        throw error(errc::no_such_resources, concat({entry.readable_name(), ": this peer holds nothing for that gang any more"}),
-                    service.self());
+        throw error(errc::no_such_resources,
+                    concat({entry.readable_name(), ": the gang's reservation on this peer was released; make a new gang"}), service.self());
     }
     if (!ledger.has(*terms.needs)) {
         throw error(errc::no_such_resources,
-                    concat({entry.readable_name(), " needs ", terms.needs->text(), ", and this peer has not so much at all"}),
+                    concat({entry.readable_name(), " needs ", terms.needs->text(),
+                            ", more than this peer has in total; request less or choose another peer"}),
                     service.self());
     }
     auto place = std::make_shared<resource_place>(ledger, *terms.needs, entry, service.self(), terms.priority);
@@ -77,7 +77,7 @@ COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& serv
     }
     throw error(errc::timed_out,
                 concat({entry.readable_name(), " needs ", terms.needs->text(),
-                        ", and has not got it within the deadline: ", ledger.shortage(*terms.needs)}),
+                        ", which did not become free within the deadline: ", ledger.shortage(*terms.needs)}),
                 service.self());
 }
 
@@ -303,7 +303,7 @@ COVEY_INLINE task<void> attempts::wait_for_peer() {
         if (e.code() != errc::timed_out) throw;
     }
     throw error(errc::timed_out, concat({"no peer had a thread for ", m_entry.readable_name(), " within the deadline; ",
-                                         service.offers().waiting(), " more calls wait here for one"}));
+                                         service.offers().waiting(), " more calls are queued here; extend the deadline or add peers"}));
 }
 
 COVEY_INLINE task<void> make_attempts(const call_options& options, const demands* what, const function_entry& entry, typed_call& call) {
@@ -344,7 +344,8 @@ COVEY_INLINE task<void> make_call(std::shared_ptr<call_channel> channel, const f
 }
 
 COVEY_INLINE void check_for_each(const demands* what) {
-    if (what != nullptr && !what->among.empty()) throw error(errc::bad_argument, "each of the peers is called: leave out on_any_of()");
+    if (what != nullptr && !what->among.empty())
+        throw error(errc::bad_argument, "on_every() and broadcast() call every peer: remove on_any_of()");
 }
 
 COVEY_INLINE duration retry_pause(int attempt, std::uint64_t random) noexcept {

@@ -33,7 +33,7 @@ COVEY_INLINE called_name called_name::take(bytes_view& from) {
     n.optionals = reader.number<std::uint8_t>();
     n.unused = reader.number<std::uint8_t>();
     if (n.optionals > function_entry::optionals_max || n.unused > n.optionals)
-        throw error(errc::bad_message, "a call has more optional parameters than it can have");
+        throw error(errc::bad_message, "a call has too many optional parameters");
     for (std::size_t i = 0; i <= n.optionals; ++i) n.schemas[i] = reader.number<std::uint64_t>();
     from = from.last(reader.left());
     return n;

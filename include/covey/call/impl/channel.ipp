@@ -67,7 +67,7 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
 COVEY_INLINE void call_channel::throw_obstacle(obstacle why) const {
     if (why == obstacle::no_memory) throw std::bad_alloc();
     if (why == obstacle::closed) throw error(errc::unreachable, detail::concat({m_link.description(), ": ", m_text}), m_link.peer());
-    throw error(errc::overloaded, detail::concat({waiting_max, " calls already wait for ", m_link.description()}), m_link.peer());
+    throw error(errc::overloaded, detail::concat({waiting_max, " calls are already queued for ", m_link.description()}), m_link.peer());
 }
 
 COVEY_INLINE bool call_channel::make_slot() noexcept {
@@ -291,13 +291,13 @@ COVEY_INLINE void call_channel::drain::run(work_item* self) {
 COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_view body) {
     const auto is_its = [&h](const incoming& i) { return i.slot == h.slot && i.direction == 0; };
     if (std::any_of(m_incoming.begin(), m_incoming.end(), is_its))
-        reject(call_rejection::stray_answer, "an answer to a call whose answer is still coming");
+        reject(call_rejection::stray_answer, "a second reply to a call whose reply is still arriving");
     if (h.kind == wire::frame_kind::reply && (h.flags & wire::in_parts) != 0) return on_parted_answer(h, body);
     outgoing_call* call = nullptr;
     bool others_wait = false;
     {
         std::unique_lock lock(m_mutex);
-        if (!is_out(h)) reject(call_rejection::stray_answer, "an answer to a call that was not made");
+        if (!is_out(h)) reject(call_rejection::stray_answer, "a reply to an unknown call");
         call = m_slots[h.slot].call;
         if (call != nullptr) {
             call->m_phase.store(outgoing_call::phase::done, std::memory_order_relaxed);

@@ -18,7 +18,8 @@ COVEY_INLINE std::uint64_t call_channel::take_parted_bytes(const wire::frame_hea
     const std::uint32_t limit = m_link.config().body_bytes_max;
     if (bytes == 0 || bytes > limit - std::min(h.size, limit)) {
         reject(call_rejection::bad_parts,
-               detail::concat({"a message of ", h.size, " bytes with ", bytes, " bytes of large values; at most ", limit, " are taken"}));
+               detail::concat({"a message of ", h.size, " bytes with ", bytes, " bytes of large values exceeds the limit of ", limit,
+                               " bytes; send less or raise body_bytes_max"}));
     }
     return bytes;
 }
@@ -36,13 +37,13 @@ COVEY_INLINE std::vector<call_channel::incoming>::iterator call_channel::find_in
     const auto at = std::find_if(m_incoming.begin(), m_incoming.end(), [&](const incoming& i) {
         return i.slot == h.slot && i.generation == h.generation && i.direction == (h.flags & wire::of_argument);
     });
-    if (at == m_incoming.end()) reject(call_rejection::bad_parts, "a part of no large value");
+    if (at == m_incoming.end()) reject(call_rejection::bad_parts, "a chunk of an unknown large value");
     return at;
 }
 
 COVEY_INLINE net::part_room call_channel::on_part(const wire::frame_header& h) {
     const auto at = find_incoming(h);
-    if (h.size > at->left) reject(call_rejection::bad_parts, "a part beyond the end of its message");
+    if (h.size > at->left) reject(call_rejection::bad_parts, "a chunk beyond the end of its message");
     at->left -= h.size;
     if (at->parts && !is_wanted(*at)) at->parts.reset();
     if (at->parts) {
@@ -124,7 +125,7 @@ COVEY_INLINE void call_channel::on_parted_answer(const wire::frame_header& h, by
     bool is_wanted = false;
     {
         const std::lock_guard lock(m_mutex);
-        if (!is_out(h)) reject(call_rejection::stray_answer, "an answer to a call that was not made");
+        if (!is_out(h)) reject(call_rejection::stray_answer, "a reply to an unknown call");
         if (outgoing_call* const call = m_slots[h.slot].call) {
             is_wanted = true;
             make = call->makes_parts();
@@ -134,7 +135,7 @@ COVEY_INLINE void call_channel::on_parted_answer(const wire::frame_header& h, by
     incoming& i = expect_parts(h, 0, bytes);
     if (!is_wanted) return;
     try {
-        if (make == nullptr) throw error(errc::bad_message, "a large result of a function that has none");
+        if (make == nullptr) throw error(errc::bad_message, "unexpected out-of-band data in a result");
         i.parts = make(body, bytes);
     } catch (...) {
         fail_answer(h.slot, std::current_exception());

@@ -23,7 +23,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
     std::uint64_t bytes_apart = 0;
     if ((h.flags & wire::in_parts) != 0) {
         if ((h.flags & (wire::call_once | wire::call_told)) != 0)
-            reject(call_rejection::bad_parts, "a call with large values apart that is told, or must not run twice");
+            reject(call_rejection::bad_parts, "out-of-band data in a one-way or at-most-once call");
         bytes_apart = take_parted_bytes(h, body);
         expect_parts(h, wire::of_argument, bytes_apart);
     }
@@ -65,8 +65,8 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                                       ") exposes no function of that name; add `template struct covey::expose<...>;` to it"});
         } else if (function == nullptr) {
             code = errc::build_mismatch;
-            refusal = detail::concat({candidates.front()->readable_name(), ", as it is in build ", build_id(),
-                                      ", has other parameter or result types in build ", m_link.remote().build_id});
+            refusal = detail::concat({candidates.front()->readable_name(), " in build ", build_id(),
+                                      " has different parameter or result types in build ", m_link.remote().build_id});
         } else if (const auto fitting = name.fit(*function, body, longer)) {
             body = *fitting;
         } else {
@@ -86,13 +86,13 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
     if (function != nullptr && !function->named && m_link.remote_role() != net::link_role::peer) {
         code = errc::auth_failed;
         refusal =
-            detail::concat({"a lambda, from a peer whose certificate lets it call exposed functions only; expose a function instead, or "
-                            "give it a certificate for covey:peer/..."});
+            detail::concat({"lambda refused: the caller's certificate allows exposed functions only; expose a function, or issue a "
+                            "certificate for covey:peer/..."});
         function = nullptr;
     }
     if (function == nullptr) return refuse(h, code, refusal);
     if (m_records->refuses.load(std::memory_order_relaxed))
-        return refuse(h, errc::unreachable, detail::concat({function->readable_name(), " did not run: this peer is about to end"}));
+        return refuse(h, errc::unreachable, detail::concat({function->readable_name(), " did not run: this peer is about to exit"}));
     if (!m_serving.is_free(h.slot)) reject(call_rejection::bad_slot, detail::concat({"a call in slot ", h.slot, ", which is in use"}));
     if (m_closed.load(std::memory_order_relaxed)) return;
     const std::uint64_t held = body.size() + bytes_apart;
@@ -108,14 +108,16 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
     if (needs.reservation != 0) {
         place = m_records->resources.reserved(needs.reservation);
         if (place == nullptr)
-            return refuse(h, errc::no_such_resources,
-                          detail::concat({function->readable_name(), ": this peer holds nothing for that gang any more"}));
+            return refuse(
+                h, errc::no_such_resources,
+                detail::concat({function->readable_name(), ": the gang's reservation on this peer was released; make a new gang"}));
         has_place = true;
     } else if ((h.flags & wire::call_takes) != 0) {
         detail::resource_ledger& ledger = m_records->resources;
         if (!ledger.has(needs)) {
             return refuse(h, errc::no_such_resources,
-                          detail::concat({function->readable_name(), " needs ", needs.text(), ", and this peer has not so much at all"}));
+                          detail::concat({function->readable_name(), " needs ", needs.text(),
+                                          ", more than this peer has in total; request less or choose another peer"}));
         }
         place = std::make_shared<detail::resource_place>(ledger, needs, *function, m_link.peer(), detail::priority_of(h));
         // One that must not run twice is known here from its first attempt on, which may be this.
@@ -189,7 +191,7 @@ COVEY_INLINE std::size_t call_channel::send_failure(std::uint32_t index, std::ui
         append_failure(body, kind, code, type, text, m_link.remote().body_bytes_max);
         return send_answer(h, body.view());
     } catch (const std::exception&) {
-        m_link.abort(errc::overloaded, "no memory for an answer");
+        m_link.abort(errc::overloaded, "out of memory while sending a reply");
         return 0;
     }
 }
@@ -209,15 +211,15 @@ COVEY_INLINE std::size_t call_channel::send_answer(const wire::frame_header& h, 
             if (!m_link.is_up()) return 0;
             m_records->counters.rejected(call_rejection::unread_answers);
             m_env.log(log_level::warning,
-                      detail::concat({"link closed: ", m_link.description(), " does not read the answers to its calls"}));
-            m_link.abort(errc::overloaded, "it does not read the answers to its calls");
+                      detail::concat({"link closed: ", m_link.description(), " does not read the replies to its calls"}));
+            m_link.abort(errc::overloaded, "it does not read the replies to its calls");
             return 0;
         }
         m_link.send(h, body);
         return wire::frame_header::bytes + body.size();
     } catch (const std::exception&) {
         // Either the link is gone, and nobody waits, or somebody would for ever.
-        if (m_link.is_up()) m_link.abort(errc::overloaded, "no memory for an answer");
+        if (m_link.is_up()) m_link.abort(errc::overloaded, "out of memory while sending a reply");
         return 0;
     }
 }

@@ -214,7 +214,8 @@ struct locked_file {
     }
     [[noreturn]] void fail(const std::string& path, std::string_view why) {
         if (file != nullptr) std::fclose(std::exchange(file, nullptr));
-        throw error(errc::bad_argument, concat({"the trace file ", path, " cannot be written: ", why, "; name another (COVEY_TRACE)"}));
+        throw error(errc::bad_argument,
+                    concat({"the trace file ", path, " cannot be written: ", why, "; set COVEY_TRACE to another path"}));
     }
     std::FILE* file;
 };
@@ -258,7 +259,7 @@ COVEY_INLINE void append_chrome_trace(const std::string& path, std::span<const s
         const off_t keep = about.st_size - static_cast<off_t>(tail.size());
         const bool is_ours = keep > 0 && pread(fileno(to.file), last, sizeof last, keep) == static_cast<ssize_t>(sizeof last) &&
                              std::string_view(last, sizeof last) == tail;
-        if (!is_ours) to.fail(path, "it is something else than a trace of calls");
+        if (!is_ours) to.fail(path, "it exists and is not a covey trace");
         if (ftruncate(fileno(to.file), keep) != 0) to.fail(path, std::strerror(errno));
         head = ",\n";
     }

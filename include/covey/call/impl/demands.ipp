@@ -19,7 +19,8 @@ inline std::string decimal(std::uint64_t thousandths) {
 }
 
 inline std::uint32_t thousandths(double number, const char* of_what) {
-    if (!(number >= 0) || number > 1e6) throw error(errc::bad_argument, concat({"a call cannot need such a number of ", of_what}));
+    if (!(number >= 0) || number > 1e6)
+        throw error(errc::bad_argument, concat({"call options: expected a number from 0 to 1000000 for ", of_what}));
     return static_cast<std::uint32_t>(std::lround(number * 1000));
 }
 
@@ -33,7 +34,8 @@ void for_each_pair(std::string_view list, F take) {
         while (!one.empty() && one.front() == ' ') one.remove_prefix(1);
         while (!one.empty() && one.back() == ' ') one.remove_suffix(1);
         const std::size_t equals = one.find('=');
-        if (one.empty() || equals == 0) throw error(errc::bad_argument, concat({"\"", one, "\" names nothing that a call can ask for"}));
+        if (one.empty() || equals == 0)
+            throw error(errc::bad_argument, concat({"\"", one, "\" in call options has no name; write name=value"}));
         const bool has_value = equals != std::string_view::npos;
         take(one.substr(0, equals), has_value ? one.substr(equals + 1) : std::string_view(), has_value);
     }
@@ -100,7 +102,7 @@ COVEY_INLINE quantities quantities::take(bytes_view& from) {
     q.memory_mib = reader.number<std::uint32_t>();
     q.reservation = reader.number<std::uint64_t>();
     const std::size_t n = reader.number<std::uint8_t>();
-    if (n > named_max) throw error(errc::bad_message, "a call needs more kinds of resources than a peer can have");
+    if (n > named_max) throw error(errc::bad_message, "a call requests too many kinds of resources");
     for (std::size_t i = 0; i < n; ++i) {
         std::string name(reader.text(64));
         if (q.names(name)) throw error(errc::bad_message, "a call names a resource twice");  // both would be taken, where one fits
@@ -124,7 +126,7 @@ COVEY_INLINE demands_ptr demands_of(const call_options& options) {
     all->needs.gpus = thousandths(options.gpus, "gpus");
     if (all->needs.gpus > 1000 && all->needs.gpus % 1000 != 0) {
         throw error(errc::bad_argument,
-                    concat({"a call cannot need ", decimal(all->needs.gpus), " gpus: it has a part of one, or whole ones"}));
+                    concat({"a call cannot request ", decimal(all->needs.gpus), " gpus: use a fraction below 1 or a whole number"}));
     }
     all->needs.memory_mib = options.memory_mib;
     all->needs.reservation = options.reservation;
@@ -132,19 +134,20 @@ COVEY_INLINE demands_ptr demands_of(const call_options& options) {
         std::uint32_t count = 1;
         const auto [end, why] = std::from_chars(value.data(), value.data() + value.size(), count);
         if (has_count && (why != std::errc() || end != value.data() + value.size())) {
-            throw error(errc::bad_argument, concat({"\"", value, "\" is no number of ", name, "; write name=count, as in licences=2"}));
+            throw error(errc::bad_argument,
+                        concat({"\"", value, "\" is not a valid count of ", name, "; write name=count, as in licences=2"}));
         }
         if (all->needs.names(name)) throw error(errc::bad_argument, concat({"a call names \"", name, "\" twice among its resources"}));
         all->needs.named.emplace_back(name, count);
     });
     if (all->needs.named.size() > quantities::named_max) {
-        throw error(errc::bad_argument, concat({"a call can need ", quantities::named_max, " kinds of resources at most"}));
+        throw error(errc::bad_argument, concat({"a call can request ", quantities::named_max, " kinds of resources at most"}));
     }
     for_each_pair(options.where, [&all](std::string_view name, std::string_view value, bool has_value) {
         const bool is_wanted = name.back() != '!';
         if (!is_wanted) name.remove_suffix(1);
         if (!has_value || name.empty()) {
-            throw error(errc::bad_argument, "where a call runs is said by labels: write zone=a, or zone!=a for anywhere else");
+            throw error(errc::bad_argument, "invalid `where` in call options: write zone=a, or zone!=a to exclude a label");
         }
         all->labels.push_back({std::string(name), std::string(value), is_wanted});
     });
@@ -181,8 +184,8 @@ COVEY_INLINE void demands::throw_impossible(const std::string& function, const s
     std::vector<const member*> there;
     std::copy_if(all.begin(), all.end(), std::back_inserter(there), [this](const member* m) { return has_labels(*m); });
     if (there.empty()) {
-        throw error(errc::no_such_resources, concat({function, " is to run where ", asked,
-                                                     ", and no member is like that; peers say so with --label or COVEY_LABELS"}));
+        throw error(errc::no_such_resources, concat({function, " requires the labels ", asked,
+                                                     ", which no member matches; set labels with --label or COVEY_LABELS"}));
     }
     prefer(there, [this](const member* m) { return may_use(*m); });
     // The first thing of which nobody has enough, and who has most of it.
@@ -198,7 +201,7 @@ COVEY_INLINE void demands::throw_impossible(const std::string& function, const s
         if (most >= amount_of(need)) return;
         const auto number = [&](std::uint64_t amount) { return need.gpus != 0 || need.cores != 0 ? decimal(amount) : concat({amount}); };
         std::string text = concat({function, " needs ", need.text(), "; the mesh has ", together == 0 ? "none" : number(together)});
-        if (together > most) text += concat({" in all, and ", number(most), " at most on one peer (", best->name(), ")"});
+        if (together > most) text += concat({" in total, and ", number(most), " at most on one peer (", best->name(), ")"});
         if (!asked.empty()) text += concat({" where ", asked});
         throw error(errc::no_such_resources, text);
     };

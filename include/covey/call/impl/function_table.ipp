@@ -34,7 +34,7 @@ COVEY_INLINE function_table& function_table::instance() noexcept {
 COVEY_INLINE void function_table::add(const function_entry& entry) noexcept {
     state& s = data();
     if (s.frozen.load(std::memory_order_acquire)) {
-        std::fprintf(stderr, "covey: %s was registered after the first peer had started; load the library that exposes it before\n",
+        std::fprintf(stderr, "covey: %s was registered after the first peer had started; load its library before starting a peer\n",
                      entry.name);
         std::abort();
     }

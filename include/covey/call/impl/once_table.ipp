@@ -9,7 +9,7 @@ COVEY_INLINE once_attempt once_table::begin(peer_id from, once_number number, ti
     if (m_is_closed) return {.refusal = errc::shut_down, .why = "this peer is shutting down"};
     forget_old(now);
     if (m_callers.size() >= callers_max && m_callers.count(from) == 0) {
-        return {.refusal = errc::overloaded, .why = "calls that may run only once are remembered of too many peers already"};
+        return {.refusal = errc::overloaded, .why = "the at-most-once table has too many callers; retry later"};
     }
     caller& c = m_callers[from];
     c.last = now;
@@ -17,14 +17,14 @@ COVEY_INLINE once_attempt once_table::begin(peer_id from, once_number number, ti
         c.floor = number.floor;
         forget_below(c);
     }
-    if (number.sequence < c.floor) return {.refusal = errc::link_lost, .why = "the caller of this call has given it up before it came"};
+    if (number.sequence < c.floor) return {.refusal = errc::link_lost, .why = "the caller abandoned this call before it arrived"};
     const auto at = c.calls.find(number.sequence);
     if (at != c.calls.end()) return {.entry = at->second};
     if (c.calls.size() >= calls_max) {
-        return {.refusal = errc::overloaded, .why = "too many calls of this peer that may run only once are remembered already"};
+        return {.refusal = errc::overloaded, .why = "too many at-most-once calls in flight from this caller; call fewer at a time"};
     }
     if (m_remembered >= remembered_max) {
-        return {.refusal = errc::overloaded, .why = "too many calls that may run only once are remembered already"};
+        return {.refusal = errc::overloaded, .why = "the at-most-once table is full; retry later"};
     }
     const auto entry = std::make_shared<once_entry>();
     c.calls.emplace(number.sequence, entry);

@@ -83,8 +83,8 @@ COVEY_INLINE void outgoing_call::fired(timer& t) noexcept {
 COVEY_INLINE void outgoing_call::throw_timed_out() const {
     const net::link& link = m_channel->link();
     throw error(errc::timed_out,
-                detail::concat({(m_is_told ? "no room to send to " : "no reply from "), link.description(), (m_is_told ? " for " : " to "),
-                                m_function.readable_name(), " within the deadline"}),
+                detail::concat({(m_is_told ? "no capacity to send to " : "no reply from "), link.description(),
+                                (m_is_told ? " for " : " to "), m_function.readable_name(), " within the deadline"}),
                 link.peer());
 }
 

@@ -73,7 +73,8 @@ inline task<std::optional<held_place>> ask_for_place(peer_id where, quantities w
         const std::size_t slots = channel->slots();
         if (slots < 2) {
             throw error(errc::overloaded,
-                        concat({entry.readable_name(), " takes resources, and so needs a peer that takes two calls at a time"}), where);
+                        concat({entry.readable_name(), " requests resources, which requires a call_credit of at least 2 on its peer"}),
+                        where);
         }
         if (2 * channel->free_slots() <= slots) co_return std::nullopt;
     }
@@ -162,7 +163,7 @@ struct place_search {
         const member* const there = members->find(who);
         if (there != nullptr && what.suits(*there)) return who;
         throw error(errc::no_such_resources,
-                    concat({entry.readable_name(), " needs ", what.needs.text(), ", and no peer that it may run on is a member"}), who);
+                    concat({entry.readable_name(), " needs ", what.needs.text(), ", and none of its target peers is a member"}), who);
     }
     /// The same, but waits for who is about to come; not for ever, for he may not.
     static task<peer_id> choose_soon(const place_search& of, std::vector<peer_id> tried) {
@@ -234,9 +235,9 @@ COVEY_INLINE task<held_place> find_place(call_service& service, const demands& w
     const std::string name = entry.readable_name();
     std::string text = what.needs.text();
     if (service.should_wait_for(what)) {
-        text += ": the process of a GPU is being started";
+        text += ": a GPU process is starting";
     } else {
-        text += concat({": the mesh has that ", places, places == 1 ? " time" : " times", ", and all are in use"});
+        text += concat({": the mesh has capacity for ", places, places == 1 ? " such call" : " such calls", ", all in use"});
     }
     call_service::waiting_note note(service, name);
     note.set(waiting_calls::reason::resources, "for " + text);
@@ -250,7 +251,7 @@ COVEY_INLINE task<held_place> find_place(call_service& service, const demands& w
     } catch (const error& e) {
         if (e.code() != errc::timed_out) throw;
     }
-    throw error(errc::timed_out, concat({name, " has not got within the deadline what it needs, ", text}));
+    throw error(errc::timed_out, concat({name, " did not get its resources within the deadline: ", text}));
 }
 
 }  // namespace covey::detail

@@ -22,8 +22,8 @@ COVEY_INLINE void throw_not_exposed(const char* mangled_type) {
 }
 
 COVEY_INLINE void throw_stream_timed_out(const function_entry& entry, peer_id self) {
-    throw error(errc::timed_out,
-                detail::concat({"the stream of ", entry.readable_name(), " on this peer has not ended within the deadline"}), self);
+    throw error(errc::timed_out, detail::concat({"the stream of ", entry.readable_name(), " on this peer did not end within the deadline"}),
+                self);
 }
 
 }  // namespace covey::detail

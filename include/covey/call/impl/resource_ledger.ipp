@@ -199,7 +199,7 @@ COVEY_INLINE std::string resource_ledger::shortage_now(const quantities& what) c
     say("cores", what.cores, m_free.cores, m_total.cores, 1000);
     say("MiB of memory", what.memory_mib, m_free.memory_mib, m_total.memory_mib, 1);
     for (const auto& [name, count] : what.named) say(name, count, m_free.of(name), m_total.of(name), 1);
-    if (text.empty() && what.gpus != 0 && !find_devices(what.gpus)) text = "no single gpu has so much left";
+    if (text.empty() && what.gpus != 0 && !find_devices(what.gpus)) text = "no single gpu has that much free";
     return text;
 }
 

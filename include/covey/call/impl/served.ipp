@@ -88,7 +88,7 @@ COVEY_INLINE task<void> serve_run(served_call& call, std::unique_ptr<function_ru
     co_await call.sent(lent);
 }
 
-COVEY_INLINE void throw_takes_no_parts() { throw error(errc::bad_message, "large arguments for a function that takes none"); }
+COVEY_INLINE void throw_takes_no_parts() { throw error(errc::bad_message, "unexpected out-of-band data in the arguments"); }
 
 COVEY_INLINE std::string current_exception_type() noexcept {
     const std::type_info* type = abi::__cxa_current_exception_type();
@@ -285,7 +285,8 @@ COVEY_INLINE task<void> served_call::reply_again() {
     co_await m_once->ended.wait();
     ran();
     while (!has_room()) co_await room();
-    if (!m_once->is_kept) throw error(errc::message_too_large, "the call has run, but its result was too large to be kept");
+    if (!m_once->is_kept)
+        throw error(errc::message_too_large, "the at-most-once call ran, but its result was too large to keep for a retry");
     wire::frame_header h;
     h.kind = m_once->kind;
     h.slot = m_slot;

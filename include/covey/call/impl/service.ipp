@@ -254,7 +254,7 @@ COVEY_INLINE task<call_service::told_room> call_service::room_to_tell(const func
     } catch (const error& e) {
         if (e.code() != errc::timed_out) throw;
         throw error(errc::timed_out,
-                    detail::concat({"no room to tell this peer to run ", function.readable_name(), " within the deadline"}), m_self);
+                    detail::concat({"tell: no capacity on this peer to run ", function.readable_name(), " within the deadline"}), m_self);
     }
     co_return told_room(m_state->told_here);
 }
@@ -293,7 +293,7 @@ COVEY_INLINE task<void> call_service::hand_over() {
         try {
             co_await timeout(each(), hand_over_limit);
         } catch (const std::exception& e) {
-            m_env.log(log_level::warning, detail::concat({"this peer leaves with what others may need: ", e.what()}));
+            m_env.log(log_level::warning, detail::concat({"handoff failed while leaving the mesh: ", e.what()}));
         } catch (const stopped&) {
             co_return;
         }

@@ -123,8 +123,8 @@ COVEY_INLINE bool call_service::connect_awaiter::suspend(std::coroutine_handle<>
     const member* const target = view->find(m_peer);
     if (target == nullptr) {
         const std::string how = m_service.how_it_went(m_peer);
-        const std::string text = how.empty() ? detail::concat({"peer ", to_string(m_peer), " is not a member of this mesh (any more)"})
-                                             : detail::concat({"peer ", to_string(m_peer), " is no member of this mesh any more: ", how});
+        const std::string text = how.empty() ? detail::concat({"peer ", to_string(m_peer), " is not a member of this mesh"})
+                                             : detail::concat({"peer ", to_string(m_peer), " is no longer a member of this mesh: ", how});
         m_failure = std::make_exception_ptr(error(errc::unknown_peer, text, m_peer));
         return false;
     }
@@ -154,7 +154,7 @@ COVEY_INLINE void call_service::connect_awaiter::take(const std::shared_ptr<net:
         m_failure = std::make_exception_ptr(error(static_cast<errc>(why.value()), text, m_peer));
     } else if ((m_channel = call_channel::of(*link)) == nullptr) {
         m_failure = std::make_exception_ptr(
-            error(errc::unreachable, detail::concat({link->description(), ": the link was closed at once"}), m_peer));
+            error(errc::unreachable, detail::concat({link->description(), ": the link closed immediately"}), m_peer));
     }
     end();
 }

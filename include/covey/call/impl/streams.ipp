@@ -96,7 +96,7 @@ COVEY_INLINE void call_channel::send_credit(const detail::item_queue::grant& g, 
         m_link.send(h, [&g](byte_buffer& out) { detail::write_credit(out, g.credit); });
     } catch (const std::exception&) {
         // Either the link is gone, and with it the stream, or there is no memory, and the stream would stand still for ever.
-        if (m_link.is_up()) m_link.abort(errc::overloaded, "no memory for the credit of a stream");
+        if (m_link.is_up()) m_link.abort(errc::overloaded, "out of memory while granting stream credit");
     }
 }
 
@@ -106,11 +106,11 @@ COVEY_INLINE void call_channel::on_item(const wire::frame_header& h, bytes_view 
     incoming_stream* reader = nullptr;
     {
         const std::lock_guard lock(m_mutex);
-        if (!is_out(h)) reject(call_rejection::stray_item, "an item of a stream that was not asked for");
+        if (!is_out(h)) reject(call_rejection::stray_item, "an item of an unknown stream");
         outgoing_call* const call = m_slots[h.slot].call;
         if (call == nullptr) return;  // nobody reads it any more, and the cancel is on its way
         reader = call->stream();
-        if (reader == nullptr) reject(call_rejection::stray_item, "an item in answer to a call that wants one value");
+        if (reader == nullptr) reject(call_rejection::stray_item, "a stream item in reply to a non-streaming call");
         call->m_bytes_in += wire::frame_header::bytes + body.size();
         reader->hold();
     }
@@ -181,8 +181,8 @@ COVEY_INLINE void call_channel::on_argument_credit(const wire::frame_header& h, 
 }
 
 COVEY_INLINE void call_channel::reject_overflow(detail::stream_credit credit) {
-    reject(call_rejection::credit_overflow, detail::concat({"credit for ", credit.items, " items and ", credit.bytes,
-                                                            " bytes of a stream, which is more than it may have"}));
+    reject(call_rejection::credit_overflow,
+           detail::concat({"credit for ", credit.items, " items and ", credit.bytes, " bytes exceeds the limit of a stream"}));
 }
 
 COVEY_INLINE void call_channel::on_credit(const wire::frame_header& h, bytes_view body) {
@@ -191,7 +191,7 @@ COVEY_INLINE void call_channel::on_credit(const wire::frame_header& h, bytes_vie
     if ((h.flags & wire::of_argument) != 0) return on_argument_credit(h, credit);
     served_call::granted how{};
     if (!look_at(h, [&](served_call& call) { how = call.grant(credit); })) return;
-    if (how == served_call::granted::no_stream) reject(call_rejection::stray_credit, "credit for a call that gives no stream");
+    if (how == served_call::granted::no_stream) reject(call_rejection::stray_credit, "credit for a non-streaming call");
     if (how == served_call::granted::overflow) reject_overflow(credit);
 }
 
@@ -199,19 +199,20 @@ COVEY_INLINE void call_channel::on_credit(const wire::frame_header& h, bytes_vie
 
 COVEY_INLINE void served_call::refuse_told_or_once(std::string_view why) const {
     if (!m_is_told && m_once == nullptr) return;
-    throw error(errc::bad_argument, detail::concat({m_function.readable_name(), " cannot be ", (m_is_told ? "told" : "called at most once"),
-                                                    ", for it ", why, (m_is_told ? "" : " again")}));
+    throw error(errc::bad_argument,
+                detail::concat({m_function.readable_name(), " cannot be ", (m_is_told ? "called with tell()" : "called with at_most_once"),
+                                ": it ", why, (m_is_told ? "" : "")}));
 }
 
 COVEY_INLINE void served_call::begin_stream() {
     byte_reader in(m_arguments);
     const detail::stream_credit credit = detail::read_credit(in);
     m_arguments = m_arguments.last(in.left());
-    refuse_told_or_once("gives a stream, which nobody would read");
+    refuse_told_or_once("returns a stream");
     m_credit = std::make_unique<detail::credit_gate>();
     if (m_credit->grant(credit)) return;
     throw error(errc::bad_message, detail::concat({"a call of ", m_function.readable_name(), " asks for ", credit.items, " items and ",
-                                                   credit.bytes, " bytes at once, which is more than a stream may have under way"}));
+                                                   credit.bytes, " bytes in flight, which exceeds the limit of a stream"}));
 }
 
 COVEY_INLINE served_call::granted served_call::grant(detail::stream_credit credit) noexcept {
@@ -220,7 +221,7 @@ COVEY_INLINE served_call::granted served_call::grant(detail::stream_credit credi
 }
 
 COVEY_INLINE std::shared_ptr<detail::argument_items> served_call::begin_argument() {
-    refuse_told_or_once("reads a stream, which nobody would write");
+    refuse_told_or_once("takes a stream");
     m_argument = std::make_shared<detail::argument_items>(m_channel, m_slot, m_generation);
     if ((m_argument_state.fetch_or(has_argument, std::memory_order_acq_rel) & is_stopped) != 0) {
         m_argument->call_ended();

@@ -11,10 +11,10 @@ namespace covey::detail {
 COVEY_INLINE void told_log::add(environment& env, std::string_view teller, std::string_view function, std::string_view type,
                                 std::string_view text) noexcept {
     try {
-        add_line(env, concat({teller, " told this peer to run ", function, ", which failed: ", type, (type.empty() ? "" : ": "),
+        add_line(env, concat({teller, " made a one-way call to ", function, ", which failed: ", type, (type.empty() ? "" : ": "),
                               text.substr(0, text_max)}));
     } catch (const std::exception&) {
-        add_line(env, "a function that this peer was told to run failed");
+        add_line(env, "a one-way call failed on this peer");
     }
 }
 

@@ -110,11 +110,13 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
         const std::string name = detail::name_of(*members, who);
         const member* const m = members->find(who);
         const bool is_suspect = m != nullptr && m->state() == member_state::suspect;
-        const std::string answer = detail::concat(
-            {"for the answer of ", name, is_suspect ? ", which has stopped answering probes: it may be dead" : ", where it runs or waits"});
-        const std::string slot = detail::concat(
-            {"to be sent to ", name,
-             channel->link().congested() ? ", which reads slowly" : ", which has as many calls of this peer as it takes (call_credit)"});
+        const std::string answer =
+            detail::concat({"for the reply from ", name,
+                            is_suspect ? ", which has stopped answering probes: it may be dead" : ", where it is running or queued"});
+        const std::string slot = detail::concat({"to be sent to ", name,
+                                                 channel->link().congested()
+                                                     ? ", which reads slowly"
+                                                     : ", which has the maximum number of calls in flight from this peer (call_credit)"});
         for (const pending& each : some) {
             sum.add(*each.function, each.since, each.is_sent ? reason::answer : reason::slot, who, each.is_sent ? answer : slot);
         }

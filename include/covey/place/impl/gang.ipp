@@ -36,7 +36,7 @@ inline bool may_grow(const mesh::view& view, const covey::detail::quantities& ea
 inline const char* describe(gang_layout layout) noexcept {
     switch (layout) {
         case gang_layout::strict_pack: return " on one machine";
-        case gang_layout::strict_spread: return " on as many machines";
+        case gang_layout::strict_spread: return " on separate machines";
         default: return "";
     }
 }
@@ -82,8 +82,8 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
         } else if (!place::may_grow(*view, one) || after(possible, detail::gpu_process_patience) <= service.env().now()) {
             if (ids.empty()) asked.throw_impossible(name, all);
             for (const place::gang_candidate& c : most) room += c.room;
-            throw error(errc::no_such_resources, detail::concat({name, " needs ", each, " for each", place::describe(layout),
-                                                                 "; the mesh has room for ", room, " in all"}));
+            throw error(errc::no_such_resources, detail::concat({name, " needs ", each, " per slot", place::describe(layout),
+                                                                 "; the mesh has capacity for ", room, " in total"}));
         }
         const call_options soon{.deadline = std::chrono::seconds(2)};
         const auto answers = co_await on_every(soon, ids, fn<place::room_for>, needs);
@@ -103,19 +103,19 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
             // Somebody was faster: all are given back before another try, so that nobody waits for us.
         }
         for (const place::gang_candidate& c : most) room += c.room;
-        note.set(waiting_calls::reason::resources, detail::concat({"for ", n, " places with ", each, place::describe(layout),
-                                                                   " at the same time; there is room for ", room}));
+        note.set(waiting_calls::reason::resources,
+                 detail::concat({"for ", n, " slots with ", each, place::describe(layout), " at the same time; free slots: ", room}));
         const duration pause = detail::retry_pause(attempt, service.env().random());
         if (after(service.env().now(), pause) >= deadline) {
-            throw error(errc::timed_out, detail::concat({name, " needs ", each, " for each", place::describe(layout),
-                                                         ", and there was no room for all at the same time; now there is for ", room}));
+            throw error(errc::timed_out, detail::concat({name, " needs ", each, " per slot", place::describe(layout),
+                                                         ", and not all were free within the deadline; free slots: ", room}));
         }
         co_await schedule_after(pause);
     }
 }
 
 COVEY_INLINE task<gang> make_gang(std::size_t n, gang_options options) {
-    if (n == 0 || n > 1024) throw error(errc::bad_argument, "a gang has 1 to 1024 places");
+    if (n == 0 || n > 1024) throw error(errc::bad_argument, "make_gang: the size must be 1 to 1024");
     call_options each;
     detail::copy_needs(options, each);
     return gang::make(n, options.layout, options.deadline, detail::demands_of(each));

@@ -128,8 +128,8 @@ COVEY_INLINE task<team_answer> commit_to(peer_id leader, team_commit what) {
 }
 
 COVEY_INLINE void check(team_answer answer) {
-    if (answer == team_answer::change) throw error(errc::group_broken, "the team begins its next epoch, for others are to take part");
-    if (answer == team_answer::refused) throw error(errc::group_broken, "the team has gone on without this epoch");
+    if (answer == team_answer::change) throw error(errc::group_broken, "the team is restarting to add ranks");
+    if (answer == team_answer::refused) throw error(errc::group_broken, "the team has moved on to a later epoch");
 }
 
 COVEY_INLINE bool ends_epoch(const error& e) noexcept {
@@ -141,10 +141,11 @@ COVEY_INLINE bool ends_epoch(const error& e) noexcept {
 // ---- the leader
 
 COVEY_INLINE demands_ptr demands_of_team(const team_options& options) {
-    if (options.least == 0 || options.least > 1024 || options.most > 1024) throw error(errc::bad_argument, "a team has 1 to 1024 places");
+    if (options.least == 0 || options.least > 1024 || options.most > 1024)
+        throw error(errc::bad_argument, "run_team: the size must be 1 to 1024");
     if (options.most != 0 && options.most < options.least)
-        throw error(errc::bad_argument, concat({"a team cannot have ", options.least, " places at least and ", options.most, " at most"}));
-    if (options.replicas > 3) throw error(errc::bad_argument, "what a team commits can have 3 replicas at most");
+        throw error(errc::bad_argument, concat({"run_team: `least` (", options.least, ") exceeds `most` (", options.most, ")"}));
+    if (options.replicas > 3) throw error(errc::bad_argument, "run_team: `replicas` must be at most 3");
     call_options each;
     copy_needs(options, each);
     if (each.gpus == 0 && each.cores == 0 && each.memory_mib == 0 && each.resources.empty()) each.cores = 1;
@@ -240,10 +241,10 @@ COVEY_INLINE task<void> team_leader::gather(std::size_t wanted) {
         if (m_places.size() >= wanted || (m_places.size() >= m_least && now >= refilled)) co_return;
         const std::size_t in_all = find_suitable().in_all;
         const std::string missing = concat({m_what->needs.text(), " on each; ", in_all, (in_all == 1 ? " member has" : " members have"),
-                                            " so much, and ", m_places.size(), " of them free"});
+                                            " that much, and ", m_places.size(), " of them free"});
         if (m_places.size() < m_least) {
             if (in_all < m_least && (!m_has_begun || now >= end)) throw error(errc::no_such_resources, concat({name, " needs ", missing}));
-            if (now >= end) throw error(errc::timed_out, concat({name, " needs at the same time ", missing}));
+            if (now >= end) throw error(errc::timed_out, concat({name, " needs ", missing}));
             m_places.clear();  // or two teams could wait for each other's half
         }
         note.set(waiting_calls::reason::resources, "for " + missing);
@@ -256,7 +257,7 @@ COVEY_INLINE task<team_epoch> team_leader::next_epoch() {
     m_in_vain = commits == std::exchange(m_commits_before, commits) ? m_in_vain + 1 : 1;
     if (m_in_vain > epochs_in_vain_max) {
         throw error(errc::group_broken,
-                    concat({describe(), " has begun ", epochs_in_vain_max, " times without a commit, and ended at last because: ", m_why}));
+                    concat({describe(), " started ", epochs_in_vain_max, " times without a commit; last failure: ", m_why}));
     }
     // What was wrong may pass, or the mesh may still have to find out who is gone.
     if (m_in_vain > 1) co_await schedule_after(retry_pause(m_in_vain - 1, m_service.env().random()));

@@ -29,7 +29,7 @@ COVEY_INLINE bool cancel(side_request& request, side_pool& at) noexcept { return
 
 COVEY_INLINE std::exception_ptr side_pool_closed() noexcept {
     try {
-        throw error(errc::shut_down, "blocking(): the program is ending, and its side pool starts nothing more");
+        throw error(errc::shut_down, "blocking(): the program is exiting");
     } catch (...) {
         return std::current_exception();
     }
@@ -64,7 +64,7 @@ COVEY_INLINE void side_pool::submit(side_request& request) {
     if ((m_running != m_limit && start_thread(why)) || m_running != 0) return;
     unlink(request);
     if (why) std::rethrow_exception(why);
-    throw error(errc::overloaded, "blocking(): this side pool may have no threads");
+    throw error(errc::overloaded, "blocking(): the thread limit is 0");
 }
 
 COVEY_INLINE bool side_pool::cancel(side_request& request) noexcept {
@@ -82,8 +82,8 @@ COVEY_INLINE bool side_pool::start_thread(std::exception_ptr& why) noexcept {
         m_threads[index] = std::thread([this, index] { run(index); });
     } catch (const std::exception& e) {
         try {
-            throw error(errc::overloaded, concat({"blocking(): no thread can be started for it (", e.what(),
-                                                  "); raise the limit of processes, or end some threads"}));
+            throw error(errc::overloaded,
+                        concat({"blocking(): cannot start a thread (", e.what(), "); raise the process limit or use fewer threads"}));
         } catch (...) {
             why = std::current_exception();
         }
