@@ -263,10 +263,10 @@ TEST_CASE("a mesh has all of its actors or none", "[actor_mesh]") {
     group peers(2);
     const auto failed = outcome_of(peers[0], spawn_mesh<picky>({.target = peers.id(1)}, 5, 3));
     CHECK(failed.type == "std::invalid_argument");
-    CHECK(failed.message == "actor 3 of 5 of a mesh could not be made: no more");
+    CHECK(failed.message == "actor 3 of 5 of a mesh could not be constructed: no more");
     CHECK(picky::there.sinks_to(0));
     const auto named = outcome_of(peers[0], spawn_mesh<picky>({.target = peers.id(1), .restarts = 1}, 3, 1));
-    CHECK(named.text.find("of 3 of a mesh could not be made: no more") != std::string::npos);
+    CHECK(named.text.find("of 3 of a mesh could not be constructed: no more") != std::string::npos);
     CHECK(picky::there.sinks_to(0));
     CHECK(outcome_of(peers[0], spawn_mesh<picky>({.target = peer_id{1}}, 5, 3)).code == errc::unknown_peer);
     CHECK(outcome_of(peers[0], spawn_mesh<picky>({.name = "one"}, 5, 3)).code == errc::bad_argument);

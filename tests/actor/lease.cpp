@@ -210,7 +210,7 @@ TEST_CASE("a lease goes from one to the next as soon as it is given back", "[act
     const outcome refused = outcome_of(peers[0], hold_lease("leader", voters, {.deadline = 300ms}));
     CHECK(refused.code == errc::timed_out);
     CHECK(refused.peer == peers.id(3));
-    CHECK(refused.text.find(to_string(peers.id(3)) + " has it") != std::string::npos);
+    CHECK(refused.text.find(to_string(peers.id(3)) + " holds it") != std::string::npos);
     // Another on the same peer is another one, and another name another lease.
     CHECK(outcome_of(peers[3], hold_lease("leader", voters, {.deadline = 100ms})).code == errc::timed_out);
     CHECK(peers[1].run(hold_lease("follower", voters)).is_held());

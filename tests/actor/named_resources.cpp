@@ -75,7 +75,7 @@ TEST_CASE("what no actor can have is said at once", "[actor][names][resources]")
         return {};
     };
     CHECK_THAT(refused({.gpus = 2, .name = "model"}), Catch::Contains("needs 2 gpus; the mesh has 2 in total, and 1 at most on one peer"));
-    CHECK_THAT(refused({.gpus = 1, .name = "model", .rests_after = 1s}), Catch::Contains("cannot rest"));
+    CHECK_THAT(refused({.gpus = 1, .name = "model", .rests_after = 1s}), Catch::Contains("cannot be passivated"));
     CHECK(refused({.gpus = 1, .name = "model"}).empty());  // the name is free
 }
 

@@ -374,8 +374,8 @@ TEST_CASE("peerd up says what is wrong with its options, and peerd settings what
         CHECK(up.wait() == code);
         return up.err();
     };
-    CHECK(has(refused({"--label", "zone"}), "\"zone\" is no label"));
-    CHECK(has(refused({"--resource", "seats=many"}), "\"many\" is no number of seats"));
+    CHECK(has(refused({"--label", "zone"}), "\"zone\" is not a valid label"));
+    CHECK(has(refused({"--resource", "seats=many"}), "\"many\" is not a valid number of seats"));
     CHECK(has(refused({"--label", "a=" + std::string(64, 'v'), "--label", "b=" + std::string(65, 'v')}, 1), "too long"));
     CHECK(has(refused({"--profile", "moon"}), "local, lan or wan"));
     CHECK(has(refused({"--set", "probe_interval=0s"}), "probe_interval=0s: allowed is 1ms to 24h"));

@@ -155,8 +155,8 @@ TEST_CASE("a varint that does not fit or does not end is refused", "[core]") {
         byte_reader in(as_bytes_view(bytes));
         return in.varint();
     };
-    CHECK_THROWS_WITH(read("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02"), Catch::Contains("does not end"));
-    CHECK_THROWS_WITH(read("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"), Catch::Contains("does not end"));
+    CHECK_THROWS_WITH(read("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02"), Catch::Contains("unterminated"));
+    CHECK_THROWS_WITH(read("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"), Catch::Contains("unterminated"));
     CHECK_THROWS_WITH(read("\x80"), Catch::Contains("truncated"));
     CHECK_THROWS_WITH(read(""), Catch::Contains("truncated"));
 }
@@ -187,7 +187,7 @@ TEST_CASE("a text over its limit is refused before it is read", "[core]") {
     byte_buffer buffer;
     byte_writer(buffer).text("12345");
     byte_reader in(buffer);
-    CHECK_THROWS_WITH(in.text(4), "bad message: a text of 5 bytes where at most 4 may stand");
+    CHECK_THROWS_WITH(in.text(4), "bad message: a string of 5 bytes exceeds the limit of 4 bytes");
     byte_buffer huge;
     byte_writer(huge).varint(std::numeric_limits<std::uint64_t>::max());
     byte_reader reader(huge);

@@ -34,7 +34,7 @@ TEST_CASE("what is no address is refused with its text and a hint", "[core]") {
         }
     }
     CHECK_THROWS_WITH(endpoint::parse("127.0.0.1"), Catch::Contains("no port"));
-    CHECK_THROWS_WITH(endpoint::parse("127.0.0.1:99999"), Catch::Contains("no number below 65536"));
+    CHECK_THROWS_WITH(endpoint::parse("127.0.0.1:99999"), Catch::Contains("a number below 65536"));
     CHECK_THROWS_WITH(endpoint::parse("example.org:80"), Catch::Contains("not a numeric address"));
 }
 

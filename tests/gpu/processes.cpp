@@ -110,7 +110,7 @@ TEST_CASE("who is asked to leave has his GPU processes hand over their actors fi
 TEST_CASE("GPUs that nobody can name get no processes", "[gpu][processes]") {
     process p = start("2", {}, {"COVEY_GPUS=2"});
     CHECK(p.wait() == 2);
-    CHECK_THAT(p.err(), Catch::Contains("processes are wanted for 2 GPUs, and this process sees 1"));
+    CHECK_THAT(p.err(), Catch::Contains("processes were requested for 2 GPUs, and this process sees 1"));
 
     covey::peer_config config;
     config.gpu_processes = true;

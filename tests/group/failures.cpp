@@ -240,8 +240,8 @@ TEST_CASE("a group that cannot form says how far it came", "[group][failures]") 
     };
     const outcome late = outcome_of(peers[0], join(2, 500ms));
     CHECK(late.code == errc::timed_out);
-    CHECK_THAT(late.text, Catch::Contains("\"lonely\"") && Catch::Contains("500 ms") && Catch::Contains("1 ranks wanted") &&
-                              Catch::Contains("there are to be 2"));
+    CHECK_THAT(late.text, Catch::Contains("\"lonely\"") && Catch::Contains("500 ms") && Catch::Contains("1 ranks joined") &&
+                              Catch::Contains("expected 2"));
     CHECK(outcome_of(peers[0], join(0, 1s)).code == errc::bad_argument);
     CHECK(outcome_of(peers[0], join(100'000, 1s)).code == errc::bad_argument);
 
@@ -264,7 +264,7 @@ TEST_CASE("a peer is one rank of a group", "[group][failures]") {
         co_await when_all(join(), join());
     }());
     CHECK(twice.code == errc::bad_argument);
-    CHECK_THAT(twice.text, Catch::Contains("is joining the group \"one\" already"));
+    CHECK_THAT(twice.text, Catch::Contains("is already joining the group \"one\""));
 }
 
 TEST_CASE("who joins while the others form the next epoch is in it", "[group][failures]") {

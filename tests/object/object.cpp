@@ -236,7 +236,7 @@ TEST_CASE("copies go with the object, and more than there can be are refused", "
     for (std::size_t i = 0; i < 3; ++i) CHECK(sinks_to(peers[i], 0));
     const outcome few = outcome_of(peers[0], put(numbers(10), {.replicas = 3}));
     CHECK(few.code == errc::unreachable);
-    CHECK(few.text.find("3 other peers are to keep a copy of an object, and 2 can") != std::string::npos);
+    CHECK(few.text.find("3 object replicas requested, 2 stored") != std::string::npos);
     CHECK(outcome_of(peers[0], put(numbers(10), {.replicas = 4})).code == errc::bad_argument);
     for (std::size_t i = 0; i < 3; ++i) CHECK(sinks_to(peers[i], 0));
 }
@@ -251,7 +251,7 @@ TEST_CASE("what cannot be read is an error that says so", "[object]") {
         static_cast<void>(co_await o.get_into(room));
     }());
     CHECK(small.code == errc::bad_argument);
-    CHECK(small.text.find("3 elements, and room for 2") != std::string::npos);
+    CHECK(small.text.find("3 elements, the destination 2") != std::string::npos);
 }
 
 }  // namespace covey_test_object

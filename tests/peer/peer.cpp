@@ -288,7 +288,7 @@ TEST_CASE("the numbers of the membership: a profile, all of them, single ones", 
     config.profile = "lan";
     config.membership = mesh::profile::lan();
     CHECK(refused(config, &text) == errc::bad_argument);
-    CHECK_THAT(text, Catch::Contains("give one"));
+    CHECK_THAT(text, Catch::Contains("set only one"));
     config.profile.clear();
     config.membership->gossip_fanout = 65;
     CHECK(refused(config, &text) == errc::bad_argument);

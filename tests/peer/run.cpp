@@ -119,13 +119,13 @@ TEST_CASE("flags that cannot be meant end with 2 and a line", "[peer][run]") {
     };
     CHECK_THAT(refused({"args", "--covey-bin", "x"}), Catch::Contains("unknown flag --covey-bin") && Catch::Contains("--covey-bind A:P"));
     CHECK_THAT(refused({"args", "--covey-name"}), Catch::Contains("--covey-name needs a value"));
-    CHECK_THAT(refused({"args", "--covey-threads", "many"}), Catch::Contains("\"many\" is no number of threads"));
+    CHECK_THAT(refused({"args", "--covey-threads", "many"}), Catch::Contains("\"many\" is not a valid number of threads"));
     CHECK_THAT(refused({"args", "--covey-threads", "0"}), Catch::Contains("1 to 4096"));
     CHECK_THAT(refused({"args", "--covey-bind", "nonsense"}), Catch::Contains("nonsense"));
     CHECK_THAT(refused({"args", "--covey-bind", "0.0.0.0:0"}), Catch::Contains("insecure bind refused") && Catch::Contains("key"));
     CHECK_THAT(refused({"args", "--covey-key-file", "/no/such/key"}), Catch::Contains("/no/such/key"));
-    CHECK_THAT(refused({"args", "--covey-label", "zone"}), Catch::Contains("\"zone\" is no label"));
-    CHECK_THAT(refused({"args", "--covey-resource", "seats=x"}), Catch::Contains("\"x\" is no number of seats"));
+    CHECK_THAT(refused({"args", "--covey-label", "zone"}), Catch::Contains("\"zone\" is not a valid label"));
+    CHECK_THAT(refused({"args", "--covey-resource", "seats=x"}), Catch::Contains("\"x\" is not a valid number of seats"));
     CHECK_THAT(refused({"args", "--covey-gpus", "-1"}), Catch::Contains("0 to 65535"));
     CHECK_THAT(refused({"args", "--covey-profile", "moon"}), Catch::Contains("local, lan or wan"));
     CHECK_THAT(refused({"args", "--covey-membership", "gossip_fanout=0"}), Catch::Contains("gossip_fanout=0: allowed is 1 to 64"));

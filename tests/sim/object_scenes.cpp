@@ -165,9 +165,8 @@ TEST_CASE("a function that does not give the same again: the error says so", "[s
     g_counted = 0;
     const object<numbers> none = all.run(remote_object(on(all[1], {.idempotent = true}), fn<only_once>));
     all.kill(1);
-    CHECK_THAT(all.run(last_or_why(other)), Catch::Contains("its function ran again, and gave 16 bytes instead of 8"));
-    CHECK_THAT(all.run(last_or_why(none)),
-               Catch::Contains("its function ran again, and failed") && Catch::Contains("std::runtime_error: not again"));
+    CHECK_THAT(all.run(last_or_why(other)), Catch::Contains("reconstruction produced 16 bytes instead of 8"));
+    CHECK_THAT(all.run(last_or_why(none)), Catch::Contains("reconstruction failed") && Catch::Contains("std::runtime_error: not again"));
 }
 
 TEST_CASE("results that follow from each other keep none of those before them, and only so many are computed again", "[sim][object]") {

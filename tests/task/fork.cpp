@@ -115,7 +115,7 @@ TEST_CASE("a forked child that nobody joins ends the program, and it says why", 
         };
         covey_test::run(steps, forgets());
     });
-    CHECK_THAT(said, Catch::Contains("covey: a forked task was left alone") && Catch::Contains("join()"));
+    CHECK_THAT(said, Catch::Contains("covey: a forked task was not joined") && Catch::Contains("join()"));
 }
 
 }  // namespace covey_test_task_fork

@@ -298,7 +298,7 @@ TEST_CASE("destroying a stream whose next is awaited ends the program and says w
                    const auto waits = s.start(next_of(r));
                    r = {};
                }),
-               Catch::Contains("covey: a stream was destroyed while somebody awaits its next()"));
+               Catch::Contains("covey: a stream was destroyed while its next() was being awaited"));
 }
 
 TEST_CASE("long streams and deep chains of streams use no stack", "[task]") {

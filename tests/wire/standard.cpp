@@ -184,12 +184,12 @@ TEST_CASE("values that no encoder writes are refused", "[wire]") {
     CHECK_THAT(refusal<std::vector<yes_no>>("\1\7"s), Catch::Contains("a bool of value 7"));
     CHECK_THAT(refusal<std::optional<int>>("\3\0\0\0\0"s), Catch::Contains("a bool of value 3"));
     CHECK_THAT((refusal<std::variant<int, bool>>("\2\0"s)), Catch::Contains("alternative 2 of a variant that has 2"));
-    CHECK_THAT(refusal<std::set<char>>("\2aa"s), Catch::Contains("comes twice"));
-    CHECK_THAT((refusal<std::map<char, char>>("\2a1a2"s)), Catch::Contains("comes twice"));
-    CHECK_THAT((refusal<std::unordered_map<char, char>>("\2a1a2"s)), Catch::Contains("comes twice"));
+    CHECK_THAT(refusal<std::set<char>>("\2aa"s), Catch::Contains("duplicate key"));
+    CHECK_THAT((refusal<std::map<char, char>>("\2a1a2"s)), Catch::Contains("duplicate key"));
+    CHECK_THAT((refusal<std::unordered_map<char, char>>("\2a1a2"s)), Catch::Contains("duplicate key"));
     CHECK_THAT(refusal<std::vector<bool>>("\3\xff"s), Catch::Contains("beyond the end"));
     CHECK_THAT(refusal<std::monostate>("\1"s), Catch::Contains("none is expected"));
-    CHECK_THAT(refusal<std::string>("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"s), Catch::Contains("does not end"));
+    CHECK_THAT(refusal<std::string>("\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"s), Catch::Contains("unterminated"));
 }
 
 TEST_CASE("a size beyond the bytes that are left is refused in numbers", "[wire]") {

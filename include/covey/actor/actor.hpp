@@ -116,9 +116,8 @@ private:
     template <auto M, class... Args>
     struct check : detail::method_of<decltype(M)> {
         using method = detail::method_of<decltype(M)>;
-        static_assert(std::is_base_of_v<typename method::owner, T>, "covey: this is a method of another class than the actor's");
-        static_assert(method::signature::arity == sizeof...(Args),
-                      "covey: an actor's method is called with another number of arguments than it takes");
+        static_assert(std::is_base_of_v<typename method::owner, T>, "covey: this method does not belong to the actor's class");
+        static_assert(method::signature::arity == sizeof...(Args), "covey: wrong number of arguments for this actor method");
         static constexpr bool fits = method::signature::template accepts<Args...>;  // else the compiler is to say no more than this
         static_assert(method::signature::arity != sizeof...(Args) || fits,
                       "covey: an argument does not convert to the parameter type of the actor's method");
@@ -203,7 +202,7 @@ private:
 
     template <class R>
     static task<R> refers_to_nothing() {
-        throw error(errc::bad_argument, "a handle that refers to no actor: it was default-constructed, released or moved from");
+        throw error(errc::bad_argument, "empty actor handle: it was default-constructed, released or moved from");
         co_await schedule();  // which makes it a coroutine: it throws where it is awaited
     }
     template <auto M>

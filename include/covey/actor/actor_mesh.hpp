@@ -158,8 +158,8 @@ struct mesh_method<T, M, Tells, std::tuple<Ps...>> {
 
     template <class... Args>
     static constexpr bool check() {
-        static_assert(std::is_base_of_v<typename method::owner, T>, "covey: this is a method of another class than the mesh's actors");
-        static_assert(sizeof...(Ps) == sizeof...(Args), "covey: a method is called with another number of arguments than it takes");
+        static_assert(std::is_base_of_v<typename method::owner, T>, "covey: this method does not belong to the class of the mesh's actors");
+        static_assert(sizeof...(Ps) == sizeof...(Args), "covey: wrong number of arguments for this actor method");
         static_assert(method::signature::template accepts<Args...>,
                       "covey: an argument does not convert to the parameter type of the method");
         static_assert(wire::copyable<typename method::values>,
@@ -287,7 +287,7 @@ private:
             task<std::vector<answer>> running = std::apply(begin, args);
             std::vector<answer> answers = co_await std::move(running);
             if (answers.size() != out.size())
-                throw error(errc::bad_message, "a peer answers for other members than it was asked", first.peer);
+                throw error(errc::bad_message, "a peer replied for the wrong members of an actor mesh", first.peer);
             std::move(answers.begin(), answers.end(), out.begin());
             co_return;
         } catch (...) {
@@ -482,7 +482,7 @@ task<actor_mesh<T>> spawn_mesh(N n, Args&&... args) {
 /// errc::bad_argument for a `name`, which would be the same for all. Members that may begin anew are called one by one, wherever they are.
 template <class T, class... Args>
 task<actor_mesh<T>> spawn_mesh(actor_options options, std::uint64_t n, Args&&... args) {
-    static_assert(std::is_class_v<T>, "covey: an actor is an object of a class");
+    static_assert(std::is_class_v<T>, "covey: an actor's type must be a class");
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actors' class has no constructor for these arguments");
     static_assert((wire::copyable<detail::constructor_argument<Args>> && ...), "covey: each actor of a mesh gets a copy of the arguments");

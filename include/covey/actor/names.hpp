@@ -79,7 +79,7 @@ task<actor<T>> get_or_spawn(std::string_view name, Args&&... args) {
 template <class T>
 task<actor<T>> get_actor(std::string key) {
     static_assert(std::is_constructible_v<T, std::string> || std::is_default_constructible_v<T>,
-                  "covey: an actor that is there when it is called is made from its key, or by default");
+                  "covey: get_actor() needs a class that is constructible from its key, or default-constructible");
     std::shared_ptr<detail::named_handle> handle = co_await detail::get_virtual(detail::virtual_maker_of<T>::entry, std::move(key));
     co_return actor<T>(std::move(handle));
 }

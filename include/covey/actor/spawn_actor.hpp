@@ -123,7 +123,7 @@ task<actor<T>> spawn_any(const actor_options& options, std::tuple<Args...> args)
 template <class T, class... Args>
     requires(!detail::begins_with_options<Args...>)
 task<actor<T>> spawn_actor(Args&&... args) {
-    static_assert(std::is_class_v<T>, "covey: an actor is an object of a class");
+    static_assert(std::is_class_v<T>, "covey: an actor's type must be a class");
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
     static_assert(detail::are_not_braced<Args...>());

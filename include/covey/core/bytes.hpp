@@ -16,7 +16,7 @@
 
 namespace covey {
 
-static_assert(std::endian::native == std::endian::little, "covey's wire is little-endian and so must the machine be");
+static_assert(std::endian::native == std::endian::little, "covey requires a little-endian machine");
 
 /// Bytes that lie somewhere else, to be read.
 using bytes_view = std::span<const std::byte>;
@@ -178,7 +178,7 @@ public:
                 return value;
             }
         }
-        throw error(errc::bad_message, "a variable-length number does not end");
+        throw error(errc::bad_message, "unterminated variable-length integer");
     }
     /// The next n bytes, where they lie.
     bytes_view raw(std::size_t n) {
@@ -193,7 +193,7 @@ public:
     std::string_view text(std::size_t limit) {
         const std::uint64_t n = varint();
         if (n > limit) {
-            throw error(errc::bad_message, detail::concat({"a text of ", n, " bytes where at most ", limit, " may stand"}));
+            throw error(errc::bad_message, detail::concat({"a string of ", n, " bytes exceeds the limit of ", limit, " bytes"}));
         }
         return as_text(raw(static_cast<std::size_t>(n)));
     }

@@ -129,8 +129,7 @@ private:
     }
     template <class T>
     static detail::elements elements_of(std::span<T> s) noexcept {
-        static_assert(std::is_trivially_copyable_v<T> && alignof(T) <= 16,
-                      "covey: ranks exchange elements that can be copied byte by byte");
+        static_assert(std::is_trivially_copyable_v<T> && alignof(T) <= 16, "covey: collectives need trivially copyable elements");
         return {reinterpret_cast<std::byte*>(s.data()), s.size(), sizeof(T)};
     }
     std::size_t check_rank(std::size_t rank) const {
@@ -140,7 +139,8 @@ private:
     using ring = task<void>(detail::group_state&, detail::place_in_line, detail::operation, detail::elements, detail::combination);
     template <class T, class Reduction>
     task<void> reduce(detail::collective what, ring* run, std::span<T> all, Reduction how) const {
-        static_assert(std::is_invocable_r_v<T, const Reduction&, const T&, const T&>, "covey: a reduction makes one element of two");
+        static_assert(std::is_invocable_r_v<T, const Reduction&, const T&, const T&>,
+                      "covey: a reduction must be callable as T(const T&, const T&)");
         const detail::operation of = detail::operation_on<T, Reduction>(what, all.size());
         return m_state->run(of, reduce_with(m_state, m_state->next_collective(), of, run, all, std::move(how)));
     }

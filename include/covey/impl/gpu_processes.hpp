@@ -51,9 +51,8 @@ inline gpu_shares share_gpus(peer_config& config) {
     if (!std::exchange(config.gpu_processes, false) || config.gpus == 0) return all;
     all.devices = machine_gpus();
     if (all.devices.size() < config.gpus) {
-        throw error(errc::bad_argument,
-                    concat({"processes are wanted for ", config.gpus, " GPUs, and this process sees ", all.devices.size(),
-                            "; CUDA_VISIBLE_DEVICES says which there are, and COVEY_GPUS how many of them are offered"}));
+        throw error(errc::bad_argument, concat({"GPU processes were requested for ", config.gpus, " GPUs, and this process sees ",
+                                                all.devices.size(), "; check CUDA_VISIBLE_DEVICES and COVEY_GPUS"}));
     }
     all.devices.resize(config.gpus);
     config.gpus = 0;
@@ -160,8 +159,8 @@ private:
             if (is_over()) return;
             const duration pause = pauses.next(clock::now() - began);
             const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(pause).count();
-            m_self.env().log(log_level::warning, concat({"GPU ", device, ": ", how, "; it is started again",
-                                                         ms == 0 ? std::string() : concat({" in ", ms, " ms"})}));
+            m_self.env().log(log_level::warning,
+                             concat({"GPU ", device, ": ", how, "; restarting it", ms == 0 ? std::string() : concat({" in ", ms, " ms"})}));
             if (m_news.wait_for(lock, pause, [this] { return is_over(); })) return;
         }
     }
@@ -194,8 +193,7 @@ private:
         const ssize_t n = ::read(told.get(), why, sizeof why);
         if (n > 0) return concat({std::string_view(why, static_cast<std::size_t>(n)), "; its process (", pid, ") has ended"});
         if (!is_known)
-            return concat(
-                {"its process (", pid, ") has ended; how is known to who has waited for it, which this program should leave to covey"});
+            return concat({"its process (", pid, ") has ended with unknown status; the program must not wait for covey's child processes"});
         has_exited = WIFEXITED(status);
         return concat({"its process (", pid, ") was ended by ", describe_status(status)});
     }

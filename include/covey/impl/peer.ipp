@@ -35,7 +35,7 @@ COVEY_INLINE peer::~peer() {
     if (m_state->owned) {
         leave();
         while (!drain(std::chrono::seconds(5))) {
-            m_state->env.log(log_level::warning, "a peer waits for functions it serves, which were asked to stop and have not");
+            m_state->env.log(log_level::warning, "shutdown is waiting for running functions that ignore their stop request");
         }
     } else {
         close();
@@ -119,7 +119,7 @@ COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, duration limit) {
         timed_out = true;
     }
     if (timed_out) {
-        throw error(errc::timed_out, detail::concat({members().size(), " of ", n, " members were there after ",
+        throw error(errc::timed_out, detail::concat({members().size(), " of ", n, " members had joined after ",
                                                      std::chrono::duration_cast<std::chrono::milliseconds>(limit).count(), " ms"}));
     }
 }

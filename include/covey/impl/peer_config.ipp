@@ -30,21 +30,21 @@ inline std::vector<std::string> split_list(const char* text) {
 inline member_role parse_role(std::string_view text) {
     if (text == "main") return member_role::main;
     if (text == "serve") return member_role::serve;
-    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is no role of a peer: main or serve"}));
+    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid peer role: use main or serve"}));
 }
 
 inline std::uint64_t parse_count(std::string_view text, std::string_view of_what, std::uint64_t least, std::uint64_t most) {
     std::uint64_t n = 0;
     const auto [end, bad] = std::from_chars(text.data(), text.data() + text.size(), n);
     if (text.empty() || bad != std::errc{} || end != text.data() + text.size() || n < least || n > most) {
-        throw error(errc::bad_argument, detail::concat({"\"", text, "\" is no number of ", of_what, ": ", least, " to ", most}));
+        throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid number of ", of_what, ": ", least, " to ", most}));
     }
     return n;
 }
 
 inline bool parse_switch(std::string_view text, const char* of_what) {
     if (text == "1" || text == "0") return text == "1";
-    throw error(errc::bad_argument, detail::concat({"\"", text, "\" says nothing about ", of_what, ": 1 is on, 0 is off"}));
+    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid setting for ", of_what, ": 1 is on, 0 is off"}));
 }
 inline unsigned parse_threads(std::string_view text) { return static_cast<unsigned>(parse_count(text, "threads", 1, 4096)); }
 inline std::uint16_t parse_gpus(std::string_view text) { return static_cast<std::uint16_t>(parse_count(text, "GPUs", 0, 65535)); }
@@ -75,7 +75,7 @@ COVEY_INLINE peer_config peer_config::from_environment() {
     }
     const char* const gpus = std::getenv("COVEY_GPUS");
     c.gpus = gpus != nullptr ? detail::parse_gpus(gpus) : static_cast<std::uint16_t>(machine_gpus().size());
-    if (const char* text = std::getenv("COVEY_GPU_PROCESSES")) c.gpu_processes = detail::parse_switch(text, "processes for GPUs");
+    if (const char* text = std::getenv("COVEY_GPU_PROCESSES")) c.gpu_processes = detail::parse_switch(text, "GPU processes");
     const char* const memory = std::getenv("COVEY_MEMORY_MIB");
     c.memory_mib = memory != nullptr ? detail::parse_memory(memory) : machine_memory_mib();
     if (const char* text = std::getenv("COVEY_PROFILE")) c.profile = text;
@@ -90,7 +90,7 @@ namespace detail {
 inline std::pair<std::string, std::string_view> parse_assignment(std::string_view text, const char* of_what) {
     const std::size_t equals = text.find('=');
     if (equals == std::string_view::npos || equals == 0)
-        throw error(errc::bad_argument, detail::concat({"\"", text, "\" is no ", of_what}));
+        throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid ", of_what}));
     return {std::string(text.substr(0, equals)), text.substr(equals + 1)};
 }
 
@@ -118,7 +118,7 @@ COVEY_INLINE void peer_config::add_resource(std::string_view text) {
 COVEY_INLINE mesh::config peer_config::membership_numbers(const endpoint& bound) const {
     if (membership && !profile.empty()) {
         throw error(errc::bad_argument,
-                    detail::concat({"the membership was given a profile, \"", profile, "\", and all numbers as well; give one"}));
+                    detail::concat({"peer_config has both a profile, \"", profile, "\", and a full membership config; set only one"}));
     }
     mesh::config numbers = membership            ? *membership
                            : !profile.empty()    ? mesh::profile::named(profile)

@@ -62,10 +62,9 @@ struct peer::state final : net::link_events {
     void open() {
         // What can be wrong with the configuration is looked at before anything runs.
         if (config.gpu_processes) {
-            throw error(
-                errc::bad_argument,
-                "gpu_processes (COVEY_GPU_PROCESSES) is for programs that call covey::run, which starts the program once more for each "
-                "GPU; a peer that is made in another way offers its GPUs itself: leave it out");
+            throw error(errc::bad_argument,
+                        "gpu_processes (COVEY_GPU_PROCESSES) requires covey::run, which starts one process per GPU; turn it off for an "
+                        "embedded peer");
         }
         const endpoint wanted = env.resolve(config.bind).front();
         const mesh::seed_list written_well(config.join);
@@ -172,16 +171,15 @@ struct peer::state final : net::link_events {
         if (own->name().role != net::link_role::peer) {
             if (config.role == member_role::serve) {
                 throw error(errc::bad_argument,
-                            detail::concat({"the certificate in ", files.certificate, " is that of ", to_string(own->name()),
+                            detail::concat({"the certificate in ", files.certificate, " belongs to ", to_string(own->name()),
                                             ", which may call but not serve; make one for covey:peer/..."}));
             }
             config.role = member_role::observer;
         }
         if (!has_key && config.role != member_role::observer) {
-            throw error(
-                errc::auth_failed,
-                "a member needs the cluster key beside its certificate, for the datagrams of the membership; make one with `peerd keygen "
-                "cluster.key` and give it to every member (--covey-key-file, COVEY_KEY_FILE or peer_config::key_file)");
+            throw error(errc::auth_failed,
+                        "a member needs the cluster key as well as its certificate, to encrypt gossip; make one with `peerd keygen "
+                        "cluster.key` and give it to every member (--covey-key-file, COVEY_KEY_FILE or peer_config::key_file)");
         }
         return own;
     }
@@ -192,10 +190,10 @@ struct peer::state final : net::link_events {
         const std::size_t bytes = mesh::encoded_bytes_at_most(what), most = mesh::description::encoded_bytes_max;
         if (bytes > most) {
             throw error(errc::bad_argument, detail::concat({"the name, labels and resources of this peer take up to ", bytes, " of the ",
-                                                            most, " bytes that it can tell others; shorten them by ", bytes - most}));
+                                                            most, " bytes allowed; shorten them by ", bytes - most}));
         }
         if (const char* why = mesh::fault(what))
-            throw error(errc::bad_argument, detail::concat({"what this peer says about itself: ", why}));
+            throw error(errc::bad_argument, detail::concat({"invalid peer name, label or resource: ", why}));
     }
 
     // ---- links
@@ -228,7 +226,7 @@ struct peer::state final : net::link_events {
         byte_buffer answer;
         if (!mesh::is_key_message(body) && !mesh::is_view_message(body)) answer = membership->answer_onlooker(body);
         if (answer.empty() && (closing.load(std::memory_order_acquire) || membership->has_left())) return;
-        if (answer.empty()) throw error(errc::auth_failed, "a message of a member, from a peer that may only call by its certificate");
+        if (answer.empty()) throw error(errc::auth_failed, "a membership message from a peer whose certificate says it may only call");
         wire::frame_header h;
         h.kind = wire::frame_kind::mesh;
         try {
@@ -289,7 +287,7 @@ struct peer::state final : net::link_events {
             // The others dropped theirs when they heard of our death. After a cut nothing has told us so: a call would go out on one
             // that is dead, and be lost.
             for (const std::shared_ptr<net::link>& l : links->links())
-                l->abort(errc::link_lost, "this peer had been declared dead and begins a new life");
+                l->abort(errc::link_lost, "this peer was declared dead and is rejoining");
             for (const member& other : membership->members()->members) links->heard_of(other.address());
         } else if (event.kind == what::joined || event.kind == what::rejoined || event.kind == what::alive_again) {
             links->heard_of(m.address());

@@ -23,7 +23,8 @@ class signal_watch {
 public:
     /// Before there is a peer, for others may give it something as soon as it is there. A signal waits for begin(), a second one ends the process.
     signal_watch() {
-        if (pipe2(m_pipe, O_CLOEXEC) != 0) throw error(errc::overloaded, detail::concat({"no pipe for signals: ", std::strerror(errno)}));
+        if (pipe2(m_pipe, O_CLOEXEC) != 0)
+            throw error(errc::overloaded, detail::concat({"cannot create the signal pipe: ", std::strerror(errno)}));
         write_end() = m_pipe[1];
         stage() = early;
         struct sigaction action{};
@@ -95,23 +96,23 @@ private:
 };
 
 inline constexpr const char* flags_help =
-    "  --covey-bind A:P          where to listen (default 127.0.0.1:0); other than loopback needs a key\n"
-    "  --covey-join A:P[,A:P…]   members to ask for the others\n"
+    "  --covey-bind A:P          listen address (default 127.0.0.1:0); non-loopback needs a key\n"
+    "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join\n"
     "  --covey-key-file FILE     the cluster key (peerd keygen FILE)\n"
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
-    "                            certificates for links, beside the key or instead of it (peerd certs)\n"
+    "                            authenticate links with certificates (peerd certs)\n"
     "  --covey-cluster NAME      peers of other clusters are refused (default covey)\n"
-    "  --covey-name NAME         for people\n"
+    "  --covey-name NAME         display name\n"
     "  --covey-threads N         worker threads\n"
-    "  --covey-busy-poll         workers never sleep: quicker answers, for whole CPUs\n"
-    "  --covey-label NAME=VALUE  a label that others choose by; may be repeated\n"
-    "  --covey-resource NAME=N   how many of something this peer has; may be repeated\n"
-    "  --covey-gpus N            how many GPUs it offers\n"
-    "  --covey-gpu-processes     each in a process of its own, which ends and begins anew when its GPU fails\n"
-    "  --covey-memory-mib N      how much memory it offers\n"
-    "  --covey-profile NAME      numbers of the membership: local, lan or wan (default: local on loopback, else lan)\n"
-    "  --covey-membership S=V    a single one, as probe_interval=200ms; may be repeated (peerd settings lists them)\n"
-    "  --covey-serve             serve the main peer of the job instead of being it\n";
+    "  --covey-busy-poll         workers never sleep: lower latency, one full CPU each\n"
+    "  --covey-label NAME=VALUE  placement label; may be repeated\n"
+    "  --covey-resource NAME=N   custom resource and its count; may be repeated\n"
+    "  --covey-gpus N            GPUs to offer\n"
+    "  --covey-gpu-processes     one process per GPU, restarted when its GPU fails\n"
+    "  --covey-memory-mib N      memory to offer\n"
+    "  --covey-profile NAME      membership timing: local, lan or wan (default: local on loopback, else lan)\n"
+    "  --covey-membership S=V    one setting, e.g. probe_interval=200ms; may be repeated (see peerd settings)\n"
+    "  --covey-serve             serve calls instead of running the main coroutine\n";
 
 /// Takes the library's flags out of the arguments.
 inline peer_config parse_program_arguments(int argc, char** argv) {
@@ -149,7 +150,7 @@ inline peer_config parse_program_arguments(int argc, char** argv) {
             "--covey-authority-file", "--covey-cluster", "--covey-name",       "--covey-threads",          "--covey-label",
             "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
-        if (!known) throw error(errc::bad_argument, detail::concat({"unknown flag ", flag, "; there are\n", flags_help}));
+        if (!known) throw error(errc::bad_argument, detail::concat({"unknown flag ", flag, "; valid flags:\n", flags_help}));
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
@@ -232,7 +233,7 @@ inline task<int> serve_job(peer& self) {
             }
         }
         if (over) {
-            self.env().log(log_level::error, detail::concat({"the main peer ", now->name(), " is lost, and the job with it"}));
+            self.env().log(log_level::error, detail::concat({"the main peer ", now->name(), " is lost; ending the job"}));
             co_return 1;
         }
     }
@@ -274,7 +275,7 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
     } catch (const error& e) {
         if (e.code() != errc::timed_out) throw;
         self.env().log(log_level::warning, detail::concat({"starting with fewer peers than asked for: ", self.members().size(),
-                                                           " members are there after 30 s, processes for GPUs among them"}));
+                                                           " members (including GPU processes) joined within 30 s"}));
     }
     co_return co_await main_task(self);
 }
@@ -314,7 +315,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             std::fprintf(stderr, "%s: %s\n", name, e.what());
             code = 1;
         } catch (...) {
-            std::fprintf(stderr, "%s: the main coroutine ended with an exception that is no std::exception\n", name);
+            std::fprintf(stderr, "%s: the main coroutine threw an exception not derived from std::exception\n", name);
             code = 1;
         }
         const bool has_gpu_failed = parent && gpu_has_failed().is_set();

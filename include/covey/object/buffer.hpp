@@ -27,7 +27,7 @@ block_with_pages take_block(std::size_t bytes);
 /// A range of elements in one piece, in the memory of this process's objects: others of this machine can be shown it as it is. Owned by one; movable.
 template <class T>
 class buffer {
-    static_assert(std::is_trivially_copyable_v<T> && !std::is_const_v<T>, "covey: a buffer holds elements that can be copied byte by byte");
+    static_assert(std::is_trivially_copyable_v<T> && !std::is_const_v<T>, "covey: a buffer needs trivially copyable, non-const elements");
 
 public:
     using value_type = T;
@@ -72,8 +72,7 @@ private:
 /// errc::out_of_memory where there is none either, or the machine has no memory.
 template <class T>
 buffer<T> allocate(std::size_t count) {
-    if (count > static_cast<std::size_t>(-1) / 2 / sizeof(T))
-        throw error(errc::out_of_memory, "more elements than any machine has room for");
+    if (count > static_cast<std::size_t>(-1) / 2 / sizeof(T)) throw error(errc::out_of_memory, "allocate: the element count is too large");
     return {detail::take_block(count * sizeof(T)), count};
 }
 

@@ -70,8 +70,7 @@ public:
 private:
     detail::object_id id() const noexcept { return m_state != nullptr ? detail::id_of(*m_state) : detail::object_id{}; }
     const std::shared_ptr<detail::object_state>& check() const {
-        if (m_state == nullptr)
-            throw error(errc::bad_argument, "a handle that refers to no object: it was default-constructed, released or moved from");
+        if (m_state == nullptr) throw error(errc::bad_argument, "empty object handle: it was default-constructed, released or moved from");
         return m_state;
     }
     static task<object_view<T>> get(std::shared_ptr<detail::object_state> state) {
@@ -81,8 +80,8 @@ private:
     static task<std::size_t> get_into(std::shared_ptr<detail::object_state> state, std::span<typename detail::object_form<T>::element> to) {
         const object_view<T> from = co_await get(std::move(state));
         if (from->size() > to.size()) {
-            throw error(errc::bad_argument,
-                        "an object of " + std::to_string(from->size()) + " elements, and room for " + std::to_string(to.size()));
+            throw error(errc::bad_argument, "get_into: the object has " + std::to_string(from->size()) + " elements, the destination " +
+                                                std::to_string(to.size()));
         }
         std::copy(from->begin(), from->end(), to.begin());
         co_return from->size();

@@ -26,7 +26,7 @@ auto remote_object(call_options options, const F& f, Args&&... args) {
     using target = detail::call_target<putting, Args...>;
     using values = typename target::signature::values;
     static_assert(std::tuple_size_v<values> == sizeof...(Args),
-                  "covey: remote_object() is called with another number of arguments than the function takes");
+                  "covey: remote_object() is called with the wrong number of arguments for this function");
     static_assert(detail::are_not_braced<Args...>());
     if constexpr (!target::signature::reads_stream) {
         if (options.idempotent) {

@@ -34,8 +34,7 @@ template <class T>
 class channel {
     static_assert(std::is_object_v<T> && std::is_same_v<T, std::remove_cv_t<T>>, "a channel carries objects: no references, no const");
     static_assert(std::is_nothrow_move_constructible_v<T> && std::is_nothrow_destructible_v<T>,
-                  "a channel carries types whose move constructor does not throw, for values change hands under a lock; "
-                  "wrap this one in a std::unique_ptr");
+                  "a channel needs a nothrow move constructible type; wrap this one in a std::unique_ptr");
 
     struct sending : detail::waiter {
         explicit sending(T* value) noexcept : m_value(value) {}

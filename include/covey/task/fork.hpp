@@ -25,7 +25,7 @@ public:
     forked& operator=(const forked&) = delete;
     ~forked() {
         if (!m_joined) {
-            std::fputs("covey: a forked task was left alone; co_await its join() before it is destroyed\n", stderr);
+            std::fputs("covey: a forked task was not joined; co_await its join() before it is destroyed\n", stderr);
             std::abort();
         }
     }

@@ -90,7 +90,7 @@ private:
 };
 
 [[noreturn]] COVEY_NOINLINE inline void stream_destroyed_while_running() noexcept {
-    std::fputs("covey: a stream was destroyed while somebody awaits its next(); end that await first\n", stderr);
+    std::fputs("covey: a stream was destroyed while its next() was being awaited; finish that await first\n", stderr);
     std::abort();
 }
 
@@ -139,7 +139,8 @@ public:
 
         bool await_ready() const {
             if (!m_body) return true;
-            if (m_body.promise().running()) throw error(errc::bad_argument, "next() of a stream whose last next() is still awaited");
+            if (m_body.promise().running())
+                throw error(errc::bad_argument, "stream::next() was called while the previous next() is still pending");
             return m_body.promise().ended();
         }
         template <class Promise>

@@ -73,7 +73,7 @@ detail::when_any_awaiter<Ts...> when_any(task<Ts>... tasks) noexcept {
 /// The same for any number of tasks of one type: {index, value}. Throws errc::bad_argument for none.
 template <class T>
 detail::when_any_vector_awaiter<T> when_any(std::vector<task<T>> tasks) {
-    if (tasks.empty()) throw error(errc::bad_argument, "when_any of no tasks would never end");
+    if (tasks.empty()) throw error(errc::bad_argument, "when_any needs at least one task");
     return detail::when_any_vector_awaiter<T>(std::move(tasks));
 }
 

@@ -58,7 +58,7 @@ inline constexpr bool is_base_wrapper = is_a<T, cereal::base_class> || is_a<T, c
 template <class T>
 consteval void refuse_what_cannot_travel() {
     static_assert(!std::is_pointer_v<T> && !std::is_member_pointer_v<T> && !std::is_null_pointer_v<T>,
-                  "covey: a raw pointer means nothing to another peer: send the value it points to");
+                  "covey: a raw pointer is invalid on another peer: send the value it points to");
     static_assert(!is_a<T, std::shared_ptr> && !is_a<T, std::weak_ptr>,
                   "covey: a shared_ptr cannot be sent: sharing ends at the edge of a process; send the value, or use unique_ptr");
     static_assert(!is_a<T, std::unique_ptr> || has_layout<T>,
@@ -136,7 +136,8 @@ public:
         const std::size_t before = written();
         for (const auto& element : range) one(element);
         if (written() - before < n) {
-            throw error(errc::bad_argument, "elements that write no bytes cannot be counted by the reader: let them write at least one");
+            throw error(errc::bad_argument,
+                        "cannot serialize a container whose elements write no bytes: write at least one byte per element");
         }
     }
     template <class T>

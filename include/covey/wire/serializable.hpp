@@ -100,7 +100,7 @@ inline constexpr bool copyable = detail::find_copyable<T>();
 /// Does not compile, and says why, unless T is serializable.
 template <class T>
 consteval void require_serializable() {
-    static_assert(!std::is_reference_v<T> && !std::is_const_v<T>, "covey: only whole values travel between peers: no reference, no const");
+    static_assert(!std::is_reference_v<T> && !std::is_const_v<T>, "covey: a serialized type must not be a reference or const");
     static_assert(!std::is_array_v<T>, "covey: an array cannot be passed by value: use std::array, or std::string for a literal");
     detail::refuse_what_cannot_travel<T>();
     static_assert(serializable<T>,

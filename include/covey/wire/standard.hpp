@@ -116,7 +116,7 @@ struct associative_layout {
             } else {
                 c.emplace_hint(c.end(), std::move(k));
             }
-            if (Unique && c.size() != i + 1) throw error(errc::bad_message, "a key of a map or set comes twice");
+            if (Unique && c.size() != i + 1) throw error(errc::bad_message, "duplicate key in a map or set");
         }
     }
 };

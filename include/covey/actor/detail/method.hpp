@@ -106,8 +106,7 @@ struct method_parts {
     using result = typename signature::result;
     using values = typename signature::values;
     static_assert(!signature::gives_stream && !signature::reads_stream,
-                  "covey: a method of an actor has a stream as a parameter or as its result: it would have its turn for as long as "
-                  "somebody reads that");
+                  "covey: an actor method cannot take or return a stream, which would block the actor while it is open: use batches");
 
     template <class Actor, auto M>
     static constexpr bool is_const =

@@ -44,17 +44,17 @@ COVEY_INLINE std::uint32_t actor_call::links_lost() {
 
 COVEY_INLINE void actor_call::arrive(std::uint32_t links_lost) {
     call_service* const calls = call_service::receiving();
-    if (calls == nullptr) throw error(errc::no_peer, "a call of an actor is read where no peer runs");
+    if (calls == nullptr) throw error(errc::no_peer, "an actor call was deserialized outside a peer");
     if (is_named()) {
-        if (m_extra == nullptr) throw error(errc::bad_message, "a call of no actor");
+        if (m_extra == nullptr) throw error(errc::bad_message, "an actor call names no actor");
         return;
     }
     const auto refuse = [&](errc code, const std::string& why) { m_refusal = std::make_unique<const refusal>(code, why, calls->self()); };
     std::shared_ptr<actor_state> to = actors_of(*calls)->find(m_number);
     if (to == nullptr)
-        return refuse(errc::actor_lost, concat({"actor ", m_number, " of peer ", to_string(calls->self()), " is not there (any more)"}));
-    if (!all_at(to->home()).is_in_time(links_lost))
-        return refuse(errc::link_lost, "a call of an actor came over a lost link after later ones");
+        return refuse(errc::actor_lost,
+                      concat({"actor ", m_number, " of peer ", to_string(calls->self()), " does not exist or has ended"}));
+    if (!all_at(to->home()).is_in_time(links_lost)) return refuse(errc::link_lost, "an actor call arrived out of order over a lost link");
     m_place = to->enter_call();
     m_actor = std::move(to);
 }
@@ -97,7 +97,7 @@ COVEY_INLINE task<void> actor_call::wait() {
 COVEY_INLINE actor_state& actor_call::begin(const std::type_info& type) {
     if (m_refusal != nullptr) throw refusal(*m_refusal);
     if (m_actor->type() != type)
-        throw refusal(errc::bad_message, concat({"a call of an actor of another type than ", m_actor->name()}), m_actor->home().self());
+        throw refusal(errc::bad_message, concat({"the handle's type does not match the actor ", m_actor->name()}), m_actor->home().self());
     m_has_begun = true;
     return *m_actor;
 }

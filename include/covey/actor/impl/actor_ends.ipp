@@ -23,7 +23,7 @@ inline task<void> serve_stop(std::uint64_t number) {
 }
 
 COVEY_INLINE task<void> stop_there(std::shared_ptr<object_state> a) {
-    if (a == nullptr) throw error(errc::bad_argument, "a handle that refers to no actor is asked to stop it");
+    if (a == nullptr) throw error(errc::bad_argument, "stop() on an empty actor handle");
     co_await remote(on(a->id().owner), fn<serve_stop>, a->id().number);
 }
 
@@ -42,7 +42,7 @@ inline task<actor_end> serve_terminated(std::uint64_t number) {
 }
 
 COVEY_INLINE task<actor_end> terminated_there(std::shared_ptr<object_state> a) {
-    if (a == nullptr) throw error(errc::bad_argument, "a handle that refers to no actor waits for its end");
+    if (a == nullptr) throw error(errc::bad_argument, "terminated() on an empty actor handle");
     const peer_id home = a->id().owner;
     const call_service& calls = calls_of(co_await get_context());
     for (int attempt = 1;; ++attempt) {

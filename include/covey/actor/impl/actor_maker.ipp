@@ -13,7 +13,7 @@ COVEY_INLINE const actor_maker& actor_maker::find(std::string_view name) {
     for (const actor_maker* each = first; each != nullptr; each = each->m_next) {
         if (each->name == name) return *each;
     }
-    throw error(errc::build_mismatch, concat({"this program cannot make an actor by ", name}));
+    throw error(errc::build_mismatch, concat({"this program has no actor constructor ", name}));
 }
 
 COVEY_INLINE std::string actor_maker::virtual_name(std::string_view key) const { return concat({"@", fnv1a(name), "/", key}); }
@@ -33,13 +33,14 @@ COVEY_INLINE actor_plan actor_maker::find_virtual(std::string_view name) {
         plan.has_given_name = true;
         return plan;
     }
-    throw error(errc::build_mismatch, concat({"this program cannot make the actor \"", name, "\""}));
+    throw error(errc::build_mismatch, concat({"this program cannot construct the actor \"", name, "\""}));
 }
 
 COVEY_INLINE void throw_keeps_handles(const std::type_info& type) {
-    throw error(errc::bad_argument, concat({demangle(type.name()),
-                                            " is to be kept, and refers to an object or to an actor without a name, "
-                                            "which end with their peer"}));
+    throw error(
+        errc::bad_argument,
+        concat({demangle(type.name()),
+                " must survive its peer, but holds a handle to an object or an unnamed actor; store the value or use a named actor"}));
 }
 
 }  // namespace covey::detail

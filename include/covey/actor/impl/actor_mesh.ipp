@@ -30,14 +30,13 @@ COVEY_INLINE member_failure caught_member_failure(peer_id self) {
 }
 
 COVEY_INLINE member_failure no_such_member() {
-    return {static_cast<std::uint16_t>(errc::actor_lost), {}, "this member of the mesh has ended, or its handle refers to nothing", {}};
+    return {static_cast<std::uint16_t>(errc::actor_lost), {}, "this actor of the mesh has ended, or its handle is empty", {}};
 }
 
 COVEY_INLINE member_failure lost_behind(const member_failure& why, peer_id lost) {
     const auto is = [&](errc code) { return why.code == static_cast<std::uint16_t>(code); };
     if (!is(errc::peer_lost) && !is(errc::link_lost)) return why;
-    const std::string text =
-        concat({"peer ", to_string(lost), ", which was to pass the call on, was lost; the method may have run: ", why.text});
+    const std::string text = concat({"peer ", to_string(lost), " was lost while forwarding the call; the method may have run: ", why.text});
     return {static_cast<std::uint16_t>(errc::peer_lost), {}, text, lost};
 }
 
@@ -132,7 +131,7 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> find_members_here(call_se
 
 COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const actor_options& options, std::uint64_t n) {
     if (!options.name.empty())
-        throw error(errc::bad_argument, "spawn_mesh: many actors cannot have one name: leave it out, and send the mesh to who needs it");
+        throw error(errc::bad_argument, "spawn_mesh: actors cannot share a name; remove `name` and pass the mesh handle instead");
     if (n > mesh_actors_max)
         throw error(errc::bad_argument, concat({"spawn_mesh: ", n, " actors; a mesh has ", mesh_actors_max, " at most"}));
 
@@ -191,7 +190,7 @@ COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const acto
 }
 
 COVEY_INLINE void rethrow_for_member_made(std::uint32_t place, std::uint32_t of) {
-    const std::string which = concat({"actor ", place, " of ", of, " of a mesh could not be made: "});
+    const std::string which = concat({"actor ", place, " of ", of, " of a mesh could not be constructed: "});
     try {
         throw;
     } catch (const stopped&) {
@@ -208,7 +207,7 @@ COVEY_INLINE void rethrow_for_member_made(std::uint32_t place, std::uint32_t of)
 }
 
 COVEY_INLINE void throw_no_such_slice(std::size_t first, std::size_t n, std::size_t size) {
-    throw error(errc::bad_argument, concat({"a mesh of ", size, " actors has none such: ", n, " from ", first, " on"}));
+    throw error(errc::bad_argument, concat({"out of range for a mesh of ", size, " actors: count ", n, " at index ", first, ""}));
 }
 
 }  // namespace covey::detail

@@ -200,7 +200,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
             chain = concat({m.name, " calls ", chain});
             if (m.actor == reinterpret_cast<std::uintptr_t>(this) && m.peer == m_home->self()) break;
         }
-        const std::string why = concat({chain, ", which does one thing at a time: let one of them tell instead"});
+        const std::string why = concat({chain, ", which runs one method at a time: use tell() for one of these calls"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());
     }
     co_await place->wait();
@@ -223,7 +223,8 @@ COVEY_INLINE task<void> actor_state::wait_for_room() {
     if (refuses()) throw_full();
     const task_context& context = co_await get_context();
     if (is_waited_for_by(context.turn)) {
-        const std::string why = concat({name(), " tells itself more than its mailbox takes, and would wait for itself"});
+        const std::string why =
+            concat({name(), " would deadlock: it calls tell() on itself with a full mailbox; raise actor_options::mailbox"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());
     }
     co_await room().acquire();
@@ -264,7 +265,7 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
 COVEY_INLINE void actor_state::told_failed() const noexcept {
     call_service* const calls = m_home->calls();
     if (calls == nullptr) return;
-    calls->records().told.add(calls->env(), "somebody", concat({"a method of ", demangle(m_type.name())}), current_exception_type(),
+    calls->records().told.add(calls->env(), "a caller", concat({"a method of ", demangle(m_type.name())}), current_exception_type(),
                               current_exception_text());
 }
 
@@ -272,7 +273,7 @@ COVEY_INLINE void failed_at_end(call_service& calls, const std::type_info& type)
     try {
         throw;
     } catch (const std::exception& e) {
-        calls.records().told.add(calls.env(), "the end of its last handle", demangle(type.name()), current_exception_type(), e.what());
+        calls.records().told.add(calls.env(), "the release of the last handle", demangle(type.name()), current_exception_type(), e.what());
     } catch (...) {
         // It was stopped, or has nothing to say.
     }

@@ -17,7 +17,7 @@ COVEY_INLINE deliveries::conversation& deliveries::find(const delivery_number& c
     if (m_all.size() >= senders_max) {
         const auto is_before = [](const auto& a, const auto& b) { return a.second.heard < b.second.heard; };
         const auto oldest = std::min_element(m_all.begin(), m_all.end(), is_before);
-        if (!is_idle(oldest->second)) throw error(errc::overloaded, "an actor is called by more peers at a time than it can tell apart");
+        if (!is_idle(oldest->second)) throw error(errc::overloaded, "too many peers are calling this actor at once; retry later");
         m_all.erase(oldest);
     }
     // One that was forgotten has answers to all that it does not name here.

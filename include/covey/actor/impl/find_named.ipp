@@ -52,7 +52,7 @@ COVEY_INLINE task<std::vector<name_info>> names_at(peer_id id) {
 
 COVEY_INLINE stream<name_event> name_events() {
     const task_context* const running = detail::running_context();
-    if (running == nullptr) throw error(errc::no_peer, "name_events() is called where no coroutine of a peer runs");
+    if (running == nullptr) throw error(errc::no_peer, "name_events() must be called from a coroutine running on a peer");
     const std::shared_ptr<detail::names>& all = detail::names::of(detail::calls_of(*running));
     return detail::names::follow(all, all->log().end());
 }

@@ -242,7 +242,8 @@ COVEY_INLINE task<void> lease_claim::wait_for_holder(std::shared_ptr<lease_claim
 COVEY_INLINE task<void> lease_claim::take(std::shared_ptr<lease_claim> self) {
     call_service& calls = calls_of(co_await get_context());
     for (int failures = 0;;) {
-        if (!self->ask()) throw error(errc::shut_down, concat({"no lease \"", self->m_name, "\": this peer has left the mesh"}));
+        if (!self->ask())
+            throw error(errc::shut_down, concat({"cannot acquire the lease \"", self->m_name, "\": this peer has left the mesh"}));
         static_cast<void>(co_await happens_within(self->m_decided, self->patience()));
         lease_vote refusal;
         std::size_t refused_by = 0;
@@ -258,8 +259,8 @@ COVEY_INLINE task<void> lease_claim::take(std::shared_ptr<lease_claim> self) {
         }
         if (refusal.is == lease_vote::answer::other_voters) {
             throw error(errc::bad_argument,
-                        concat({"peer ", to_string(refusal.holder), " has the lease \"", self->m_name,
-                                "\" by other voters than these: all who want it must name the same ones"}),
+                        concat({"peer ", to_string(refusal.holder), " holds the lease \"", self->m_name,
+                                "\" with other voters: all candidates must name the same voters"}),
                         refusal.holder);
         }
         if (refusal.is == lease_vote::answer::held) {
@@ -311,21 +312,22 @@ COVEY_INLINE task<void> lease_claim::give_back(std::shared_ptr<lease_claim> self
 
 COVEY_INLINE std::string lease_claim::hindrance() const {
     const std::lock_guard lock(m_desk->mutex);
-    if (m_held_by) return concat({"peer ", to_string(m_held_by), " has it"});
+    if (m_held_by) return concat({"peer ", to_string(m_held_by), " holds it"});
     const std::string needed =
-        concat({"it takes the votes of ", m_voters.size() / 2 + 1, " of its ", m_voters.size(), " voters, and fewer have agreed"});
-    return m_trouble.empty() ? needed : concat({needed, "; of one: ", m_trouble});
+        concat({"it needs the votes of ", m_voters.size() / 2 + 1, " of its ", m_voters.size(), " voters, and fewer have agreed"});
+    return m_trouble.empty() ? needed : concat({needed, "; one voter reports: ", m_trouble});
 }
 
 COVEY_INLINE void check_lease(const std::string& name, std::vector<peer_id>& voters, const lease_options& options) {
     std::sort(voters.begin(), voters.end());
-    const auto refuse = [&](const char* why) { throw error(errc::bad_argument, concat({"no lease \"", name, "\": ", why})); };
-    if (name.empty() || name.size() > 255) refuse("a name has 1 to 255 bytes");
+    const auto refuse = [&](const char* why) {
+        throw error(errc::bad_argument, concat({"cannot acquire the lease \"", name, "\": ", why}));
+    };
+    if (name.empty() || name.size() > 255) refuse("the name must have 1 to 255 bytes");
     if (voters.size() % 2 == 0 || voters.size() > lease_holder::voters_max) refuse("name an odd number of voters, 1 to 15");
-    if (!voters.front() || std::adjacent_find(voters.begin(), voters.end()) != voters.end())
-        refuse("each voter is another peer, and is named once");
+    if (!voters.front() || std::adjacent_find(voters.begin(), voters.end()) != voters.end()) refuse("voters must be distinct peers");
     if (options.length < std::chrono::milliseconds(100) || options.length > std::chrono::minutes(1))
-        refuse("its length is 100 ms to a minute");
+        refuse("the length must be 100 ms to 1 minute");
 }
 
 COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id> voters, lease_options options) {
@@ -346,7 +348,8 @@ COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id
             co_await timeout(take(claim), options.deadline);
         } catch (const error& e) {
             if (e.code() != errc::timed_out) throw;
-            throw error(errc::timed_out, concat({"no lease \"", name, "\" within the deadline: ", claim->hindrance()}), claim->held_by());
+            throw error(errc::timed_out, concat({"cannot acquire the lease \"", name, "\" within the deadline: ", claim->hindrance()}),
+                        claim->held_by());
         }
     }
     wanted.m_token = claim->token();

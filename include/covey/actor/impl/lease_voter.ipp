@@ -61,7 +61,7 @@ COVEY_INLINE lease_voter::entry& lease_voter::enter(const std::string& name, tim
     const auto known = m_all.find(name);
     if (known != m_all.end()) return known->second;
     if (m_all.size() >= m_forget_at) forget(now);
-    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer votes on 100,000 leases already: let other peers vote on more");
+    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer already votes on 100,000 leases: choose other voters");
     entry& made = m_all[name];
     made.promised.number = m_promised_before;
     return made;

@@ -8,9 +8,8 @@ namespace covey::detail {
 
 COVEY_INLINE void throw_gives_handles() {
     throw error(errc::bad_argument,
-                "a method that changes an actor with a name gives a handle of an object or of an actor without one, which its caller could "
-                "not ask for again "
-                "from another peer: return it from a const method");
+                "a non-const method of a named actor cannot return a handle to an object or an unnamed actor, because its result is "
+                "replicated: return it from a const method");
 }
 
 COVEY_INLINE void rethrow_from_method(peer_id self, bool is_here) {

@@ -21,7 +21,7 @@ COVEY_INLINE void name_keeper::see(std::vector<peer_id> members, std::vector<pee
 COVEY_INLINE name_keeper::entry& name_keeper::enter(const std::string& name) {
     const auto known = m_all.find(name);
     if (known != m_all.end()) return known->second;
-    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer keeps a million names already");
+    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer's actor directory is full (1,000,000 names)");
     entry& made = m_all[name];
     made.record.name = name;
     return made;

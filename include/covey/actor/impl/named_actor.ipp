@@ -35,14 +35,14 @@ COVEY_INLINE bool named_actor::is_over() const {
 
 COVEY_INLINE void named_actor::check_held() const {
     if (!m_is_over) return;
-    throw refusal(errc::actor_lost, concat({"the actor \"", m_record->name, "\" is not here any more: ", m_record->why}),
+    throw refusal(errc::actor_lost, concat({"the actor \"", m_record->name, "\" is no longer here: ", m_record->why}),
                   m_record->held.holder);
 }
 
 COVEY_INLINE void named_actor::check_generation(std::uint64_t generation) const {
     // What it did is undone, or it has not run: its caller asks again, in the right order.
     if (generation != m_generation)
-        throw refusal(errc::actor_lost, concat({"the actor \"", m_record->name, "\" has begun anew"}), m_record->held.holder);
+        throw refusal(errc::actor_lost, concat({"the actor \"", m_record->name, "\" has restarted"}), m_record->held.holder);
 }
 
 COVEY_INLINE void named_actor::check_lease() const {
@@ -161,7 +161,7 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, const std::vecto
             // For when more is seen.
             change([](name_record& r) {
                 r.vacant = name_record::vacancy::left;
-                r.why = "its peer sees too little of the mesh";
+                r.why = "its peer has lost the quorum";
             });
             m_is_over = true;
         }
@@ -327,7 +327,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             const std::lock_guard lock(m_mutex);
             check_held();
             if (m_instance != nullptr && type != nullptr && m_instance->type() != *type)
-                throw refusal(errc::bad_message, concat({"a call of an actor of another type than ", m_instance->name()}),
+                throw refusal(errc::bad_message, concat({"the handle's type does not match the actor ", m_instance->name()}),
                               m_record->held.holder);
             if (m_instance != nullptr && m_instance->refuses() && room.from == nullptr) {
                 // Before it has a place in the order of calls: it may come again.
@@ -338,7 +338,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             const verdict is =
                 m_instance != nullptr && m_may_run && has_lease() ? m_calls.arrive(call, around.scheduler->now()) : verdict::early;
             if (is == verdict::given_up)
-                throw refusal(errc::link_lost, "a call of an actor came when its caller had given it up", m_record->held.holder);
+                throw refusal(errc::link_lost, "an actor call arrived after its caller had abandoned it", m_record->held.holder);
             if (is == verdict::answered && kind == method_kind::changes) {
                 how = *m_calls.answer(call);
                 break;

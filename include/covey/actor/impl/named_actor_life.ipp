@@ -161,7 +161,7 @@ COVEY_INLINE task<void> named_actor::begin_anew(std::string why) {
         const bool is_over = about->vacant != name_record::vacancy::none;
         if (is_over) give_resources_back();
         calls.env().log(log_level::warning, concat({"the actor \"", about->name,
-                                                    is_over ? "\" has failed for good: " : "\" has failed and begins anew: ", why}));
+                                                    is_over ? "\" has failed permanently: " : "\" has failed and restarts: ", why}));
         if (is_over) co_return;
         if (attempt != 0) co_await schedule_after(retry_pause(std::min(attempt + 3, 7), calls.env().random()));
         try {

@@ -67,10 +67,11 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
         }
         const bool is_unheard = said.is == name_answer::state::unknown && said.is_settled && after(begin, std::chrono::seconds(2)) <= now;
         if (said.has_ended() || is_unheard || after(begin, patience) <= now) {
-            const std::string why = is_unheard ? "no peer has heard of it" : said.has_ended() ? said.why : "nobody goes on with it";
+            const std::string why = is_unheard ? "no peer knows the name" : said.has_ended() ? said.why : "no peer has restarted it";
             throw error(errc::actor_lost, concat({"the actor \"", self->m_name, "\" is gone: ", why}), said.held.holder);
         }
-        if (now >= deadline) throw error(errc::timed_out, concat({"the actor \"", self->m_name, "\" is at no peer at the moment"}));
+        if (now >= deadline)
+            throw error(errc::timed_out, concat({"the actor \"", self->m_name, "\" is not running on any peer at the moment"}));
         co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));
     }
 }
@@ -116,7 +117,7 @@ COVEY_INLINE task<call_options> named_call::next() {
         if (now >= m_deadline)
             throw error(errc::timed_out, concat({"a call of the actor \"", m_to->name(), "\", which could not be reached"}));
         if (now >= m_limit)
-            throw error(errc::actor_lost, concat({"the actor \"", m_to->name(), "\" cannot be reached where it is said to be"}), m_asked);
+            throw error(errc::actor_lost, concat({"the actor \"", m_to->name(), "\" cannot be reached at its registered peer"}), m_asked);
         co_await schedule_after(retry_pause(std::min(m_failures, 4), calls.env().random()));
     }
     task<peer_id> finding = named_handle::find_holder(m_to, m_deadline);
@@ -189,7 +190,8 @@ COVEY_INLINE void run_told(const std::shared_ptr<named_handle>& to, task<void> c
 
 COVEY_INLINE std::shared_ptr<named_handle> read_named(const std::string& name) {
     call_service* const calls = call_service::receiving();
-    if (calls == nullptr) throw error(errc::no_peer, "a handle of an actor is read where no peer runs: do it in a coroutine of one");
+    if (calls == nullptr)
+        throw error(errc::no_peer, "an actor handle was deserialized outside a peer: decode it in a coroutine running on one");
     return names::of(*calls)->handle_of(name);
 }
 

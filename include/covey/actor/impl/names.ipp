@@ -279,13 +279,14 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
             co_await on_every(soon, granted, fn<end_name>, name, wanted, why);
         }
         if (refused.is == name_answer::state::held || refused.is == name_answer::state::vacant) {
-            const std::string what = concat({"the name \"", name, "\" is taken, by an actor on peer ", to_string(refused.held.holder)});
+            const std::string what = concat({"the name \"", name, "\" is taken by an actor on peer ", to_string(refused.held.holder)});
             throw refusal(errc::name_taken, what, refused.held.holder);
         }
         term = std::max(term, refused.held.term);
         if (!refused.has_ended()) co_await schedule_after(retry_pause(std::min(attempt, 5), calls.env().random()));
     }
-    throw refusal(errc::name_taken, concat({"the name \"", name, "\" cannot be had: others want it too, or its keepers do not answer"}));
+    throw refusal(errc::name_taken,
+                  concat({"the name \"", name, "\" cannot be registered: it is contended, or its directory replicas do not answer"}));
 }
 
 }  // namespace covey::detail

@@ -63,7 +63,7 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
 /// Whoever wanted it does not wait any more.
 COVEY_INLINE task<void> names::give_up(std::shared_ptr<names> self, std::shared_ptr<named_actor> actor) {
     try {
-        co_await actor->end("it was given up before it had begun");
+        co_await actor->end("it was abandoned before it started");
     } catch (const std::exception&) {
         // It has ended all the same.
     } catch (const stopped&) {}
@@ -114,7 +114,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         calls.run_detached(give_up(self, actor), calls.root_context());
         throw;
     } catch (...) {
-        why = "an exception that is no std::exception";
+        why = "an exception not derived from std::exception";
         failure = std::current_exception();
     }
     bool is_known = !keepers.empty();  // to somebody else
@@ -183,7 +183,7 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
         why = e.what();
     } catch (const stopped&) {}
     if (!why.empty())
-        calls.env().log(log_level::warning, concat({"the actor \"", last.name, "\" cannot go on yet, for want of a place: ", why}));
+        calls.env().log(log_level::warning, concat({"the actor \"", last.name, "\" is waiting for resources to restart: ", why}));
     const std::lock_guard lock(self->m_mutex);
     if (self->m_calls != nullptr) self->m_placing[last.name] = after(self->now(), place_again_after);
 }
@@ -234,14 +234,14 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
         } else if (is_granted) {
             if (last.vacant != name_record::vacancy::left && last.plan.restarts_left != 0) --last.plan.restarts_left;
             calls.env().log(log_level::info,
-                            concat({"the actor \"", name, "\" goes on here: peer ", to_string(last.held.holder), " is gone"}));
+                            concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             last.held = wanted;
             last.version = 1;
             last.vacant = name_record::vacancy::none;
             co_await begin(self, std::move(last), false, std::move(resources));
         }
     } catch (const std::exception& e) {
-        calls.env().log(log_level::warning, concat({"the actor \"", name, "\" could not go on here: ", e.what()}));
+        calls.env().log(log_level::warning, concat({"the actor \"", name, "\" could not restart here: ", e.what()}));
     } catch (...) {
         // This peer closes, or it threw no std::exception, which its record says.
     }
@@ -265,7 +265,8 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
             }
         }
         if (attempt >= 100)
-            throw error(errc::unreachable, concat({"the actor \"", name, "\" cannot be stopped: nobody has it at the moment"}));
+            throw error(errc::unreachable,
+                        concat({"the actor \"", name, "\" cannot be stopped: it is not running on any peer at the moment"}));
         co_await schedule_after(retry_pause(std::min(attempt, 5), calls.env().random()));
     }
 }

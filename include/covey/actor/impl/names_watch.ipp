@@ -85,7 +85,8 @@ inline task<void> rest_one(std::shared_ptr<named_actor> actor) {
     } catch (const std::exception& e) {
         why = e.what();
     } catch (const stopped&) {}
-    if (!why.empty()) calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" cannot rest: ", why}));
+    if (!why.empty())
+        calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" cannot be passivated: ", why}));
 }
 
 inline task<void> end_unneeded(std::string name) {

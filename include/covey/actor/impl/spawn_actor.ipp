@@ -19,14 +19,14 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     constexpr std::size_t name_most = 200;
     constexpr std::uint32_t restarts_of_replicated = 3;
     const auto refuse = [](std::string_view why) { throw error(errc::bad_argument, concat({"spawn_actor: ", why})); };
-    if (name.size() > name_most) refuse("a name of an actor has at most 200 bytes");
+    if (name.size() > name_most) refuse("an actor name has at most 200 bytes");
     if (options.replicas >= keepers_most) refuse("an actor can have two replicas at most");
     if (options.replicas != 0 && how.save == nullptr)
         refuse(
-            "an actor with replicas has `S snapshot() const` and `static T restore(S)`, or can travel as it is; without, leave out "
+            "an actor with replicas must be serializable or have `S snapshot() const` and `static T restore(S)`; add these or remove "
             "`replicas`");
     if (has_handles)
-        refuse("a handle of an object or of an actor without a name cannot be given to one that may begin anew: it ends with its peer");
+        refuse("a restartable actor cannot be constructed from a handle to an object or an unnamed actor; pass the value or a named actor");
     actor_plan plan;
     plan.maker = how.name;
     plan.arguments = as_text(arguments);
@@ -43,7 +43,7 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     plan.fails_on_exception = options.fails_on_exception;
     copy_needs(options, plan.needs);
     if (asks_for_something(plan.needs.as_options()) && options.rests_after != duration::zero())
-        refuse("an actor that takes resources keeps them, and so cannot rest; leave out `rests_after`");
+        refuse("an actor that holds resources cannot be passivated; remove `rests_after`");
     return plan;
 }
 
@@ -52,7 +52,7 @@ inline task<void> throw_when_taken(std::shared_ptr<names> all, std::string name)
     for (int attempt = 1;; ++attempt) {
         const name_answer known = co_await names::locate(all, name);
         if (known.is == name_answer::state::held) {
-            throw error(errc::name_taken, concat({"the name \"", name, "\" is taken, by an actor on peer ", to_string(known.held.holder)}),
+            throw error(errc::name_taken, concat({"the name \"", name, "\" is taken by an actor on peer ", to_string(known.held.holder)}),
                         known.held.holder);
         }
         co_await schedule_after(retry_pause(std::min(attempt, 7), 0));

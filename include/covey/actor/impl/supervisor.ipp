@@ -50,15 +50,15 @@ inline task<void> look_after(const supervision& options, const std::vector<std::
         starts[who] = std::max(starts[who], what.starts);
         while (after(failures.front(), options.within) < clock.now()) failures.pop_front();
         if (what.has_ended || failures.size() > options.restarts) {
-            const std::string why = concat(
-                {"the actors of a supervisor fail too often: ", failures.size(), " times lately, last of all \"", all[who]->name(), "\""});
+            const std::string why = concat({"the actors of a supervisor fail too often: ", failures.size(),
+                                            " recent failures, the last of \"", all[who]->name(), "\""});
             throw error(errc::actor_lost, why);
         }
         if (options.strategy == restart_strategy::one_for_one) continue;
         for (std::size_t i = 0; i < all.size(); ++i) {
             if (i == who) continue;
             ++starts[i];
-            co_await restart_named(all[i], "another one that it belongs to has failed");
+            co_await restart_named(all[i], "another actor of its supervisor has failed");
         }
     }
 }

@@ -20,7 +20,8 @@ COVEY_INLINE endpoint endpoint::parse(std::string_view text) {
     const std::string_view digits = text.substr(colon + 1);
     endpoint e;
     const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), e.port);
-    if (digits.empty() || error != std::errc{} || end != digits.data() + digits.size()) return fail("the port is no number below 65536");
+    if (digits.empty() || error != std::errc{} || end != digits.data() + digits.size())
+        return fail("the port must be a number below 65536");
     if (host == "localhost") host = "127.0.0.1";
     in_addr four{};
     in6_addr six{};

@@ -69,7 +69,7 @@ private:
         const elements in = piece_of(m_all.part((rank + offset + n - 1) % n, n), piece);
         const auto number = static_cast<std::uint32_t>(piece) * 2 * n + step;
         const auto take = [in, how](bytes_view bytes) {
-            if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent another number of elements than it said");
+            if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent a different number of elements than it announced");
             if (in.count == 0) return;
             if (how != nullptr) {
                 how->function(how->f, in.data, bytes.data(), bytes.size());
@@ -121,7 +121,7 @@ COVEY_INLINE task<void> all_arrive(group_state& group, place_in_line place, oper
 
 inline auto put_into(const elements& in) {
     return [in](bytes_view bytes) {
-        if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent another number of elements than it said");
+        if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent a different number of elements than it announced");
         if (in.count != 0) std::memcpy(in.data, bytes.data(), bytes.size());
     };
 }

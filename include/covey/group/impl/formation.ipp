@@ -18,7 +18,8 @@ COVEY_INLINE void formation::add(candidate c) {
     remove(c.who);
     for (const candidate& other : m_all) {
         if (c.ranks == 0 || other.ranks == 0 || c.ranks == other.ranks) continue;
-        throw error(errc::bad_argument, concat({"it is to have ", c.ranks, " ranks here, and ", other.ranks, " at ", to_string(other.who)}),
+        throw error(errc::bad_argument,
+                    concat({"the group size differs: ", c.ranks, " ranks here, and ", other.ranks, " at ", to_string(other.who)}),
                     other.who);
     }
     m_all.push_back(std::move(c));

@@ -124,7 +124,7 @@ inline task<group_answer> group_deliver(context& ctx, std::uint64_t token, opera
     const std::shared_ptr<group_state> group = calls_of(co_await get_context()).part<groups>().find(token);
     if (group == nullptr) co_return {.how = delivered::not_here, .why = {}, .who = {}};
     const std::uint32_t from = group->rank_of(ctx.caller());
-    if (from == group->ranks()) co_return {.how = delivered::refused, .why = "it is no rank of this group", .who = {}};
+    if (from == group->ranks()) co_return {.how = delivered::refused, .why = "the sender is not a rank of this group", .who = {}};
     try {
         mailbox::departure all(group->box(), {from, number, part}, of, bytes);
         co_await all.wait();
@@ -314,7 +314,8 @@ public:
     joining(groups& in, const std::string& name) : m_in(in), m_name(name) {
         const std::lock_guard lock(in.mutex);
         if (!in.being_joined.insert(name).second)
-            throw error(errc::bad_argument, concat({"this peer is joining the group \"", name, "\" already; a peer is one rank of it"}));
+            throw error(errc::bad_argument,
+                        concat({"this peer is already joining the group \"", name, "\"; a peer can be only one rank of a group"}));
     }
     joining(const joining&) = delete;
     joining& operator=(const joining&) = delete;
@@ -347,10 +348,9 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
     for (int failures = 0;;) {
         const duration left = end - service.env().now();
         if (left <= duration::zero()) {
-            throw error(errc::timed_out,
-                        concat({"group \"", name, "\" did not form within ", limit / std::chrono::milliseconds(1), " ms: ", here,
-                                " ranks wanted to be in it", (ranks != 0 ? concat({", and there are to be ", ranks}) : ""),
-                                (trouble.empty() ? "" : concat({"; ", trouble}))}));
+            throw error(errc::timed_out, concat({"group \"", name, "\" did not form within ", limit / std::chrono::milliseconds(1),
+                                                 " ms: ", here, " ranks joined", (ranks != 0 ? concat({", expected ", ranks}) : ""),
+                                                 (trouble.empty() ? "" : concat({"; ", trouble}))}));
         }
         enlisted answer;
         bool has_failed = false;

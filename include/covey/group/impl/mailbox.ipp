@@ -22,11 +22,11 @@ COVEY_INLINE std::shared_ptr<mailbox::meeting> mailbox::meet(const parcel_key& k
     std::shared_ptr<meeting> other = std::move(at->second);
     other->place = m_waiting.extract(at);
     if (other->of == of) return other;
-    other->failure =
-        std::make_shared<const ending>(ending{errc::bad_argument,
-                                              concat({"the ranks of a group are not at the same operation: one is at ", describe(other->of),
-                                                      ", and one at ", describe(of), "; all must begin the same ones in the same order"}),
-                                              peer_id()});
+    other->failure = std::make_shared<const ending>(
+        ending{errc::bad_argument,
+               concat({"the ranks of a group are not at the same operation: one is at ", describe(other->of), ", and one at ", describe(of),
+                       "; all ranks must call the same operations in the same order"}),
+               peer_id()});
     other->has_come.set();
     other->is_done.set();
     other->failure->raise();

@@ -38,7 +38,7 @@ struct object_form {
     /// The value stays as long as the pointer.
     static std::shared_ptr<const T> see(object_state& state, const std::shared_ptr<const content>& all) {
         if constexpr (!is_encoded) {
-            if (detail::see(*all).size() != sizeof(T)) throw error(errc::bad_message, "an object that has not the size of its type");
+            if (detail::see(*all).size() != sizeof(T)) throw error(errc::bad_message, "an object's size does not match its type");
             return {all, reinterpret_cast<const T*>(detail::see(*all).data())};
         } else {
             if (std::shared_ptr<const void> made = value_of(state)) return std::static_pointer_cast<const T>(std::move(made));

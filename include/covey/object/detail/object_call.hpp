@@ -24,7 +24,7 @@ class putting {
 public:
     using value = std::decay_t<typename unwrap_task<R>::type>;
     using handle = typename unwrap_task<decltype(put(std::declval<value>()))>::type;
-    static_assert(!is_object<value>, "covey: this function gives an object already: use remote()");
+    static_assert(!is_object<value>, "covey: this function already returns an object: use remote()");
 
     constexpr putting(const F& f, bool caller_can_repeat) noexcept : m_f(f), m_caller_can_repeat(caller_can_repeat) {}
 

@@ -231,7 +231,7 @@ private:
             if (who && who != m_calls.self() && std::find(keepers.begin(), keepers.end(), who) == keepers.end()) keepers.push_back(who);
         };
         for (const peer_id each : m_what.keepers()) add(home->heirs().find(each, m_what.id()));
-        if (keepers.empty()) throw m_what.lost("no handle of it was left here");
+        if (keepers.empty()) throw m_what.lost("its last local handle was released");
         std::string why;
         // Somebody who is not there now is waited for when nobody else has it.
         for (const bool waits : {false, true}) {
@@ -242,7 +242,7 @@ private:
                 try {
                     object_answer a = co_await ask(m_keeper, q, waits);
                     if (a.is != object_answer::how::lost) co_return a;
-                    why = a.why.empty() ? "who kept it has it no more" : a.why;
+                    why = a.why.empty() ? "its holder no longer has it" : a.why;
                 } catch (const error& e) {
                     is_gone = e.code() == errc::unknown_peer || has_gone(e, m_keeper);
                     if (!is_gone && waits && i + 1 == keepers.size()) throw;
@@ -294,7 +294,7 @@ private:
                     part_taker& to;
                 } const guard{place, to};
                 const landed part = co_await remote(on(source), fn<read_object>, m_what.id(), std::uint64_t{i}, place->number());
-                if (part.size() != where.bytes) throw m_what.lost("who should have a copy has none");
+                if (part.size() != where.bytes) throw m_what.lost("a replica has no copy");
             }
             co_await to.take(i, std::move(room));
         };

@@ -19,7 +19,7 @@ struct carrier_of_process {
 };
 
 COVEY_INLINE carrier::shared carrier::share_device(const device_memory&) {
-    throw error(errc::unreachable, detail::concat({name(), " does not reach the memory of GPUs"}));
+    throw error(errc::unreachable, detail::concat({name(), " cannot access GPU memory"}));
 }
 
 COVEY_INLINE std::shared_ptr<carrier> carrier::of_process() {

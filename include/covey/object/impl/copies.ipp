@@ -71,7 +71,8 @@ inline task<std::string> ask_to_keep(peer_id who, std::shared_ptr<object_state> 
 
 COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned replicas) {
     if (replicas == 0) co_return;
-    if (replicas > replicas_max) throw error(errc::bad_argument, concat({replicas, " replicas of an object; there can be ", replicas_max}));
+    if (replicas > replicas_max)
+        throw error(errc::bad_argument, concat({replicas, " object replicas requested; the maximum is ", replicas_max}));
     call_service& calls = calls_of(co_await get_context());
     const std::vector<peer_id> places = places_for_copies(calls, object->id());
 
@@ -88,7 +89,7 @@ COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned
     } so_far{object};
 
     object_keepers keepers = object->keepers();
-    std::string why = "there are no more";
+    std::string why = "no other peer is available";
     std::size_t kept = 0;
     for (std::size_t next = 0; kept < replicas;) {
         // As many at a time as are missing; who has begun to read gives it on to the others.
@@ -98,8 +99,7 @@ COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned
             so_far.all.push_back(places[next]);
             some.push_back(ask_to_keep(places[next], object));
         }
-        if (some.empty())
-            throw error(errc::unreachable, concat({replicas, " other peers are to keep a copy of an object, and ", kept, " can: ", why}));
+        if (some.empty()) throw error(errc::unreachable, concat({replicas, " object replicas requested, ", kept, " stored: ", why}));
         const std::vector<std::string> failures = co_await when_all(std::move(some));
         for (std::size_t i = 0; i < failures.size(); ++i) {
             if (failures[i].empty()) {
@@ -128,8 +128,7 @@ inline task<void> give_some(const std::vector<std::shared_ptr<object_state>>& al
         all[i]->set_keepers({calls.self()});  // the others are gone
         const std::string failure = co_await ask_to_keep(to, all[i]);
         if (failure.empty()) continue;
-        calls.env().log(log_level::warning,
-                        concat({"this peer leaves, and ", to_string(to), " cannot take an object that others need: ", failure}));
+        calls.env().log(log_level::warning, concat({"object handoff to ", to_string(to), " failed: ", failure}));
     }
 }
 
@@ -149,7 +148,7 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
         }
         if (heirs.empty()) {
             heirs = places_for_copies(calls, {calls.self(), 0});
-            if (heirs.empty()) throw error(errc::unreachable, "nobody else runs this program");
+            if (heirs.empty()) throw error(errc::unreachable, "no other peer runs this program");
             heirs.resize(std::min(heirs.size(), heirs_most));
         }
         std::atomic<std::size_t> next{0};

@@ -48,7 +48,8 @@ COVEY_INLINE written_handle write_handle(const std::shared_ptr<object_state>& ob
 COVEY_INLINE std::shared_ptr<object_state> read_handle(const written_handle& handle) {
     if (handle.about.id.number == 0) return nullptr;
     call_service* const calls = call_service::receiving();
-    if (calls == nullptr) throw error(errc::no_peer, "a handle of an object is read where no peer runs: do it in a coroutine of one");
+    if (calls == nullptr)
+        throw error(errc::no_peer, "an object handle was deserialized outside a peer: decode it in a coroutine running on one");
     objects& all = *objects::of(*calls);
     if (reads_handles != nullptr) return all.receive(handle.about, reads_handles->within());
     return all.receive(handle.about, handle.sender, handle.number);

@@ -7,8 +7,7 @@ namespace covey::detail {
 
 COVEY_INLINE std::uint64_t holders::send(reference object, time_point now) {
     if (m_sent.size() >= sent_max)
-        throw error(errc::overloaded,
-                    concat({sent_max, " handles of objects are on their way from this peer, and nobody has said that they came"}));
+        throw error(errc::overloaded, concat({sent_max, " object handles sent by this peer are unacknowledged; send fewer at a time"}));
     m_sent.emplace_hint(m_sent.end(), ++m_last, sent{std::move(object), after(now, sent_for)});
     return m_last;
 }

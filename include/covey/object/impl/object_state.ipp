@@ -279,14 +279,13 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::make_again(std::
             again = co_await how->make();
             made = co_await get(again, false);
         } catch (const remote_error& e) {
-            throw self->lost(concat({"its peer is gone; its function ran again, and failed: ", e.what()}));
+            throw self->lost(concat({"its peer is gone and reconstruction failed: ", e.what()}));
         } catch (const error& e) {
             if ((!is_out_of_reach(e) && e.code() != errc::object_lost) || --left == 0) throw;
         }
     }
     if (again->bytes() != self->bytes()) {
-        throw self->lost(
-            concat({"its peer is gone; its function ran again, and gave ", again->bytes(), " bytes instead of ", self->bytes()}));
+        throw self->lost(concat({"its peer is gone and reconstruction produced ", again->bytes(), " bytes instead of ", self->bytes()}));
     }
     inner_objects inner;
     if (how->has_handles()) inner.push_back(std::move(again));

@@ -25,7 +25,7 @@ COVEY_INLINE segment::segment(std::size_t bytes) : m_size(bytes) {
     constexpr unsigned no_exec_seal = 8;  // MFD_NOEXEC_SEAL, of Linux 6.3, which some systems insist on
     m_descriptor = ::memfd_create("covey-objects", MFD_CLOEXEC | MFD_ALLOW_SEALING | no_exec_seal);
     if (m_descriptor < 0) m_descriptor = ::memfd_create("covey-objects", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-    if (m_descriptor < 0) throw_no_memory(bytes, "a segment", errno);
+    if (m_descriptor < 0) throw_no_memory(bytes, "cannot allocate a segment", errno);
     void* at = MAP_FAILED;
     struct stat about{};
     if (::ftruncate(m_descriptor, static_cast<off_t>(bytes)) == 0 && ::fstat(m_descriptor, &about) == 0)
@@ -35,7 +35,7 @@ COVEY_INLINE segment::segment(std::size_t bytes) : m_size(bytes) {
         const int why = errno;
         if (at != MAP_FAILED) ::munmap(at, bytes);
         ::close(m_descriptor);
-        throw_no_memory(bytes, "a segment", why);
+        throw_no_memory(bytes, "cannot allocate a segment", why);
     }
     m_data = static_cast<std::byte*>(at);
     m_inode = about.st_ino;
@@ -71,8 +71,7 @@ COVEY_INLINE mapped_segment::mapped_segment(int descriptor, std::size_t bytes) :
     if (sealed >= 0 && (sealed & needed) == needed && ::fstat(descriptor, &about) == 0 && static_cast<std::size_t>(about.st_size) >= bytes)
         at = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, descriptor, 0);
     ::close(descriptor);
-    if (at == MAP_FAILED)
-        throw error(errc::protocol_error, "memory for objects that another process offers cannot be read safely, or not at all");
+    if (at == MAP_FAILED) throw error(errc::protocol_error, "cannot safely map another process's object memory");
     m_data = static_cast<const std::byte*>(at);
 }
 

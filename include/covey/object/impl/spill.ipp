@@ -51,7 +51,7 @@ COVEY_INLINE const std::shared_ptr<spill_disk>& spill_disk::of_process() {
             char* end = nullptr;
             most = std::strtoull(given, &end, 10);
             if (end == given || *end != 0)
-                throw error(errc::bad_argument, concat({"COVEY_SPILL_MAX is a number of bytes, not \"", given, "\""}));
+                throw error(errc::bad_argument, concat({"COVEY_SPILL_MAX must be a number of bytes, not \"", given, "\""}));
         } else if (struct statvfs about{}; ::statvfs(in.c_str(), &about) == 0) {
             most = std::uint64_t{about.f_bavail} * about.f_frsize / 2;
         }
@@ -71,9 +71,8 @@ inline descriptor open_nameless(const std::string& directory) {
 }
 
 [[noreturn]] inline void throw_disk_full(std::size_t bytes, std::string_view directory, std::string_view why) {
-    throw error(errc::out_of_memory,
-                concat({"there is no room in memory for another object, and none for ", bytes, " bytes of those that are there in ",
-                        directory, ": ", why, "; drop some, or see COVEY_OBJECT_MEMORY, COVEY_SPILL_DIR and COVEY_SPILL_MAX"}));
+    throw error(errc::out_of_memory, concat({"object memory is full; cannot spill ", bytes, " bytes to ", directory, ": ", why,
+                                             "; release objects, or check COVEY_OBJECT_MEMORY, COVEY_SPILL_DIR and COVEY_SPILL_MAX"}));
 }
 
 COVEY_INLINE std::shared_ptr<const spill_file> spill_disk::place(std::size_t bytes, std::uint64_t& first) {
@@ -91,7 +90,7 @@ COVEY_INLINE std::shared_ptr<const spill_file> spill_disk::place(std::size_t byt
 COVEY_INLINE std::shared_ptr<const spilled_bytes> spill_disk::write(bytes_view all) {
     if (m_used.fetch_add(all.size(), std::memory_order_relaxed) + all.size() > m_most) {
         m_used.fetch_sub(all.size(), std::memory_order_relaxed);
-        throw_disk_full(all.size(), m_directory, concat({"at most ", m_most, " may lie there"}));
+        throw_disk_full(all.size(), m_directory, concat({"the limit is ", m_most, " bytes"}));
     }
     std::shared_ptr<spilled_bytes> written;
     try {
@@ -122,7 +121,7 @@ COVEY_INLINE void spilled_bytes::write(bytes_view all) {
 }
 
 [[noreturn]] inline void throw_damaged(std::string_view directory, std::string_view why) {
-    throw error(errc::object_lost, concat({"an object that was written to ", directory, " cannot be read again: ", why}));
+    throw error(errc::object_lost, concat({"an object spilled to ", directory, " cannot be read back: ", why}));
 }
 
 COVEY_INLINE void spilled_bytes::read(std::size_t part, std::byte* to) const {
@@ -138,7 +137,7 @@ COVEY_INLINE void spilled_bytes::read(std::size_t part, std::byte* to) const {
 }
 
 COVEY_INLINE void spilled_bytes::check(std::size_t part, bytes_view bytes) const {
-    if (checksum_of(bytes) != m_checksums[part]) throw_damaged(m_disk->m_directory, "these are not the bytes that were written there");
+    if (checksum_of(bytes) != m_checksums[part]) throw_damaged(m_disk->m_directory, "checksum mismatch");
 }
 
 COVEY_INLINE std::shared_ptr<const std::byte> spilled_bytes::map(std::shared_ptr<const spilled_bytes> all) {

@@ -21,7 +21,7 @@ COVEY_INLINE const std::shared_ptr<store>& store::of_process() {
             char* end = nullptr;
             budget = std::strtoull(given, &end, 10);
             if (end == given || *end != 0)
-                throw error(errc::bad_argument, concat({"COVEY_OBJECT_MEMORY is a number of bytes, not \"", given, "\""}));
+                throw error(errc::bad_argument, concat({"COVEY_OBJECT_MEMORY must be a number of bytes, not \"", given, "\""}));
         }
         return std::make_shared<store>(budget);
     }();
@@ -36,8 +36,8 @@ COVEY_INLINE std::shared_ptr<const block> store::take(std::size_t bytes) {
 
 COVEY_INLINE std::shared_ptr<const block> store::place(std::size_t bytes) {
     if (std::shared_ptr<const block> found = find(bytes)) return found;
-    throw error(errc::out_of_memory, concat({"an object of ", bytes, " bytes: of ", m_budget, " for objects ", count().used,
-                                             " are in use; drop some, or raise COVEY_OBJECT_MEMORY"}));
+    throw error(errc::out_of_memory, concat({"cannot store an object of ", bytes, " bytes: the budget is ", m_budget, " bytes and ",
+                                             count().used, " are in use; release objects or raise COVEY_OBJECT_MEMORY"}));
 }
 
 COVEY_INLINE std::shared_ptr<const block> store::find(std::size_t bytes) {
