@@ -1,6 +1,4 @@
 // Draws the Mandelbrot set on all peers: each computes tiles, and its tiles have a colour of its own. See --help.
-#include "progress.hpp"
-
 #include <covey/covey.hpp>
 
 #include <algorithm>
@@ -196,11 +194,8 @@ covey::task<void> draw(covey::peer& self, const options& o) {
     for (const covey::member& m : self.members()) names[m.id().value] = m.name();
 
     const std::vector<tile> tiles = make_tiles(o);
-    std::vector<computed_tile> computed;
-    {
-        progress bar(tiles.size(), "");
-        computed = co_await covey::map(tiles, compute, {.retries = 10, .progress = bar});
-    }
+    const std::vector<computed_tile> computed =
+        co_await covey::map(tiles, compute, {.retries = 10, .show_progress = true, .progress_label = "tiles"});
     legend peers;
     write_ppm(o, paint(o, tiles, computed, peers));
     const std::chrono::duration<double> took = std::chrono::steady_clock::now() - begin;

@@ -1,7 +1,7 @@
 // Counts the words of every file under a directory, on all peers. See --help.
-#include "../progress.hpp"
 #include "count.hpp"
 #include "files.hpp"
+#include "progress_file.hpp"
 
 #include <covey/covey.hpp>
 
@@ -12,6 +12,7 @@
 #include <cstdio>
 #include <cstring>
 #include <map>
+#include <optional>
 #include <span>
 #include <stdexcept>
 #include <string>
@@ -170,6 +171,8 @@ void finish(const totals& all, const options& o, const names& peers, std::chrono
     if (!o.counts_file.empty() && !all.write(o.counts_file)) throw_cannot_write(o.counts_file);
 }
 
+bool is_interactive() { return isatty(STDERR_FILENO) == 1; }
+
 int count_alone(const options& o) {
     const auto begin = std::chrono::steady_clock::now();
     listing files = list_files(o.directory);
@@ -177,12 +180,14 @@ int count_alone(const options& o) {
     all.add_problems(std::move(files.problems));
     const std::vector<batch> batches = make_batches(files, 1);
     {
-        progress bar(batches.size(), o.progress_file);
+        std::optional<covey::progress_bar> bar;
+        if (is_interactive()) bar.emplace(covey::progress_options{.label = "batches", .total = batches.size()});
+        progress_file percentage(batches.size(), o.progress_file);
         for (std::size_t i = 0; i < batches.size(); ++i) {
-            bar(i);
             all.add(count(batches[i]));
+            if (bar) bar->add();
+            percentage(i + 1);
         }
-        bar(batches.size());
     }
     finish(all, o, {}, begin);
     return 0;
@@ -229,11 +234,9 @@ covey::task<void> count_together(covey::peer& self, const options& o) {
     totals all;
     all.add_problems(std::move(files.problems));
     std::vector<batch> batches = make_batches(files, workers);
-    std::vector<tally> tallies;
-    {
-        progress bar(batches.size(), o.progress_file);
-        tallies = co_await covey::map(std::move(batches), count_batch, {.retries = 10, .progress = bar});
-    }
+    progress_file percentage(batches.size(), o.progress_file);
+    const covey::map_options how{.retries = 10, .progress = percentage, .show_progress = is_interactive(), .progress_label = "batches"};
+    std::vector<tally> tallies = co_await covey::map(std::move(batches), count_batch, how);
     for (tally& t : tallies) all.add(std::move(t));
     for (const covey::member& m : self.members()) peers[m.id().value] = m.name();
     finish(all, o, peers, begin);

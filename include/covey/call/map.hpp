@@ -6,6 +6,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
+#include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
@@ -64,6 +65,10 @@ struct map_options {
     std::string_view where{};
     /// @}
     covey::priority priority = covey::priority::normal;  ///< as that of call_options
+    /// Shows a progress_bar on standard error, with the count and rate, and the time left if the range has a `size()`.
+    bool show_progress = false;
+    /// The label of that bar. Must outlive the map.
+    std::string_view progress_label{};
 
     /// Of the call for one input.
     call_options for_each() const noexcept {
@@ -88,10 +93,40 @@ static_assert(std::is_trivially_destructible_v<map_options>);
 
 namespace detail {
 
+/// Returns the size of a range if it is known without reading the range.
+template <class Range>
+std::optional<std::uint64_t> known_size(Range& inputs) {
+    if constexpr (requires { static_cast<std::uint64_t>(inputs.size()); }) {
+        return static_cast<std::uint64_t>(inputs.size());
+    } else {
+        return std::nullopt;
+    }
+}
+
+/// Reports finished inputs to a map's progress callback and progress bar. Thread-safe. `options` must outlive it.
+class map_progress {
+public:
+    template <class Range>
+    map_progress(const map_options& options, Range& inputs) : m_options(options) {
+        if (options.show_progress) m_bar.emplace(progress_options{.label = options.progress_label, .total = known_size(inputs)});
+    }
+
+    void count(bool succeeded) {
+        if (m_bar && succeeded) m_bar->add();
+        if (m_bar && !succeeded) m_bar->add_failed();
+        m_options.finished(m_done);
+    }
+
+private:
+    const map_options& m_options;
+    std::atomic<std::size_t> m_done{0};
+    std::optional<progress_bar> m_bar;
+};
+
 /// One of the coroutines that share the inputs: takes the next one until there is none. `keeps_errors`: what a call throws is its outcome.
 /// `take(place, result<R>)` is called by several at a time.
 template <bool keeps_errors, class R, class Range, class F, class Take>
-task<void> map_lane(input_queue<Range>& inputs, const F& f, const map_options& options, std::atomic<std::size_t>& done, Take& take) {
+task<void> map_lane(input_queue<Range>& inputs, const F& f, const map_options& options, map_progress& progress, Take& take) {
     const task_context& here = co_await get_context();
     const call_options call = options.for_each();
     while (auto one = inputs.next()) {
@@ -108,8 +143,9 @@ task<void> map_lane(input_queue<Range>& inputs, const F& f, const map_options& o
             if (!keeps_errors || here.stop.stop_requested()) throw;
             ended = std::current_exception();
         }
+        const bool succeeded = ended.has_value();
         take(one->first, std::move(ended));
-        options.finished(done);
+        progress.count(succeeded);
     }
 }
 
@@ -117,11 +153,11 @@ task<void> map_lane(input_queue<Range>& inputs, const F& f, const map_options& o
 template <bool keeps_errors, class R, class Range, class F, class Take>
 task<void> map_each(Range all, std::size_t inputs_known, F f, map_options options, Take take) {
     const call_service& service = calls_of(co_await get_context());
+    map_progress progress(options, all);
     input_queue<Range> inputs(std::move(all));
-    std::atomic<std::size_t> done{0};
     std::vector<task<void>> lanes;
     for (std::size_t i = options.lanes(service, inputs_known); i > 0; --i) {
-        lanes.push_back(map_lane<keeps_errors, R>(inputs, f, options, done, take));
+        lanes.push_back(map_lane<keeps_errors, R>(inputs, f, options, progress, take));
     }
     co_await when_all(std::move(lanes));
 }
@@ -232,13 +268,13 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
     const task_context& context = co_await get_context();
     call_service& service = detail::calls_of(context);
     const std::size_t lanes = options.lanes(service);
+    detail::map_progress progress(options, inputs);
     const auto all = std::make_shared<shared>(std::move(inputs), std::move(f), options, lanes);
     std::vector<future<void>> workers;
     for (std::size_t i = 0; i < lanes; ++i) workers.push_back(detail::begin_beside(service, context, shared::work(all)));
-    std::atomic<std::size_t> done{0};
     while (std::optional<typename shared::item> one = co_await all->out.receive()) {
         std::pair<std::size_t, detail::value_or_monostate<value>> each(one->first, std::move(one->second).value());
-        options.finished(done);
+        progress.count(true);
         co_yield covey::moved(each);
     }
     if (all->is_stopped.load(std::memory_order_acquire)) throw stopped{};

@@ -66,14 +66,21 @@ public:
         in_pieces* m_from;
     };
 
-    in_pieces(input_queue<Range>& all, std::size_t size) noexcept : m_all(all), m_size(size) {}
+    in_pieces(input_queue<Range>& all, std::size_t size, std::optional<std::uint64_t> elements) noexcept
+        : m_all(all), m_size(size), m_elements(elements) {}
     in_pieces(in_pieces&&) noexcept = default;
     iterator begin() { return iterator(*this); }
     end_of_all end() const noexcept { return {}; }
+    /// Returns the number of pieces, if the number of elements is known.
+    friend std::optional<std::uint64_t> known_size(in_pieces& pieces) noexcept {
+        if (!pieces.m_elements) return std::nullopt;
+        return *pieces.m_elements / pieces.m_size + (*pieces.m_elements % pieces.m_size != 0 ? 1 : 0);
+    }
 
 private:
     input_queue<Range>& m_all;
     const std::size_t m_size;
+    const std::optional<std::uint64_t> m_elements;
     std::vector<input_of<Range>> m_piece;
 };
 
@@ -82,6 +89,7 @@ private:
 /// `double sum = co_await reduce(values, 0.0, std::plus{})`: combines all elements of a range with `combine(a, b)`, which gives a value of the type of
 /// `initial`, on all peers: `pieces_of` elements at a time go to one, and what that gives is combined here. `combine` is associative and commutative, and a
 /// function object without state or with plain values. For elements that take long to combine, or are many; `parallel_reduce` is for this machine.
+/// Progress is counted in pieces.
 template <class Range, class T, class Combine>
 task<T> reduce(Range values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
     using element = detail::input_of<Range>;
@@ -90,8 +98,9 @@ task<T> reduce(Range values, T initial, Combine combine, map_options options = {
         for (std::size_t i = 1; i < some.size(); ++i) all_of_them = combine(std::move(all_of_them), std::move(some[i]));
         return all_of_them;
     };
+    const std::optional<std::uint64_t> elements = options.show_progress ? detail::known_size(values) : std::nullopt;
     detail::input_queue<Range> all(std::move(values));
-    detail::in_pieces<Range> pieces(all, pieces_of != 0 ? pieces_of : 1);
+    detail::in_pieces<Range> pieces(all, pieces_of != 0 ? pieces_of : 1, elements);
     co_return co_await map_reduce(std::move(pieces), fold, std::move(initial), combine, options);
 }
 

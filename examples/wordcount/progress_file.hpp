@@ -1,4 +1,4 @@
-// Progress of a long job: a bar on a terminal, and a file with the percentage for scripts.
+// A file that holds the percentage of a job that is done, for scripts.
 #pragma once
 
 #include <cstddef>
@@ -7,20 +7,10 @@
 #include <string>
 #include <utility>
 
-#include <unistd.h>
-
-class progress {
+class progress_file {
 public:
-    /// `total` steps in all. `file` is rewritten with each new percentage; empty: none. The bar is drawn where standard error
-    /// is a terminal.
-    progress(std::size_t total, std::string file) : m_total(total), m_file(std::move(file)), m_bar(isatty(STDERR_FILENO) == 1) {
-        (*this)(0);
-    }
-    ~progress() {
-        if (m_bar && m_shown >= 0) std::fputs("\r\033[K", stderr);
-    }
-    progress(const progress&) = delete;
-    progress& operator=(const progress&) = delete;
+    /// Rewrites `file` with each new percentage of `total` steps. An empty name disables it.
+    progress_file(std::size_t total, std::string file) : m_total(total), m_file(std::move(file)) { (*this)(0); }
 
     /// So many steps are done: for `covey::map`, which says so on any thread, and not always in order.
     void operator()(std::size_t done) {
@@ -28,19 +18,10 @@ public:
         const int percent = m_total == 0 ? 100 : static_cast<int>(done * 100 / m_total);
         if (percent <= m_shown) return;
         m_shown = percent;
-        if (m_bar) draw();
         if (!m_file.empty()) write();
     }
 
 private:
-    void draw() const {
-        constexpr int width = 40;
-        const auto full = static_cast<std::size_t>(m_shown * width / 100);
-        const std::string bar = std::string(full, '#') + std::string(width - full, '.');
-        std::fprintf(stderr, "\r[%s] %3d%%", bar.c_str(), m_shown);
-        std::fflush(stderr);
-    }
-
     /// Whoever reads the file sees the old percentage or the new one, never half of it.
     void write() {
         const std::string next = m_file + ".new";
@@ -55,6 +36,5 @@ private:
     std::mutex m_mutex;
     std::size_t m_total;
     std::string m_file;
-    bool m_bar;
     int m_shown = -1;
 };
