@@ -79,7 +79,7 @@ TEST_CASE("certificates made by peerd, exchanged while everything runs") {
     std::vector<std::string> early = with(machine, "node-3", directory.write("both.crt", both));
     early.push_back("COVEY_KEY_FILE=" + key);
     agent c({.join = {a.address()}, .environment = early, .embedded = true});
-    CHECK(has(c.expect_error("", 10s), "is not believed there"));
+    CHECK(has(c.expect_error("", 10s), "is not trusted there"));
     CHECK(a.sees(2));
     directory.write("believed.crt", both);
     CHECK(a.sees(c, 60s));

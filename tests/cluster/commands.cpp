@@ -171,7 +171,7 @@ TEST_CASE("peerd's exit codes are the same in all commands") {
             const ended p = run_peerd(command);
             INFO(command[0] << ": " << p.err);
             CHECK(p.code == 2);
-            CHECK(has(p.err, "--help tells more"));
+            CHECK(has(p.err, " --help"));
         }
     }
     SECTION("1: it did not work, and another time it will not either") {
@@ -348,7 +348,7 @@ TEST_CASE("peerd top in a terminal is live, fits, and leaves the terminal as it 
             CHECK(top.shows("two joined"));
             two.signal(SIGKILL);
         }
-        CHECK(top.shows("two is gone, without a word", 40s));
+        CHECK(top.shows("two is gone (declared dead)", 40s));
         top.resize(5, 20);
         CHECK(top.shows("\x1b[H"));
         CHECK(top.shows("\x1b[H"));

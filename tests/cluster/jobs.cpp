@@ -136,7 +136,7 @@ TEST_CASE("peerd ps lists a job, logs prints what it said, and stop ends it on a
     CHECK(all_gone(job.pids, 5s));
     process none = peerd(all.options("ps"));
     CHECK(none.wait() == 0);
-    CHECK(has(none.out(), "no job runs"));
+    CHECK(has(none.out(), "no jobs are running"));
 }
 
 TEST_CASE("programs are taken only where that is asked for, and with certificates only from the role deploy") {

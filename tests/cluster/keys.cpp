@@ -106,7 +106,7 @@ TEST_CASE("peerd keys says what is wrong with its arguments") {
     keygen(directory.file("key"));
     keys_command nonsense("127.0.0.1:1", directory.file("key"), {"use", "nonsense"});
     CHECK(nonsense.code == 2);
-    CHECK(has(nonsense.err(), "\"nonsense\" is no fingerprint of a key"));
+    CHECK(has(nonsense.err(), "\"nonsense\" is not a key fingerprint"));
     keys_command missing("127.0.0.1:1", directory.file("key"), {"install", directory.file("nowhere")});
     CHECK(missing.code == 1);
     CHECK(has(missing.err(), directory.file("nowhere")));

@@ -122,7 +122,7 @@ TEST_CASE("what the seal refuses is counted by reason, and said once a minute") 
     CHECK(counts[net::seal_rejection::unauthentic] == 1000);
     CHECK(counts[net::seal_rejection::oversized] == 10);
     CHECK(counts.total() == 1010);
-    CHECK(c.env.lines("10.9.8.7:6 was thrown away") == 2);
+    CHECK(c.env.lines("10.9.8.7:6 was dropped") == 2);
     CHECK(c.env.lines("not authentic") == 1);
     c.env.run_for(61s);
     for (int i = 0; i < 1000; ++i) c.env.inject(at, noise);

@@ -41,7 +41,7 @@ TEST_CASE("seeds are addresses and names, and nothing else") {
         }
     }
     CHECK_NOTHROW(list(std::vector<std::string>(64, "10.0.0.1:7400")));
-    CHECK_THROWS_WITH(list(std::vector<std::string>(65, "10.0.0.1:7400")), Catch::Contains("65") && Catch::Contains("64 is the most"));
+    CHECK_THROWS_WITH(list(std::vector<std::string>(65, "10.0.0.1:7400")), Catch::Contains("65") && Catch::Contains("64 is the maximum"));
 }
 
 TEST_CASE("a name stands for what was found last") {

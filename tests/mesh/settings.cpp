@@ -95,7 +95,7 @@ TEST_CASE("what cannot be meant is refused with the name, the value and what is 
     CHECK_THAT(refusal("packet_bytes_max=1MiB"), Catch::Contains("1KiB to 65000"));
     CHECK_THAT(refusal("probe_interval"), Catch::Contains("a value is missing"));
     CHECK_THAT(refusal("probe_intervall=1s"), Catch::Contains("probe_intervall") && Catch::Contains("probe_interval,"));
-    CHECK_THAT(refusal(""), Catch::Contains("sets nothing"));
+    CHECK_THAT(refusal(""), Catch::Contains("not a membership setting"));
 
     config c;
     c.probe_timeout = c.probe_give_up;

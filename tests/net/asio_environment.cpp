@@ -230,7 +230,7 @@ TEST_CASE("a used port and a foreign address are told in words", "[net]") {
     CHECK_THAT(used_too, Catch::Contains(to_string(socket->local())));
     const endpoint foreign = endpoint::v4(192, 0, 2, 1, 0);  // kept free for documentation (RFC 5737)
     const std::string words = error_text([&] { env.listen(foreign, ignore); }, errc::bad_address);
-    CHECK_THAT(words, Catch::Contains("192.0.2.1") && Catch::Contains("no address of this machine"));
+    CHECK_THAT(words, Catch::Contains("192.0.2.1") && Catch::Contains("not an address of this machine"));
     error_text([&] { env.open_datagram(foreign, std::make_shared<datagrams>()); }, errc::bad_address);
 }
 

@@ -125,8 +125,7 @@ TEST_CASE("a key file may hold several keys, one a line", "[net][key]") {
     CHECK(cluster_key::load_all(here.path) == std::vector<cluster_key>{two, one});
     CHECK_THROWS_WITH(cluster_key::load(here.path), Catch::Contains("2 keys where one is wanted") && Catch::Contains(here.path));
     here.write(one.to_text() + one.to_text(), 0600);
-    CHECK_THROWS_WITH(cluster_key::load_all(here.path),
-                      Catch::Contains("stands there twice") && Catch::Contains(to_string(one.fingerprint())));
+    CHECK_THROWS_WITH(cluster_key::load_all(here.path), Catch::Contains("appears twice") && Catch::Contains(to_string(one.fingerprint())));
     std::string many;
     for (std::size_t i = 0; i <= net::keys_max; ++i) many += cluster_key::generate().to_text();
     here.write(many, 0600);

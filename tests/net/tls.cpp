@@ -189,8 +189,8 @@ TEST_CASE("a certificate that is not believed: both sides say why", "[net][tls][
     }
     SECTION("another authority signed it") {
         with(maker.make(node_2, {}, &stranger));
-        here = "covey:peer/node-2: it was not signed by an authority that this peer believes";
-        there = "is not believed there";
+        here = "covey:peer/node-2: it was not signed by an authority that this peer trusts";
+        there = "is not trusted there";
     }
     for (const bool is_client : {true, false}) {
         tls_session refused(bad, is_client ? role::client : role::server);

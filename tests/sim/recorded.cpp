@@ -37,7 +37,7 @@ TEST_CASE("a small fleet under faults runs as recorded, with every compiler", "[
     const sim::chaos_result r = sim::run_chaos(o);
     CHECK(r.failure.empty());
     // Whoever changes what the mesh sends or when records the new value here, having seen it with g++ and with clang.
-    CHECK(r.hash == 0xc2f4f9c234aabb07);
+    CHECK(r.hash == 0x9dba9c00f56776e9);
 }
 
 }  // namespace covey_test_sim_recorded

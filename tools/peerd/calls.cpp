@@ -149,7 +149,7 @@ int run_why(const mesh_options& options) {
     if (options.json) {
         print_json(all);
     } else if (rows.size() == 1) {
-        std::puts("no call waits");
+        std::puts("no calls are waiting");
     } else {
         print_columns(rows);
     }
@@ -175,24 +175,22 @@ int run_trace(const mesh_options& options) {
 }
 
 void add_calls(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>(
-        "calls", "List the functions that a member called and served: how often, how long, with which errors", run_calls);
+    auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
     add_mesh_options(command, mesh);
     add_json_option(command, mesh.json, "an object");
 }
 
 void add_why(command_line& line) {
-    auto [command, mesh] =
-        line.add<mesh_options>("why", "List the calls that wait, on all members, and what for: a thread, a GPU, an answer", run_why);
+    auto [command, mesh] = line.add<mesh_options>("why", "List waiting calls on all members, and what they wait for", run_why);
     add_mesh_options(command, mesh);
     add_json_option(command, mesh.json, "an array");
 }
 
 void add_trace(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>(
-        "trace", "Print the calls that the members of a mesh have kept (COVEY_TRACE), as JSON for https://ui.perfetto.dev", run_trace);
+    auto [command, mesh] =
+        line.add<mesh_options>("trace", "Print the recorded spans (COVEY_TRACE) as JSON for https://ui.perfetto.dev", run_trace);
     add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "as it is anyway");
+    add_json_option(command, mesh.json, "always on");
 }
 
 }  // namespace peerd

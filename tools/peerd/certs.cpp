@@ -67,7 +67,7 @@ int make_authority(const certs_options& options) {
         return 0;
     }
     std::printf(
-        "wrote %s/authority.crt, for every peer, and %s/authority.key: keep that one here, for whoever has it makes peers\n"
+        "wrote %s/authority.crt, for every peer, and %s/authority.key: keep it private, it can issue certificates\n"
         "next: peerd certs issue %s NAME, for each machine\n",
         options.directory.c_str(), options.directory.c_str(), options.directory.c_str());
     return 0;
@@ -92,13 +92,13 @@ int issue_certificate(const certs_options& options) {
 }
 
 void add_certs(command_line& line) {
-    CLI::App& certs = *line.app.add_subcommand("certs", "Make an authority for a cluster, and certificates for its peers");
+    CLI::App& certs = *line.app.add_subcommand("certs", "Create a certificate authority and issue certificates");
     certs.require_subcommand(1);
-    certs.footer("What they are good for: README.md, Security. A certificate is renewed by a new one in the place of its files.");
+    certs.footer("See docs/security.md. To renew a certificate, replace its files.");
     const auto add = [&](const char* name, const char* help, int (*run)(const certs_options&)) {
         const auto added = line.add<certs_options>(certs, name, help, run);
-        added.syntax.add_option("DIRECTORY", added.options.directory, "Where the authority is")->required();
-        added.syntax.add_option("--days", added.options.days, "Until it expires (default: 365, of an authority 3650)")
+        added.syntax.add_option("DIRECTORY", added.options.directory, "Directory of the authority")->required();
+        added.syntax.add_option("--days", added.options.days, "Validity in days (default: 365; 3650 for an authority)")
             ->check(CLI::Range(1, 36500))
             ->type_name("N");
         add_json_option(added.syntax, added.options.json, "an object with the paths and the certificate's SHA-256");
@@ -106,14 +106,13 @@ void add_certs(command_line& line) {
     };
     add("authority", "Write a new authority: authority.crt and authority.key", make_authority);
     auto [issue, options] = add("issue", "Write a new certificate and its key: NAME.crt and NAME.key", issue_certificate);
-    issue.add_option("NAME", options.name, "Of the machine, or of whoever calls")->required();
+    issue.add_option("NAME", options.name, "Name of the machine or client")->required();
     issue
-        .add_option(
-            "--role", options.role,
-            "peer: a member; call: may look, and call exposed functions; deploy: the same, and start programs (peerd run --address)")
+        .add_option("--role", options.role,
+                    "peer: a member; call: may observe and call exposed functions; deploy: may also start programs (peerd run --address)")
         ->check(CLI::IsMember({"peer", "call", "deploy"}))
         ->capture_default_str();
-    issue.add_option("--out", options.out, "Where to write them (default: DIRECTORY)")->type_name("DIRECTORY");
+    issue.add_option("--out", options.out, "Output directory (default: DIRECTORY)")->type_name("DIRECTORY");
 }
 
 }  // namespace peerd

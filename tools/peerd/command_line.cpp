@@ -12,21 +12,23 @@ std::string check_address(const std::string& text) {
         const bool is_number = port.size() <= 5 && std::all_of(port.begin(), port.end(), [](char c) { return c >= '0' && c <= '9'; });
         if (is_number && std::stoi(port) <= 65535) return {};
     }
-    return "\"" + text + "\" is no address; write HOST:PORT, as 127.0.0.1:7400";
+    return "\"" + text + "\" is not an address; write HOST:PORT, such as 127.0.0.1:7400";
 }
 
 void add_json_option(CLI::App& command, bool& json, const char* what) {
-    command.add_flag("--json", json, std::string("For programs: ") + what);
+    command.add_flag("--json", json, std::string("Print JSON: ") + what);
 }
 
 void add_certificate_options(CLI::App& command, mesh_options& options) {
-    command.add_option("--certificate", options.certificates.certificate, "A certificate to show instead of proving the key (peerd certs)")
+    command
+        .add_option("--certificate", options.certificates.certificate,
+                    "Authenticate with this certificate instead of the key (peerd certs)")
         ->envname("COVEY_CERTIFICATE_FILE")
         ->type_name("FILE");
-    command.add_option("--private-key", options.certificates.private_key, "Its private key")
+    command.add_option("--private-key", options.certificates.private_key, "The certificate's private key")
         ->envname("COVEY_PRIVATE_KEY_FILE")
         ->type_name("FILE");
-    command.add_option("--authority", options.certificates.authority, "Whose certificates are believed")
+    command.add_option("--authority", options.certificates.authority, "Trusted authority certificates")
         ->envname("COVEY_AUTHORITY_FILE")
         ->type_name("FILE");
     command.add_option("--cluster", options.cluster, "The cluster's name")
@@ -36,7 +38,7 @@ void add_certificate_options(CLI::App& command, mesh_options& options) {
 }
 
 void add_trust_options(CLI::App& command, mesh_options& options) {
-    command.add_option("--key-file", options.key_file, "The cluster's key; needed where an address is not a loopback one")
+    command.add_option("--key-file", options.key_file, "The cluster key; required for non-loopback addresses")
         ->envname("COVEY_KEY_FILE")
         ->type_name("FILE");
     add_certificate_options(command, options);

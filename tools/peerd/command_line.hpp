@@ -28,7 +28,7 @@ struct command_line {
         Options& options;  ///< as they are by default, until the command line is read
     };
 
-    CLI::App app{"peerd starts covey programs as meshes of processes and looks after meshes.", "peerd"};
+    CLI::App app{"peerd launches covey programs and monitors running meshes.", "peerd"};
     std::function<int()> chosen;  ///< gives the exit code
 
     /// A command, or one of a group of them. `run(options)` is called when it was chosen.

@@ -148,14 +148,13 @@ int print_words(const CLI::App& app, const std::vector<std::string>& words) {
 }
 
 void add_completion(command_line& line) {
-    auto [command, options] =
-        line.add<completion_options>("completion", "Print what lets a shell complete peerd's commands and options", run_completion);
+    auto [command, options] = line.add<completion_options>("completion", "Print a shell completion script", run_completion);
     command.footer(
         "bash: source <(peerd completion bash)    in ~/.bashrc\n"
-        "zsh:  source <(peerd completion zsh)     in ~/.zshrc, behind compinit\n"
+        "zsh:  source <(peerd completion zsh)     in ~/.zshrc, after compinit\n"
         "fish: peerd completion fish | source     in ~/.config/fish/config.fish\n"
-        "Where peerd was installed by a package or by cmake --install, it is there already.");
-    command.add_option("SHELL", options.shell, "Which one")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+        "Packages and cmake --install set this up already.");
+    command.add_option("SHELL", options.shell, "The shell")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
 }
 
 }  // namespace peerd

@@ -122,7 +122,7 @@ void set_up(httplib::Server& server, const watch& mesh, bool is_local) {
         server.set_pre_routing_handler([](const httplib::Request& request, httplib::Response& response) {
             if (is_named_by_us(host_of(request.get_header_value("Host")))) return httplib::Server::HandlerResponse::Unhandled;
             response.status = 403;
-            response.set_content("Ask for this page by localhost or a number, as http://127.0.0.1\n", "text/plain");
+            response.set_content("Use localhost or a numeric address, such as http://127.0.0.1\n", "text/plain");
             return httplib::Server::HandlerResponse::Handled;
         });
     }
@@ -162,7 +162,7 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     if (port <= 0) {
         throw covey::error(errno == EADDRINUSE ? covey::errc::address_in_use : covey::errc::bad_address,
                            "cannot listen on " + listen + (errno != 0 ? std::string(": ") + std::strerror(errno) : std::string()) +
-                               "; choose another one with --listen; port 0: any that is free");
+                               "; choose another address with --listen (port 0 picks a free port)");
     }
     at.port = static_cast<std::uint16_t>(port);
     std::atomic<bool> has_ended{false};
@@ -178,8 +178,7 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     if (!at.is_loopback()) {
         std::fprintf(
             stderr,
-            "peerd: warning: the page needs no password: whoever reaches %s sees the mesh, its machines and functions; it changes nothing "
-            "there\n",
+            "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines and functions (read-only)\n",
             to_string(at).c_str());
     }
     int number = 0;
@@ -187,19 +186,17 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     const bool is_broken = has_ended;
     server.stop();
     serving.join();
-    if (is_broken) std::fprintf(stderr, "peerd: nobody can be let in at %s any more\n", to_string(at).c_str());
+    if (is_broken) std::fprintf(stderr, "peerd: cannot accept connections at %s any more\n", to_string(at).c_str());
     return is_broken ? 1 : 0;
 }
 
 void add_dashboard(command_line& line) {
-    auto [command, options] =
-        line.add<dashboard_options>("dashboard", "Show the mesh as a page for a browser, and to Prometheus, until Ctrl-C",
-                                    [](const dashboard_options& o) { return run_dashboard(o.mesh, o.listen); });
+    auto [command, options] = line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C",
+                                                          [](const dashboard_options& o) { return run_dashboard(o.mesh, o.listen); });
     command.footer(
-        "/ is the page, /metrics is for Prometheus, /state.json has what the page shows. When the member at --address goes, others are "
-        "asked.\n"
-        "The page needs no password, and changes nothing. To see it from elsewhere: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
-    command.add_option("--listen", options.listen, "Where the page is; port 0: any that is free")
+        "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
+        "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
+    command.add_option("--listen", options.listen, "HTTP listen address; port 0 picks a free port")
         ->type_name("ADDRESS:PORT")
         ->check(check_address)
         ->capture_default_str();

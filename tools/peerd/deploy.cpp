@@ -24,7 +24,7 @@ std::atomic<job_host*> host_here{nullptr};
 
 job_host& host() {
     job_host* const here = host_here;
-    if (here == nullptr) throw std::runtime_error("this machine takes no programs; start its `peerd up` with --deploy");
+    if (here == nullptr) throw std::runtime_error("this machine does not accept jobs; start its `peerd up` with --deploy");
     return *here;
 }
 
@@ -33,8 +33,8 @@ job_host& host_for(const covey::context& ctx) {
     job_host& here = host();
     if (here.wants_certificate() && ctx.caller_role() != covey::net::link_role::deploy) {
         throw std::runtime_error(
-            "only who has a certificate for the role deploy may start programs here, stop them and read what they print; make one with "
-            "`peerd certs issue AUTHORITY NAME --role deploy`");
+            "starting jobs, stopping them and reading logs needs a certificate for the role deploy; make one with `peerd certs issue "
+            "AUTHORITY NAME --role deploy`");
     }
     return here;
 }
@@ -75,7 +75,7 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     const auto look = [&] { return here.programs().find(order.program); };
     std::optional<std::string> file = co_await covey::blocking(look);
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};  // who wanted it has gone meanwhile
-    if (!file) throw std::runtime_error("the program is no longer here: others have taken its place (peerd up --programs-mib)");
+    if (!file) throw std::runtime_error("the program was evicted from the cache; run it again, or raise peerd up --programs-mib");
     const std::shared_ptr<hosted_job> job = here.start(std::move(order), std::move(*file));
     const hearer until_then(here, job);
     // Whoever looks after this machine can read who ran what on it.
@@ -134,9 +134,8 @@ std::unique_ptr<deployment> deployment::begin(const deploy_options& options, cov
     const bool has_certificate = !config.certificate_files().empty();
     if (config.key_file.empty() && !has_certificate) {
         throw std::runtime_error(
-            "--deploy needs a key or certificates, else anybody who reaches this port could start programs here: make a key with `peerd "
-            "keygen "
-            "cluster.key`, and say --key-file cluster.key");
+            "--deploy needs a key or certificates, or anyone who reaches this port could run programs: run `peerd keygen cluster.key` and "
+            "pass --key-file cluster.key");
     }
     config.add_label(std::string(deploy_label) + "=yes");
     const std::string directory = options.directory.empty() ? program_store::usual_directory() : options.directory;

@@ -65,7 +65,7 @@ finding look_at_port(const mesh_options& mesh) {
     hints.ai_socktype = SOCK_STREAM;
     addrinfo* found = nullptr;
     if (const int error = getaddrinfo(host.c_str(), mesh.address.c_str() + colon + 1, &hints, &found); error != 0)
-        return {"port", kind::bad, mesh.address + ": " + gai_strerror(error), "write --bind with a number, as 10.0.0.1:7400"};
+        return {"port", kind::bad, mesh.address + ": " + gai_strerror(error), "give --bind a numeric address, such as 10.0.0.1:7400"};
     const int tcp = try_to_bind(*found, SOCK_STREAM), udp = try_to_bind(*found, SOCK_DGRAM);
     freeaddrinfo(found);
     const int why = tcp != 0 ? tcp : udp;
@@ -73,7 +73,7 @@ finding look_at_port(const mesh_options& mesh) {
     const std::string what = mesh.address + (tcp != 0 ? ", TCP: " : ", UDP: ") + std::strerror(why);
     if (why == EADDRINUSE) {
         return {"port", kind::note, what,
-                "if that is no member of yours (peerd members --address " + mesh.address + "), choose another port"};
+                "unless one of your members uses it (peerd members --address " + mesh.address + "), choose another port"};
     }
     if (why == EADDRNOTAVAIL) return {"port", kind::bad, what, "use an address of this machine; `ip address` lists them"};
     return {"port", kind::bad, what, why == EACCES ? "choose a port above 1023" : "choose another address"};
@@ -87,8 +87,9 @@ finding look_at_key(const mesh_options& mesh) {
         } catch (const covey::error&) {
             // It is a name.
         }
-        if (is_local) return {"key", kind::good, "none, and none is needed on this machine alone"};
-        if (!mesh.certificates.empty()) return {"key", kind::bad, "none", "members need one beside certificates: peerd keygen cluster.key"};
+        if (is_local) return {"key", kind::good, "none; not needed on loopback"};
+        if (!mesh.certificates.empty())
+            return {"key", kind::bad, "none", "members need a key as well as certificates: peerd keygen cluster.key"};
         return {"key", kind::bad, "none, but " + mesh.address + " can be reached by others",
                 "peerd keygen cluster.key, copy it to every machine, and give it by --key-file or COVEY_KEY_FILE"};
     }
@@ -116,9 +117,8 @@ finding look_at_certificate(const mesh_options& mesh) {
 finding look_at_clock() {
     timex clock{};
     const int state = adjtimex(&clock);
-    if (state >= 0 && state != TIME_ERROR) return {"clock", kind::good, "it is set by a time server"};
-    return {"clock", kind::note, "nobody says that it is right",
-            "certificates and traces of several machines need that: timedatectl set-ntp true"};
+    if (state >= 0 && state != TIME_ERROR) return {"clock", kind::good, "synchronized with a time server"};
+    return {"clock", kind::note, "not synchronized", "certificates and multi-host traces need accurate clocks: timedatectl set-ntp true"};
 }
 
 finding look_at_files() {
@@ -127,7 +127,7 @@ finding look_at_files() {
     const std::string found = std::to_string(limit.rlim_cur) + " open files for each process";
     // A link to each member, and what the program itself opens.
     if (limit.rlim_cur >= 1024) return {"files", kind::good, found};
-    return {"files", kind::note, found, "a member has one for each other one: ulimit -n 65536, or LimitNOFILE= in systemd"};
+    return {"files", kind::note, found, "each link needs a descriptor: ulimit -n 65536, or LimitNOFILE= in systemd"};
 }
 
 finding look_at_shared_memory() {
@@ -150,7 +150,7 @@ finding look_at_fabric() {
         if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
     }
     if (!taken.empty()) return {"RDMA", kind::good, taken};
-    return {"RDMA", kind::note, "no network here that covey takes", "objects go through TCP; peerd fabric says why"};
+    return {"RDMA", kind::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
 #else
     return {"RDMA", kind::note, "this peerd was built without libfabric",
             "objects go through TCP; apt install libfabric-dev, and build again"};
@@ -182,10 +182,9 @@ int run_doctor(const mesh_options& mesh) {
 }  // namespace
 
 void add_doctor(command_line& line) {
-    auto [command, mesh] =
-        line.add<mesh_options>("doctor", "Look for what on this machine is in the way of a mesh, and say what to do", run_doctor);
-    command.footer("The exit code is 1 when something is bad. A note is something to know.");
-    command.add_option("--bind", mesh.address, "Where a member is to listen")
+    auto [command, mesh] = line.add<mesh_options>("doctor", "Check this machine's setup and suggest fixes", run_doctor);
+    command.footer("The exit code is 1 if a check is bad. Notes are informational.");
+    command.add_option("--bind", mesh.address, "The listen address to check")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
         ->check(check_address)

@@ -56,7 +56,7 @@ int run_fabric(bool json) {
     }
     std::vector<std::vector<std::string>> rows{{"PROVIDER", "DEVICE", "ADDRESS", "COVEY"}};
     for (const auto& p : all)
-        rows.push_back({p.name, p.device, p.address.empty() ? "-" : p.address, p.refused.empty() ? "takes it" : "no: " + p.refused});
+        rows.push_back({p.name, p.device, p.address.empty() ? "-" : p.address, p.refused.empty() ? "supported" : "no: " + p.refused});
     print_columns(rows);
     const std::string why = why_not_gpudirect();
     std::printf("\nGPUDirect: %s%s\n", why.empty() ? "on" : "off: ", why.c_str());
@@ -72,8 +72,7 @@ int run_fabric(bool) {
 #endif
 
 void add_fabric(command_line& line) {
-    auto [command, json] =
-        line.add<bool>("fabric", "List what this machine has for RDMA, what covey takes of it, and why not the rest", run_fabric);
+    auto [command, json] = line.add<bool>("fabric", "List RDMA providers and whether covey supports them", run_fabric);
     add_json_option(command, json, "an array");
 }
 

@@ -383,8 +383,8 @@ void job::say_lost(const std::string& who, const std::string& why) {
 void job::on_deadline() {
     switch (m_phase) {
         case phase::starting:
-            say(m_options.argv[0] + " did not say within " + std::to_string(m_options.ready_limit_s) +
-                " s that it listens: is it a covey program, one whose main() calls covey::run()?");
+            say(m_options.argv[0] + " did not start listening within " + std::to_string(m_options.ready_limit_s) +
+                " s: is it a covey program, one whose main() calls covey::run()?");
             stop(1);
             break;
         case phase::ending:

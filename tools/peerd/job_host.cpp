@@ -184,7 +184,7 @@ std::shared_ptr<hosted_job> job_host::start(job_order order, std::string file) {
     auto job = std::make_shared<hosted_job>(std::move(order), std::move(file));
     {
         const std::lock_guard lock(m_mutex);
-        if (m_is_closing) throw std::runtime_error("this machine's peerd is ending");
+        if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
         m_jobs.push_back(job);
     }
     wake();

@@ -193,7 +193,7 @@ int run_ps(const jobs_options& options) {
         return 0;
     }
     if (all.empty()) {
-        std::puts("no job runs");
+        std::puts("no jobs are running");
         return 0;
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
@@ -229,7 +229,7 @@ int run_logs(const jobs_options& options) {
     const bool is_known = looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
     to.finish();
     if (is_known) return 0;
-    std::fprintf(stderr, "peerd: no machine there knows what a job %s has said; `peerd ps --all` lists the jobs\n", options.job.c_str());
+    std::fprintf(stderr, "peerd: no logs for job %s; `peerd ps --all` lists the jobs\n", options.job.c_str());
     return 1;
 }
 
@@ -251,44 +251,42 @@ void add_run(command_line& line) {
             if (chosen.across.mesh.address.empty()) return run_job(job);
             return run_across(job, chosen.across, command->count("--peers") != 0);
         }
-        std::fprintf(stderr, "peerd: %s; usage: peerd run [-n N] PROGRAM [ARGUMENTS] (--help tells more)\n",
+        std::fprintf(stderr, "peerd: %s; usage: peerd run [-n N] PROGRAM [ARGUMENTS] (see --help)\n",
                      has_program ? ("unknown option " + job.argv[0]).c_str() : "no program to run");
         return misused;
     };
     auto [command, options] =
         line.add<run_options>("run", "Start a program as several processes of one mesh, here or on several machines", run);
     command.footer(
-        "What follows the options is the program and its arguments: peerd run -n 4 ./app --its options\n"
-        "The main process (number 0) has the terminal; the lines of the others come with their number in front: \"[2] ...\".\n"
+        "The program and its arguments follow the options: peerd run -n 4 ./app --its options\n"
+        "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"
         "The exit code is that of the main process, or 128 + the signal that ended it. Ctrl-C ends all; a second one kills them.");
     command.prefix_command();
     job_options& job = options.job;
-    command.add_option("-n,--peers", job.peers, "How many processes; with --address: one on each machine, if nothing is said")
+    command.add_option("-n,--peers", job.peers, "Number of processes (default with --address: one per machine)")
         ->check(CLI::Range(1, 1024))
         ->type_name("N")
         ->capture_default_str();
-    command.add_option("--threads", job.threads, "Threads of each (default: COVEY_THREADS, else the CPUs shared out evenly)")
+    command.add_option("--threads", job.threads, "Threads per process (default: COVEY_THREADS, else the CPUs divided evenly)")
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
-    command.add_option("--ready-limit", job.ready_limit_s, "Seconds that the main process has until it listens")
+    command.add_option("--ready-limit", job.ready_limit_s, "Seconds to wait for the main process to listen")
         ->check(CLI::Range(1, 3600))
         ->type_name("S")
         ->capture_default_str();
     across_options& across = options.across;
     across.mesh.address.clear();
     command
-        .add_option(
-            "--address", across.mesh.address,
-            "Run it on the machines of a mesh, of which this is a member: there --key-file is the key of that mesh, the job gets a new one")
+        .add_option("--address", across.mesh.address,
+                    "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
         ->type_name("HOST:PORT")
         ->check(check_address);
     command
         .add_option("--env", across.environment,
-                    "A variable for the peers on other machines; NAME alone: as it is here; may be given several times")
+                    "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
         ->type_name("NAME=VALUE")
         ->allow_extra_args(false);
-    command.add_option("--key-file", job.key_file, "The key that they prove to each other (default: COVEY_KEY_FILE, else none)")
-        ->type_name("FILE");
+    command.add_option("--key-file", job.key_file, "The cluster key (default: COVEY_KEY_FILE, else none)")->type_name("FILE");
     add_certificate_options(command, across.mesh);
 }
 
@@ -297,30 +295,30 @@ void add_jobs(command_line& line) {
     ps.footer(
         "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
         "and not listed.");
-    ps.add_flag("--all", listed.shows_all, "Also those that have ended, as long as their machines remember them");
+    ps.add_flag("--all", listed.shows_all, "Include recently finished jobs");
     add_json_option(ps, listed.mesh.json, "a JSON array");
     add_mesh_options(ps, listed.mesh);
 
-    const char* const which = "As `peerd ps` and `peerd run` show it, 8 hex digits";
-    auto [ends, ended] = line.add<jobs_options>("stop", "End a job, on all its machines", run_stop);
+    const char* const which = "Job id: 8 hex digits, as shown by `peerd ps`";
+    auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
     ends.add_option("JOB", ended.job, which)->required();
     add_json_option(ends, ended.mesh.json, "a JSON object");
     add_mesh_options(ends, ended.mesh);
 
-    auto [logs, shown] = line.add<jobs_options>("logs", "Print what the peers of a job have said last, or say from now on", run_logs);
-    logs.footer("Each machine keeps the last 256 KiB of a job. What peers say where the job was started is on the terminal there.");
+    auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
+    logs.footer("Each machine keeps the last 256 KiB of a job. Peers on the launching machine print to its terminal.");
     logs.add_option("JOB", shown.job, which)->required();
-    logs.add_flag("-f,--follow", shown.follows, "Go on until the job has ended");
-    add_json_option(logs, shown.mesh.json, "an object a line");
+    logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
+    add_json_option(logs, shown.mesh.json, "one object per line");
     add_mesh_options(logs, shown.mesh);
 }
 
 void add_deploy_options(CLI::App& up, deploy_options& options) {
-    up.add_flag("--deploy", options.takes_programs,
-                "Take programs of `peerd run --address`, and run them as this user. For who has the key; with certificates, for the role "
-                "deploy only");
-    up.add_option("--programs", options.directory, "Where to keep them (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
-    up.add_option("--programs-mib", options.directory_mib, "How much they may take; those that were not used for longest go first")
+    up.add_flag(
+        "--deploy", options.takes_programs,
+        "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
+    up.add_option("--programs", options.directory, "Program cache directory (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
+    up.add_option("--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted")
         ->check(CLI::Range(1u, 1u << 30))
         ->type_name("N")
         ->capture_default_str();

@@ -26,7 +26,7 @@ covey::net::key_fingerprint fingerprint_of(const std::string& text) {
     const auto key = covey::net::parse_key_fingerprint(text);
     if (!key) {
         throw covey::error(covey::errc::bad_argument,
-                           "\"" + text + "\" is no fingerprint of a key: 8 hex digits, as `peerd keys list` shows them");
+                           "\"" + text + "\" is not a key fingerprint: 8 hex digits, as `peerd keys list` shows them");
     }
     return *key;
 }
@@ -76,10 +76,10 @@ std::string advice(const key_change& change, const std::string& file) {
     switch (change.what) {
         case key_operation::list: return {};
         case key_operation::install:
-            return "every member opens what key " + name + " seals; put it on the first line of their key files (from " + file +
+            return "every member accepts key " + name + "; put it on the first line of their key files (from " + file +
                    ", the old key below), then: peerd keys use " + name;
         case key_operation::use:
-            return "every member seals with key " + name +
+            return "every member encrypts with key " + name +
                    "; the others can be removed now; jobs that `peerd run --address` began under them lose " +
                    "their other machines a minute later (see peerd ps)";
         case key_operation::remove: return "no member has key " + name + " any more; take it out of their key files too";
@@ -127,8 +127,7 @@ int run_keys(const mesh_options& options, key_operation what, const std::string&
     }
     const auto failed = std::count_if(answers.begin(), answers.end(), [](const member_keys& m) { return !m.failure.empty(); });
     if (failed > 0) {
-        std::fprintf(stderr,
-                     "peerd: %lld of %zu members did not do it, for the reasons above; run the same command again when these are gone\n",
+        std::fprintf(stderr, "peerd: %lld of %zu members failed for the reasons above; fix them and run the same command again\n",
                      static_cast<long long>(failed), answers.size());
         return 1;
     }
@@ -137,10 +136,10 @@ int run_keys(const mesh_options& options, key_operation what, const std::string&
 }
 
 void add_keys(command_line& line) {
-    CLI::App& keys = *line.app.add_subcommand("keys", "List or exchange the keys of a running mesh: install, use, remove");
+    CLI::App& keys = *line.app.add_subcommand("keys", "List or rotate the keys of a running mesh: install, use, remove");
     keys.require_subcommand(1);
     keys.footer(
-        "To exchange a key: peerd keygen NEW; peerd keys install NEW; put NEW in front in every key file; peerd keys use ITS-FINGERPRINT;\n"
+        "To rotate a key: peerd keygen NEW; peerd keys install NEW; put NEW first in every key file; peerd keys use ITS-FINGERPRINT;\n"
         "peerd keys remove THE-OLD-ONES. Each step may be repeated; one that would cut members off is refused.");
     const auto add = [&](key_operation what, const char* name, const char* help) {
         auto [command, options] =
@@ -153,14 +152,14 @@ void add_keys(command_line& line) {
         add_mesh_options(command, options.mesh);
         add_json_option(command, options.mesh.json, "an array");
     };
-    add(key_operation::list, "list", "Which member has which keys");
-    add(key_operation::install, "install", "Let every member open what a new key seals");
-    add(key_operation::use, "use", "Let every member seal with an installed key");
-    add(key_operation::remove, "remove", "Let no member open what an old key seals");
+    add(key_operation::list, "list", "List each member's keys");
+    add(key_operation::install, "install", "Make every member accept a new key");
+    add(key_operation::use, "use", "Make every member encrypt with an installed key");
+    add(key_operation::remove, "remove", "Make every member reject an old key");
 
     auto [command, keygen] =
         line.add<keygen_options>("keygen", "Write a new cluster key into a new file that only its owner can read", run_keygen);
-    command.add_option("FILE", keygen.file, "Where to; must not exist")->required();
+    command.add_option("FILE", keygen.file, "Output file; must not exist")->required();
     add_json_option(command, keygen.json, "an object with its fingerprint");
 }
 

@@ -56,7 +56,7 @@ std::string path_of(const std::string& program) {
     if (found.empty() || access(found.c_str(), F_OK) != 0)
         throw start_failure{program + ": no such program" + (found.empty() ? "; for one in this folder write ./" + program : ""), 127};
     if (access(found.c_str(), X_OK | R_OK) != 0 || std::filesystem::is_directory(found))
-        throw start_failure{program + ": not an executable file (chmod +x makes one of a program)", 126};
+        throw start_failure{program + ": not an executable file (try chmod +x)", 126};
     return found;
 }
 
@@ -147,10 +147,9 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers,
     m_all = find_all(is_taken_here);
     if (peers == 0) peers = static_cast<unsigned>(m_all.size()) + 1;
     if (m_all.empty() && !is_taken_here && peers > 1) {
-        throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address +
-                                 " takes programs; start `peerd up` with --deploy on those that are to");
+        throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address + " accepts jobs; start `peerd up` with --deploy");
     }
-    if (m_all.empty() && !is_taken_here) std::fputs("peerd: no other machine of that mesh takes programs (peerd up --deploy)\n", stderr);
+    if (m_all.empty() && !is_taken_here) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
     unsigned here = 1;
     for (unsigned i = 1; i < peers; ++i) {
         const auto least =

@@ -32,22 +32,22 @@ constexpr const char* footer = R"(examples:
   peerd run --address 10.0.0.1:7400 --key-file cluster.key ./app
                                          a process on each machine whose peerd up has --deploy
   export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
-                                         then the commands that look at a mesh need no options:
+                                         then the commands that query a mesh need no options:
   peerd top                              members, load and calls, live
-  peerd members                          who is there; with --json for programs
-  peerd calls                            the functions that it called and served
-  peerd why                              the calls that wait, and what for
-  peerd dashboard                        all of that as a page for a browser, and for Prometheus
-  peerd keys list                        who has which keys; see also keys install, use, remove
+  peerd members                          list the members; --json for scripts
+  peerd calls                            call statistics by function
+  peerd why                              waiting calls and the reasons
+  peerd dashboard                        web dashboard and Prometheus metrics
+  peerd keys list                        each member's keys; see also keys install, use, remove
   peerd certs authority ca               an authority; then for each machine: peerd certs issue ca NAME
   source <(peerd completion bash)        the Tab key completes commands, options and files; also for zsh and fish
 
 exit codes:
-  0  it worked
-  1  it did not; a line on standard error says why
-  2  the command line cannot be meant; nothing was done
-  3  no member answers at that address; another time one may
-  peerd run: that of the program; 126: it cannot be run, 127: it is not there, 128 + n: signal n ended it)";
+  0  success
+  1  failure; the reason is on standard error
+  2  invalid command line; nothing was done
+  3  no member answers at that address; a retry may succeed
+  peerd run: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
 
 /// What is wrong, and whose --help tells more.
 std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
@@ -56,15 +56,15 @@ std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
     const std::vector<const CLI::App*> commands = app->get_subcommands([](const CLI::App*) { return true; });
     if (!commands.empty() && e.get_name() == "RequiredError") {
         const std::vector<std::string> unknown = app->remaining();
-        what = unknown.empty() ? "a command is missing; there are" : "there is no command \"" + unknown.front() + "\"; there are";
+        what = unknown.empty() ? "a command is missing; commands:" : "unknown command \"" + unknown.front() + "\"; commands:";
         for (const CLI::App* const each : commands) what += (each == commands.front() ? " " : ", ") + each->get_name();
     }
-    return "peerd: " + what + "; " + command + " --help tells more\n";
+    return "peerd: " + what + "; see " + command + " --help\n";
 }
 
 /// The library's errors name what programs set; here there are options for that.
 const char* option_for(const std::error_code& code) {
-    if (code == covey::errc::wrong_cluster) return " (--cluster NAME says which one is meant)";
+    if (code == covey::errc::wrong_cluster) return " (select the cluster with --cluster NAME)";
     if (code == covey::errc::insecure_bind) return " (here: --key-file FILE)";
     return "";
 }
@@ -114,7 +114,7 @@ int main(int argc, char** argv) {
         std::fprintf(stderr, "peerd: %s\n", e.what());
     }
     if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
-        std::perror("peerd: what there was to say could not be written");
+        std::perror("peerd: cannot write the output");
         if (code == peerd::worked) code = peerd::failed;
     }
     return code;

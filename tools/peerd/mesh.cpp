@@ -37,14 +37,14 @@ const char* words_for(covey::membership_event::what kind) {
         case what::rejoined: return "is back";
         case what::suspected: return "does not answer";
         case what::alive_again: return "answers again";
-        case what::dead: return "is gone, without a word";
+        case what::dead: return "is gone (declared dead)";
         case what::left: return "is gone";
-        case what::unreachable: return "is reached by streams only";
-        case what::flaky: return "is flaky: it keeps going away and coming back";
+        case what::unreachable: return "is reachable by TCP only";
+        case what::flaky: return "is flaky: it fails and recovers repeatedly";
         case what::steady: return "is steady again";
-        case what::partition_suspected: return "sees too many go at once: perhaps the network is cut";
-        case what::healed: return "sees them back";
-        case what::updated: return "says something new of itself";
+        case what::partition_suspected: return "suspects a network partition";
+        case what::healed: return "sees the partition healed";
+        case what::updated: return "updated its metadata";
         case what::missed: break;
     }
     return nullptr;
@@ -107,7 +107,7 @@ covey::task<void> tell_changes(covey::peer& self, bool json) {
             continue;
         }
         const char* const words = words_for(c->kind);
-        const std::string line = words == nullptr ? "more happened than could be told" : line_of(m) + " " + words;
+        const std::string line = words == nullptr ? "some events were missed" : line_of(m) + " " + words;
         std::printf("%s; %zu member%s\n", line.c_str(), here.size(), here.size() == 1 ? "" : "s");
     }
 }
@@ -215,7 +215,7 @@ int run_up(const up_options& options) {
     } else {
         std::printf("up at %s, cluster \"%s\", id %s%s%s\n", covey::to_string(self.address()).c_str(), options.mesh.cluster.c_str(),
                     covey::to_string(self.id()).c_str(), options.mesh.key_file.empty() ? ", without a key" : "",
-                    programs != nullptr ? ", takes programs" : "");
+                    programs != nullptr ? ", accepts jobs" : "");
     }
 
     std::thread teller([&self, json] {
@@ -250,7 +250,7 @@ int run_members(const mesh_options& options) {
         print_table(members);
     }
     if (view.is_split_suspected) {
-        std::fprintf(stderr, "peerd: perhaps the network is cut: %s sees %zu of %zu members\n", view.members.front().name().c_str(),
+        std::fprintf(stderr, "peerd: network partition suspected: %s sees %zu of %zu members\n", view.members.front().name().c_str(),
                      members.size(), view.members_at_most);
     }
     return 0;
@@ -276,35 +276,35 @@ int run_settings(bool json) {
 }
 
 void add_up(command_line& line) {
-    auto [command, up] = line.add<up_options>("up", "Be a member of a mesh until SIGINT or SIGTERM: a machine's rendezvous", run_up);
-    command.add_option("--bind", up.mesh.address, "Address and port to listen on; port 0: any that is free")
+    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run_up);
+    command.add_option("--bind", up.mesh.address, "Listen address; port 0 picks a free port")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
         ->check(check_address)
         ->capture_default_str();
-    command.add_option("--join", up.join, "A member of the mesh to join; may be given several times")
+    command.add_option("--join", up.join, "Seed address of the mesh to join; may be repeated")
         ->envname("COVEY_JOIN")
         ->type_name("HOST:PORT")
         ->delimiter(',')
         ->check(check_address);
-    command.add_option("--name", up.name, "This member's name, for people")->type_name("NAME");
-    command.add_option("--label", up.labels, "A label that programs choose members by; may be given several times")
+    command.add_option("--name", up.name, "Display name")->type_name("NAME");
+    command.add_option("--label", up.labels, "Placement label; may be repeated")
         ->type_name("NAME=VALUE")
         ->delimiter(',')
         ->envname("COVEY_LABELS")
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
-    command.add_option("--resource", up.resources, "How many of something this machine has; may be given several times")
+    command.add_option("--resource", up.resources, "Custom resource and its count; may be repeated")
         ->type_name("NAME=COUNT")
         ->delimiter(',')
         ->envname("COVEY_RESOURCES")
         ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    command.add_option("--gpus", up.gpus, "How many GPUs it offers")->check(CLI::Range(0, 65535))->type_name("N")->envname("COVEY_GPUS");
-    command.add_option("--memory-mib", up.memory_mib, "How much memory it offers")->type_name("N")->envname("COVEY_MEMORY_MIB");
-    command.add_option("--profile", up.profile, "Numbers of the membership (default: local on loopback, else lan)")
+    command.add_option("--gpus", up.gpus, "GPUs to offer")->check(CLI::Range(0, 65535))->type_name("N")->envname("COVEY_GPUS");
+    command.add_option("--memory-mib", up.memory_mib, "Memory to offer")->type_name("N")->envname("COVEY_MEMORY_MIB");
+    command.add_option("--profile", up.profile, "Membership timing (default: local on loopback, else lan)")
         ->type_name("PROFILE")
         ->check(CLI::Validator(check_by([](const std::string& text) { covey::mesh::profile::named(text); }), "{local,lan,wan}"))
         ->envname("COVEY_PROFILE");
-    command.add_option("--set", up.settings, "A single one, as probe_interval=200ms; may be given several times; see peerd settings")
+    command.add_option("--set", up.settings, "One membership setting, e.g. probe_interval=200ms; may be repeated; see peerd settings")
         ->type_name("SETTING=VALUE")
         ->delimiter(',')
         ->envname("COVEY_MEMBERSHIP")
@@ -314,20 +314,20 @@ void add_up(command_line& line) {
         }));
     add_deploy_options(command, up.deploying);
     add_trust_options(command, up.mesh);
-    add_json_option(command, up.mesh.json, "an object a line");
+    add_json_option(command, up.mesh.json, "one object per line");
 }
 
 void add_members(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("members", "List the members that a member knows, as it sees them", run_members);
+    auto [command, mesh] = line.add<mesh_options>("members", "List the members of a mesh, as one member sees them", run_members);
     command.footer(
-        "LOAD: workers, queue, memory and GPUs, each from 0 (idle) to 15. STATE: also flaky (it keeps going away and coming back: no\n"
-        "placement) and unreachable (datagrams between it and the member asked do not pass).");
+        "LOAD: workers, queue, memory and GPUs, each from 0 (idle) to 15. STATE: also flaky (fails repeatedly; excluded from\n"
+        "placement) and unreachable (no UDP between it and the queried member).");
     add_mesh_options(command, mesh);
     add_json_option(command, mesh.json, "an array");
 }
 
 void add_settings(command_line& line) {
-    auto [command, json] = line.add<bool>("settings", "List what can be set of the membership, and the profiles", run_settings);
+    auto [command, json] = line.add<bool>("settings", "List the membership settings and profiles", run_settings);
     add_json_option(command, json, "an array");
 }
 

@@ -115,14 +115,14 @@ std::string picture::metrics() const {
         out.begin("covey_members", "gauge", "Members of the mesh.");
         out.add({{"state", "alive"}}, alive + m_left_out);
         out.add({{"state", "suspect"}}, suspect);
-        out.begin("covey_partition_suspected", "gauge", "Whether so many members went at once that the network may be cut.");
+        out.begin("covey_partition_suspected", "gauge", "Whether a network partition is suspected.");
         out.add({}, std::uint64_t{m_is_split});
     }
-    out.begin("covey_members_joined_total", "counter", "Members that came while the dashboard looked.");
+    out.begin("covey_members_joined_total", "counter", "Members that joined since the dashboard started.");
     out.add({}, m_joined);
-    out.begin("covey_members_lost_total", "counter", "Members that went without a word.");
+    out.begin("covey_members_lost_total", "counter", "Members that were declared dead.");
     out.add({}, m_lost);
-    out.begin("covey_members_left_total", "counter", "Members that said goodbye.");
+    out.begin("covey_members_left_total", "counter", "Members that left gracefully.");
     out.add({}, m_left);
 
     // Each by its id, which is another one in each life; names need not be unique.
@@ -133,12 +133,12 @@ std::string picture::metrics() const {
             if (m.is == fate::here) add(to_string(id), clean(m.what.name()), m);
         }
     };
-    each_here("covey_member_info", "Always 1: what a member is called, and where it listens.",
+    each_here("covey_member_info", "Always 1; the labels give a member's name, address and role.",
               [&](const std::string& id, const std::string& name, const one_member& m) {
                   out.add({{"peer", id}, {"name", name}, {"address", to_string(m.what.address())}, {"role", to_string(m.what.role())}},
                           std::uint64_t{1});
               });
-    each_here("covey_member_load_ratio", "How much of a member is taken, from 0 to 1 in steps of 1/15: workers, queue, memory, GPUs.",
+    each_here("covey_member_load_ratio", "Utilization from 0 to 1 in steps of 1/15: workers, queue, memory, GPUs.",
               [&](const std::string& id, const std::string& name, const one_member& m) {
                   const covey::mesh::load load = m.what.load();
                   const auto add = [&](const char* of, unsigned level) {
@@ -156,9 +156,9 @@ std::string picture::metrics() const {
     };
     each_number("covey_member_threads", "Threads that run calls.", [](const one_member& m) { return m.what.threads(); });
     each_number("covey_member_gpus", "GPUs that a member offers.", [](const one_member& m) { return m.what.gpus(); });
-    each_number("covey_member_memory_bytes", "Memory that a member offers; 0: it has not said.",
+    each_number("covey_member_memory_bytes", "Memory that a member offers; 0 if unknown.",
                 [](const one_member& m) { return std::uint64_t{m.what.memory_mib()} << 20; });
-    each_number("covey_actors", "Actors with names that a member has.", [](const one_member& m) { return m.actors.size(); });
+    each_number("covey_actors", "Named actors on a member.", [](const one_member& m) { return m.actors.size(); });
 
     struct wait {
         std::uint64_t calls = 0;
@@ -182,9 +182,9 @@ std::string picture::metrics() const {
             out.add({{"peer", peer}, {"function", function}, {"reason", reason}}, number_of(how));
         }
     };
-    each_wait("covey_calls_waiting", "Calls that wait, as each member tells it: one may wait both where it was made and where it will run.",
+    each_wait("covey_calls_waiting", "Waiting calls per member; a call may count at both its caller and its target.",
               [](const wait& w) { return w.calls; });
-    each_wait("covey_calls_waiting_longest_seconds", "How long the one has waited that has waited longest.",
+    each_wait("covey_calls_waiting_longest_seconds", "Age of the oldest waiting call.",
               [](const wait& w) { return static_cast<double>(w.longest_ns) / 1e9; });
 
     const auto add_ends = [&](const std::string& function, const covey::call_counts& counts) {
@@ -192,19 +192,19 @@ std::string picture::metrics() const {
         out.add({{"function", function}, {"result", "value"}}, counts.values());
         for (const error_count& e : errors_of(counts)) out.add({{"function", function}, {"result", e.what}}, e.n);
     };
-    out.begin("covey_calls_total", "counter", "Calls that members have served, by how they ended.");
+    out.begin("covey_calls_total", "counter", "Calls served, by result.");
     for (const auto& [name, f] : m_functions) add_ends(clean(name), f.served);
-    out.begin("covey_calls_made_total", "counter", "The same calls and others as those saw it who made them, each attempt.");
+    out.begin("covey_calls_made_total", "counter", "Call attempts as seen by callers, by result.");
     for (const auto& [name, f] : m_functions) add_ends(clean(name), f.made);
-    out.begin("covey_calls_refused_total", "counter", "Calls that reached no function, by why.");
+    out.begin("covey_calls_refused_total", "counter", "Calls refused before dispatch, by reason.");
     for (std::size_t i = 1; i < m_refused.size(); ++i) {
         if (m_refused[i] != 0) out.add({{"reason", name_of(static_cast<covey::errc>(i))}}, m_refused[i]);
     }
     out.begin("covey_call_received_bytes_total", "counter", "Bytes of the calls that members have served.");
     for (const auto& [name, f] : m_functions) out.add({{"function", clean(name)}}, f.served.bytes_in);
-    out.begin("covey_call_sent_bytes_total", "counter", "Bytes of the answers.");
+    out.begin("covey_call_sent_bytes_total", "counter", "Bytes of replies.");
     for (const auto& [name, f] : m_functions) out.add({{"function", clean(name)}}, f.served.bytes_out);
-    out.begin("covey_call_duration_seconds", "histogram", "From the arrival of a call to its answer; the sum is an estimate.");
+    out.begin("covey_call_duration_seconds", "histogram", "Time from a call's arrival to its reply; the sum is an estimate.");
     for (const auto& [name, f] : m_functions) {
         if (f.served.calls() != 0) add_latency(out, clean(name), f.served.latency);
     }

@@ -15,7 +15,7 @@
 namespace peerd {
 
 void add_names(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("names", "List the actors with names, and which members have them", run_names);
+    auto [command, mesh] = line.add<mesh_options>("names", "List named actors and their peers", run_names);
     add_mesh_options(command, mesh);
     add_json_option(command, mesh.json, "an array");
 }

@@ -38,7 +38,8 @@ struct resolved {
 std::string address_toward(const std::string& host_and_port) {
     const std::size_t colon = host_and_port.rfind(':');
     if (colon == std::string::npos) {
-        throw covey::error(covey::errc::bad_address, "\"" + host_and_port + "\" is no address; write host:port, as 127.0.0.1:7400");
+        throw covey::error(covey::errc::bad_address,
+                           "\"" + host_and_port + "\" is not an address; write host:port, such as 127.0.0.1:7400");
     }
     std::string host = host_and_port.substr(0, colon);
     if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
@@ -47,7 +48,7 @@ std::string address_toward(const std::string& host_and_port) {
     resolved found;
     if (const int error = getaddrinfo(host.c_str(), host_and_port.c_str() + colon + 1, &hints, &found.first); error != 0) {
         throw covey::error(covey::errc::unreachable, "\"" + host_and_port + "\" cannot be looked up: " + gai_strerror(error) +
-                                                         "; check the name, or write the number");
+                                                         "; check the name, or use a numeric address");
     }
     for (const addrinfo* a = found.first; a != nullptr; a = a->ai_next) {
         const int fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC, a->ai_protocol);
@@ -61,7 +62,7 @@ std::string address_toward(const std::string& host_and_port) {
             return local.ss_family == AF_INET6 ? "[" + std::string(text) + "]:0" : std::string(text) + ":0";
         }
     }
-    throw covey::error(covey::errc::unreachable, "this machine has no way to " + host_and_port);
+    throw covey::error(covey::errc::unreachable, "no route to " + host_and_port);
 }
 
 /// The real environment, but silent, for what goes wrong is thrown. Where COVEY_LOG asks for a log there is one.
@@ -151,7 +152,8 @@ std::vector<covey::member> observer::members() {
         std::this_thread::sleep_for(20ms);
     }
     if (!best.empty()) return best;
-    throw covey::error(covey::errc::unreachable, "the member at " + m_options.address + " tells of nobody; try again, or ask another one");
+    throw covey::error(covey::errc::unreachable,
+                       "the member at " + m_options.address + " reports no members; try again, or ask another one");
 }
 
 covey::mesh::view observer::view() {

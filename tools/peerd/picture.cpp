@@ -51,7 +51,7 @@ const char* name_of(covey::waiting_calls::reason why) {
 picture::picture(std::string cluster, std::string address, time_point now)
     : m_cluster(std::move(cluster)),
       m_address(std::move(address)),
-      m_why_nobody("nobody was asked yet"),
+      m_why_nobody("not connected yet"),
       m_reached_since(now),
       m_next_sample(now + sample),
       m_rates_since(now) {}

@@ -80,7 +80,7 @@ std::string program_store::usual_directory() {
     if (cache != nullptr && *cache == '/') return std::string(cache) + "/covey/programs";
     const char* const home = std::getenv("HOME");
     if (home != nullptr && *home == '/') return std::string(home) + "/.cache/covey/programs";
-    throw std::runtime_error("there is no HOME to keep programs in; say where with --programs DIRECTORY");
+    throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
 }
 
 program_store::program_store(std::string directory, std::uint64_t bytes_max) : m_directory(std::move(directory)), m_bytes_max(bytes_max) {
@@ -90,7 +90,8 @@ program_store::program_store(std::string directory, std::uint64_t bytes_max) : m
     struct stat info{};
     if ((mkdir(m_directory.c_str(), 0700) != 0 && errno != EEXIST) || stat(m_directory.c_str(), &info) != 0)
         throw std::runtime_error("the folder for programs, " + m_directory + ": " + text_of(errno));
-    if (!S_ISDIR(info.st_mode)) throw std::runtime_error(m_directory + " is no folder; programs need one of their own");
+    if (!S_ISDIR(info.st_mode))
+        throw std::runtime_error(m_directory + " is not a directory; choose a program cache with --programs DIRECTORY");
     if (info.st_uid != geteuid() || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
         throw std::runtime_error("others may use " + m_directory +
                                  ", so programs cannot be kept there; make it your own, with chmod 700, or " +
@@ -99,7 +100,7 @@ program_store::program_store(std::string directory, std::uint64_t bytes_max) : m
 }
 
 std::optional<std::string> program_store::find(const std::string& hash) {
-    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is no SHA-256 of a program");
+    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is not a SHA-256 hash");
     const std::string path = m_directory + "/" + hash;
     try {
         if (hash_of_file(path) == hash) {
@@ -115,10 +116,10 @@ std::optional<std::string> program_store::find(const std::string& hash) {
 }
 
 program_store::arrival program_store::receive(const std::string& hash, std::uint64_t bytes) {
-    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is no SHA-256 of a program");
+    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is not a SHA-256 hash");
     if (bytes > m_bytes_max) {
-        throw std::runtime_error("a program of " + in_mib(bytes) + " is larger than all programs may be here, which is " +
-                                 in_mib(m_bytes_max) + " (peerd up --programs-mib)");
+        throw std::runtime_error("a program of " + in_mib(bytes) + " exceeds the program cache size of " + in_mib(m_bytes_max) +
+                                 " (peerd up --programs-mib)");
     }
     make_room(bytes);
     return {*this, hash, bytes};
@@ -163,7 +164,7 @@ program_store::arrival::arrival(const program_store& store, std::string hash, st
     const int error = bytes == 0 ? 0 : posix_fallocate(m_file.get(), 0, static_cast<off_t>(bytes));
     if (error == ENOSPC || error == EFBIG || error == EDQUOT) {
         unlink(m_partial.c_str());
-        throw std::runtime_error("no room for a program of " + in_mib(bytes) + " in " + store.m_directory + ": " + text_of(error));
+        throw std::runtime_error("no space for a program of " + in_mib(bytes) + " in " + store.m_directory + ": " + text_of(error));
     }
 }
 
@@ -192,8 +193,7 @@ void program_store::arrival::add(std::string_view bytes) {
 }
 
 void program_store::arrival::keep() {
-    if (m_left != 0 || m_seen.finish() != m_hash)
-        throw std::runtime_error("what came has not the SHA-256 that was announced: the program has changed while it was sent");
+    if (m_left != 0 || m_seen.finish() != m_hash) throw std::runtime_error("SHA-256 mismatch: the program has changed while it was sent");
     m_file = descriptor();
     if (rename(m_partial.c_str(), m_path.c_str()) != 0) throw std::runtime_error(m_path + ": " + text_of(errno));
     m_partial.clear();

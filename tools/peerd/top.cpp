@@ -157,7 +157,7 @@ part events_of(const json& state) {
         const char* const words = what == "back"      ? "is back"
                                   : what == "suspect" ? "does not answer"
                                   : what == "answers" ? "answers again"
-                                  : what == "lost"    ? "is gone, without a word"
+                                  : what == "lost"    ? "is gone (declared dead)"
                                   : what == "left"    ? "is gone"
                                                       : "joined";
         all.add({time, text_of(e->at("name")) + " " + words}, what == "lost" ? colour::bad : colour::none);
@@ -188,15 +188,14 @@ std::vector<std::size_t> share_out(const std::vector<part>& parts, std::size_t r
 
 std::string first_line(const json& state) {
     if (!state.at("reached").get<bool>())
-        return "nobody answers for " + ago(state.at("reached_ms")) + " at " + text_of(state.at("address")) + ": " +
-               text_of(state.at("why_not"));
+        return "no answer for " + ago(state.at("reached_ms")) + " at " + text_of(state.at("address")) + ": " + text_of(state.at("why_not"));
     const json& members = state.at("members");
     const auto here =
         std::count_if(members.begin(), members.end(), [](const json& m) { return m.at("state") != "lost" && m.at("state") != "left"; });
     const std::size_t n = static_cast<std::size_t>(here) + state.at("members_left_out").get<std::size_t>();
     std::string text = "cluster " + text_of(state.at("cluster")) + ": " + std::to_string(n) + (n == 1 ? " member, " : " members, ") +
                        rate_text(state.at("calls_per_second").get<double>()) + " calls/s, as seen by " + text_of(state.at("asked"));
-    if (state.at("split_suspected").get<bool>()) text += "; perhaps the network is cut";
+    if (state.at("split_suspected").get<bool>()) text += "; network partition suspected";
     return text;
 }
 
@@ -282,7 +281,7 @@ int run_top(const top_options& options) {
         std::vector<std::string> lines = draw_top(state_of(mesh), sort, rows > 1 ? rows - 1 : rows, columns, has_colours);
         if (rows > 1) {
             lines.resize(rows - 1);
-            lines.push_back(cut("q: end   members by l: load, c: calls, n: name", columns));
+            lines.push_back(cut("q: quit   sort by l: load, c: calls, n: name", columns));
         }
         page.show(lines);
         switch (page.wait(1s)) {
@@ -298,15 +297,14 @@ int run_top(const top_options& options) {
 
 void add_top(command_line& line) {
     auto [command, options] =
-        line.add<top_options>("top", "Show members, load and calls live in the terminal: q ends, l, c and n sort", run_top);
-    command.footer(
-        "WORKERS, QUEUE, MEMORY and GPUS: how much of them is taken. Where its output is no terminal, it looks once, for some seconds.");
+        line.add<top_options>("top", "Show members, load and calls live in the terminal: q quits; l, c and n sort", run_top);
+    command.footer("WORKERS, QUEUE, MEMORY and GPUS show utilization. Without a terminal, it samples for a few seconds and prints once.");
     command.add_option("--sort", options.sort, "How members are sorted")
         ->check(CLI::IsMember({"load", "calls", "name"}))
         ->capture_default_str();
-    command.add_flag("--once", options.once, "Print one picture and end");
+    command.add_flag("--once", options.once, "Print one snapshot and exit");
     add_mesh_options(command, options.mesh);
-    add_json_option(command, options.mesh.json, "one picture as an object");
+    add_json_option(command, options.mesh.json, "one snapshot as an object");
 }
 
 }  // namespace peerd

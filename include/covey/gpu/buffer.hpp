@@ -29,8 +29,7 @@ struct view {
 /// order between streams; for bare pointers `stream::wait_for` does. Movable.
 template <class T>
 class buffer {
-    static_assert(std::is_trivially_copyable_v<T> && !std::is_const_v<T>,
-                  "covey: a gpu::buffer holds elements that can be copied byte by byte");
+    static_assert(std::is_trivially_copyable_v<T> && !std::is_const_v<T>, "covey: a gpu::buffer needs trivially copyable elements");
 
 public:
     buffer() noexcept = default;
@@ -120,7 +119,7 @@ private:
 /// Copies of this object, and its parts, are the same memory.
 template <class T>
 class pinned_buffer {
-    static_assert(std::is_trivially_copyable_v<T>, "covey: a gpu::pinned_buffer holds elements that can be copied byte by byte");
+    static_assert(std::is_trivially_copyable_v<T>, "covey: a gpu::pinned_buffer needs trivially copyable elements");
 
 public:
     pinned_buffer() noexcept = default;

@@ -29,7 +29,7 @@ namespace gpu {
 template <class T>
     requires covey::detail::object_form<std::vector<T>>::is_range
 task<constant_buffer<T>> get(object<std::vector<T>> of, device on = {}) {
-    if (!of) throw error(errc::bad_argument, "a handle that refers to no object: it was default-constructed, released or moved from");
+    if (!of) throw error(errc::bad_argument, "empty object handle: it was default-constructed, released or moved from");
     std::shared_ptr<const detail::device_content> all = co_await detail::get_on_device(of.state(), on);
     const view<const T> elements{reinterpret_cast<const T*>(all->all().data), all->all().size / sizeof(T), on};
     // With the handle, so that others find this copy.

@@ -156,7 +156,7 @@ public:
         const auto out_of = detail::memory_of(from);
         const auto into = detail::memory_of(to);
         static_assert(std::is_same_v<typename decltype(into)::element, std::remove_const_t<typename decltype(out_of)::element>>,
-                      "covey: a copy is between elements of one type, to some that are not const");
+                      "covey: a copy needs equal element types and a non-const destination");
         static_assert(into.is_device || out_of.is_device, "covey: one side of a copy is in the memory of a device; use std::copy");
         std::shared_ptr<std::byte> block = detail::copy_in_order(*m_state, into.all, out_of.all);
         if constexpr (into.is_device || detail::is_pinned<std::remove_cvref_t<To>>) {
@@ -171,7 +171,7 @@ public:
     enqueued fill(To&& to, const typename detail::memory_type<To>::element& value) const {
         const auto into = detail::memory_of(to);
         static_assert(into.is_device, "covey: gpu::stream::fill is for the memory of a device; use std::fill");
-        static_assert(!std::is_const_v<typename decltype(into)::element>, "covey: these elements do not change");
+        static_assert(!std::is_const_v<typename decltype(into)::element>, "covey: cannot fill const elements");
         detail::fill_in_order(*m_state, into.all, &value, sizeof value);
         return idle();
     }

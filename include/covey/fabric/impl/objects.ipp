@@ -19,7 +19,7 @@ public:
     task<void> read(std::vector<std::byte> where, std::span<std::byte> to, std::shared_ptr<const void> keeper) override {
         remote_memory from;
         wire::decode_into(where, from);
-        if (from.bytes != to.size()) throw error(errc::bad_message, "memory of another size than the object's");
+        if (from.bytes != to.size()) throw error(errc::bad_message, "the remote memory size differs from the object's");
         return m_over->read(std::move(from), m_over->share(to, access::none, std::move(keeper)));
     }
 

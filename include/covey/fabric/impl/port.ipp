@@ -36,7 +36,7 @@ COVEY_INLINE void port::state::open(const port_options& options) {
     }
     if (info == nullptr) {
         throw error(errc::unreachable,
-                    detail::concat({"libfabric has no ", options.provider.empty() ? "provider" : options.provider, " that covey takes",
+                    detail::concat({"libfabric has no ", options.provider.empty() ? "provider" : options.provider, " that covey supports",
                                     options.address.empty() ? "" : " at ", options.address, refused}));
     }
     if (!open_for_gpus(options)) open_endpoint();
@@ -48,7 +48,7 @@ COVEY_INLINE void port::state::open(const port_options& options) {
 COVEY_INLINE bool port::state::open_for_gpus([[maybe_unused]] const port_options& options) {
 #ifndef FI_MR_DMABUF
     why_no_gpus = detail::concat(
-        {"covey was compiled with libfabric ", FI_MAJOR_VERSION, ".", FI_MINOR_VERSION, "; the memory of GPUs takes 1.20 or later"});
+        {"covey was compiled with libfabric ", FI_MAJOR_VERSION, ".", FI_MINOR_VERSION, "; the memory of GPUs requires 1.20 or later"});
 #else
     const fi_info* const without = info;
     if (provider_name == "tcp;ofi_rxm") {  // whose query takes a quarter of a second
@@ -188,14 +188,14 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
     std::uint64_t key = 0;
     if ((mode & FI_MR_PROV_KEY) == 0) {
         const std::uint64_t keys = m_state->info->domain_attr->mr_key_size >= 8 ? ~std::uint64_t{0} : (std::uint64_t{1} << 32) - 1;
-        if (::getrandom(&key, sizeof key, 0) != sizeof key) throw error(errc::out_of_memory, "the system gives no random numbers");
+        if (::getrandom(&key, sizeof key, 0) != sizeof key) throw error(errc::out_of_memory, "the system's random generator failed");
         key &= keys;
     }
     fid_mr* made = nullptr;
     fid_domain* const domain = m_state->domain.get();
     if (on_gpu != nullptr) {
-        check_fabric(register_on_gpu(domain, *on_gpu, may, key, &made),
-                     "libfabric, which must have been built with CUDA, does not take the memory of a GPU", errc::out_of_memory);
+        check_fabric(register_on_gpu(domain, *on_gpu, may, key, &made), "libfabric cannot register GPU memory; it must be built with CUDA",
+                     errc::out_of_memory);
     } else {
         check_fabric(fi_mr_reg(domain, memory.data(), memory.size(), may, 0, key, 0, &made, nullptr), "memory cannot be shared",
                      errc::out_of_memory);
@@ -258,7 +258,8 @@ COVEY_INLINE task<void> port::write(std::shared_ptr<const region> from, remote_m
 COVEY_INLINE task<void> port::write_with_immediate(std::shared_ptr<const region> from, remote_memory to, std::uint32_t immediate,
                                                    std::size_t at) const {
     const auto bytes = static_cast<std::size_t>(to.bytes);
-    if (bytes > transfer::piece_bytes) throw error(errc::bad_argument, "more than a MiB with one number: write most of it before");
+    if (bytes > transfer::piece_bytes)
+        throw error(errc::bad_argument, "write_with_immediate is limited to 1 MiB: send the rest with write() first");
     return run_transfer(m_state, make_transfer(transfer::kind::write_with_immediate, std::move(to), std::move(from), at, bytes, immediate));
 }
 

@@ -97,7 +97,7 @@ COVEY_INLINE void port::state::begin(transfer& t) {
     if (at == known.end()) {
         fi_addr_t to = FI_ADDR_UNSPEC;
         if (fi_av_insert(addresses.get(), t.remote.address.data(), 1, &to, 0, nullptr) != 1)
-            return fail(t, errc::bad_argument, "that is no address of this fabric");
+            return fail(t, errc::bad_argument, "invalid fabric address");
         at = known.emplace(t.remote.address, to).first;
     }
     // libfabric 1.17 ends the program when an address is used again while what was under way to it comes back.

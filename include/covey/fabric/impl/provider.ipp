@@ -43,7 +43,7 @@ inline info_list find_infos(const std::string& name, const std::string& address,
     const std::uint32_t version = reaches_gpus ? FI_VERSION(1, 20) : FI_VERSION(1, 17);  // which has dma-bufs
     const int outcome = fi_getinfo(version, node, node != nullptr ? "0" : nullptr, node != nullptr ? FI_SOURCE : 0, hints.get(), &all);
     if (outcome != 0 && outcome != -FI_ENODATA)
-        throw error(errc::unreachable, detail::concat({"libfabric does not say what it has: ", fi_strerror(-outcome)}));
+        throw error(errc::unreachable, detail::concat({"libfabric cannot list its providers: ", fi_strerror(-outcome)}));
     return info_list(all);
 }
 
@@ -58,13 +58,13 @@ inline constexpr std::array<known_provider, 13> known_providers{{
     {"verbs;ofi_rxm", ""},
     {"opx", ""},
     {"tcp;ofi_rxm", ""},
-    {"net", "keeps a processor busy while nothing is under way (before libfabric 1.18.1)"},
-    {"net;ofi_rxm", "keeps a processor busy while nothing is under way (before libfabric 1.18.1)"},
+    {"net", "spins while idle (before libfabric 1.18.1)"},
+    {"net;ofi_rxm", "spins while idle (before libfabric 1.18.1)"},
     {"sockets", "takes milliseconds for an operation"},
     {"shm", "lets others read with a wrong key; peers of one machine share memory without it"},
     {"udp", "loses messages"},
     {"udp;ofi_rxd", "takes ten times as long as tcp;ofi_rxm"},
-    {"psm", "is out of use"},
+    {"psm", "is obsolete"},
     {"psm2", "has not been tried with covey"},
 }};
 inline std::size_t rank_of(std::string_view name) noexcept {

@@ -72,7 +72,7 @@ auto memory_of(Object& o) noexcept {
     } else {
         const std::span all(o);
         using element = typename decltype(all)::element_type;
-        static_assert(std::is_trivially_copyable_v<element>, "covey: what is copied to or from a device can be copied byte by byte");
+        static_assert(std::is_trivially_copyable_v<element>, "covey: a device copy needs trivially copyable elements");
         return memory_of_type<element, false>{{address(all.data()), all.size_bytes(), memory::place::host}};
     }
 }

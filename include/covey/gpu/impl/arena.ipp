@@ -44,8 +44,8 @@ COVEY_INLINE std::shared_ptr<std::byte> region::take(std::size_t bytes) {
             return {m_data + first, [self = shared_from_this(), first](std::byte*) { self->give_back(first); }};
         }
     }
-    throw error(errc::overloaded, covey::detail::concat({"an arena of ", m_size, " bytes has no ", needed, " bytes in one piece, but ",
-                                                         largest_free(), "; give back buffers, or make a larger one"}));
+    throw error(errc::overloaded, covey::detail::concat({"an arena of ", m_size, " bytes has no ", needed, " contiguous bytes free, only ",
+                                                         largest_free(), "; release buffers or create a larger arena"}));
 }
 
 COVEY_INLINE void region::give_back(std::size_t first) noexcept {

@@ -16,11 +16,11 @@ inline device home_device(const stream_state& in, const memory& m) noexcept { re
 COVEY_INLINE std::shared_ptr<std::byte> copy_in_order(stream_state& in, const memory& to, const memory& from) {
     using place = memory::place;
     if (from.bytes > to.bytes)
-        throw error(errc::bad_argument, covey::detail::concat({"a copy of ", from.bytes, " bytes to where there is room for ", to.bytes}));
+        throw error(errc::bad_argument, covey::detail::concat({"a copy of ", from.bytes, " bytes into a destination of ", to.bytes}));
     if (from.bytes == 0) return nullptr;
     if (in.is_captured() && (to.in == place::host || from.in == place::host))
         throw error(errc::bad_argument,
-                    "a graph copies from and to devices and gpu::pinned_buffers only: a range may be gone when it runs");
+                    "a graph can copy only between device memory and gpu::pinned_buffers: other memory may be freed before it runs");
     const users<2> order(in, {to.home, from.home});
     void* target = to.data;
     const void* source = from.data;

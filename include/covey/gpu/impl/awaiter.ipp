@@ -40,9 +40,9 @@ COVEY_INLINE void passage_awaiter::await_resume() {
     m_context->enter();
     if (has_given_up) {
         throw error(errc::timed_out,
-                    covey::detail::concat({"the work of a stream was to stop, and device ", device, " has not finished it ",
+                    covey::detail::concat({"a stream was cancelled, but device ", device, " has not finished it ",
                                            std::chrono::duration_cast<std::chrono::milliseconds>(reactor::of_process().patience()).count(),
-                                           " ms later; what it may still use is not given back: end this process"}));
+                                           " ms later; its memory stays allocated: restart this process"}));
     }
     check(result, "the work of a stream");
     m_stream->passed(m_kept_before);

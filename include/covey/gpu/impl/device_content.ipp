@@ -144,7 +144,7 @@ COVEY_INLINE void device_content::read_all(std::byte* to) const {
 }
 
 COVEY_INLINE task<carrier::shared> device_content::share(std::shared_ptr<carrier> by) const {
-    if (is_pooled()) throw error(errc::gpu_failed, "the driver shows only the memory of arenas to network cards");
+    if (is_pooled()) throw error(errc::gpu_failed, "GPUDirect needs memory from a gpu::arena");
     const std::string why = co_await why_not_direct(by);
     if (!why.empty()) throw error(errc::gpu_failed, why);
     use();

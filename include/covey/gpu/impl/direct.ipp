@@ -62,14 +62,14 @@ inline task<void> try_direct(carrier& by) {
     carrier::shared shared = by.share_device(show_to_cards(there));
     const auto read = std::make_shared<std::vector<std::byte>>(bytes);
     co_await timeout(by.read(std::move(shared.where), *read, read), std::chrono::seconds(5));
-    if (*read != sent) throw error(errc::gpu_failed, "what the network card read of a GPU's memory is not what was there");
+    if (*read != sent) throw error(errc::gpu_failed, "GPUDirect self-test failed: the network card read wrong data");
 }
 
 }  // namespace detail
 
 COVEY_INLINE task<std::string> why_not_direct(std::shared_ptr<carrier> by) {
     detail::direct_trial& last = detail::direct_trial::of_process();
-    if (by == nullptr) co_return "objects come by calls alone: see fabric::carry_objects";
+    if (by == nullptr) co_return "no RDMA transport is set: see fabric::carry_objects";
     const async_mutex::guard turn = co_await last.turn.lock();
     if (last.of.lock() == by) co_return last.why;
     std::string why;

@@ -167,9 +167,7 @@ COVEY_INLINE void stream_state::part() noexcept {
 
 COVEY_INLINE void stream_state::follow(stream_state& other) {
     if (&other == this) return;
-    if (other.m_capture != nullptr)
-        throw error(errc::bad_argument,
-                    "a stream was to wait for one whose work is being written down for a graph: nothing of it runs now");
+    if (other.m_capture != nullptr) throw error(errc::bad_argument, "cannot wait for a stream that is being captured into a graph");
     if (m_capture == nullptr) return follow_now(other);
     const std::shared_ptr<stream_state> home = other.shared_from_this();
     auto& all = m_capture->homes;
@@ -217,7 +215,7 @@ COVEY_INLINE bool stream_state::is_idle() {
 
 /// In that order: the place is passed before anybody is told.
 COVEY_INLINE stream_state::mark stream_state::record(bool is_timed, bool tells) {
-    if (m_capture != nullptr) throw error(errc::bad_argument, "a graph has no events of its own: record one behind its launch");
+    if (m_capture != nullptr) throw error(errc::bad_argument, "cannot record an event inside a graph: record it after the launch");
     mark here{.event = borrowed_event(m_device, is_timed), .place = 0, .kept_before = 0, .written = nullptr};
     const device_guard guard(m_device);
     const std::lock_guard lock(m_mutex);  // so that places are in the order of events
@@ -265,7 +263,7 @@ COVEY_INLINE void stream_state::passed(std::uint64_t kept_before) noexcept {
 COVEY_INLINE void* allocate_in_order(stream_state& in, std::size_t count, std::size_t element_bytes) {
     const std::size_t bytes = bytes_of(count, element_bytes);
     if (bytes == 0) return nullptr;
-    if (in.is_captured()) throw error(errc::bad_argument, "a buffer that a graph uses is allocated before, in a stream");
+    if (in.is_captured()) throw error(errc::bad_argument, "cannot allocate inside a graph: allocate the buffer in a stream first");
     const device_guard guard(in.on());
     in.charge(bytes);
     void* memory = nullptr;

@@ -189,8 +189,8 @@ private:
         const time_point now = m_env.now();
         if (now < r.next_line) return;
         r.next_line = after(now, log_interval);
-        m_env.log(log_level::warning, covey::detail::concat({"a datagram from ", to_string(from), " was thrown away: ", to_string(why),
-                                                             " (", count, " so far for this reason)"}));
+        m_env.log(log_level::warning, covey::detail::concat({"a datagram from ", to_string(from), " was dropped: ", to_string(why), " (",
+                                                             count, " so far for this reason)"}));
     }
 
     static void on_timer(timer& t) noexcept {

@@ -67,7 +67,7 @@ COVEY_INLINE key_request decode_key_request(bytes_view bytes) {
         if (message.change.secret->fingerprint() != message.change.key)
             throw error(errc::bad_message, "the fingerprint of a key to install is not its own");
     }
-    if (!in.empty()) throw error(errc::bad_message, "bytes behind a message about keys");
+    if (!in.empty()) throw error(errc::bad_message, "trailing bytes in a key message");
     return message;
 }
 
@@ -84,10 +84,10 @@ COVEY_INLINE key_reply decode_key_reply(bytes_view bytes) {
     key_reply message;
     message.number = detail::read_key_front(in, detail::kind_key_reply);
     const std::uint64_t count = in.varint();
-    if (count > net::keys_max) throw error(errc::bad_message, "a ring of more keys than there can be");
+    if (count > net::keys_max) throw error(errc::bad_message, "too many keys in a key ring");
     for (std::uint64_t i = 0; i < count; ++i) message.keys.push_back({in.number<std::uint32_t>()});
     message.failure = in.text(key_reply::failure_bytes_max);
-    if (!in.empty()) throw error(errc::bad_message, "bytes behind a message about keys");
+    if (!in.empty()) throw error(errc::bad_message, "trailing bytes in a key message");
     return message;
 }
 

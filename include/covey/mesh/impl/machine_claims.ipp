@@ -263,7 +263,7 @@ COVEY_INLINE void machine::begin_new_epoch(epoch_t over, peer_id told_by) {
     m_prober.missed();
     broadcast(m_self.id, {});
     say(log_level::warning, covey::detail::concat({"peer ", to_string(told_by),
-                                                   " says that this peer was declared dead; it goes on under epoch ", m_self.epoch}));
+                                                   " says that this peer was declared dead; rejoining with epoch ", m_self.epoch}));
     // It was us who were away: whom we took for dead meanwhile may live, and need not begin a new life for our sake.
     const table::row* teller = m_table.find(told_by);
     const std::optional<endpoint> where = teller != nullptr && teller->is_described() ? std::optional(teller->address()) : std::nullopt;

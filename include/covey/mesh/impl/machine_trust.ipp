@@ -71,14 +71,14 @@ COVEY_INLINE void machine::watch_for_split(time_point now, bool is_return) {
     if (!m_split && lost >= 2 && 4 * lost >= at_most) {
         m_split = true;
         ++m_self_changes;
-        say(log_level::warning, covey::detail::concat({"perhaps the network is cut: this peer sees ", live_count(), " of ", at_most,
-                                                       " members; both sides go on, and join again when they hear of each other"}));
+        say(log_level::warning, covey::detail::concat({"network partition suspected: this peer sees ", live_count(), " of ", at_most,
+                                                       " members; both sides continue and merge when they reconnect"}));
         event(membership_event::what::partition_suspected, self_member());
     } else if (m_split && 8 * lost <= at_most) {
         m_split = false;
         ++m_self_changes;
         if (is_return) return event(membership_event::what::healed, self_member());
-        say(log_level::info, "those that died without a word have been gone for long: they are no longer taken for cut off");
+        say(log_level::info, "partition no longer suspected: the missing members are presumed dead");
     }
 }
 

@@ -104,7 +104,7 @@ COVEY_INLINE record_ptr record::decode(bytes_view encoded) {
         const std::string_view key = in.text(description::name_bytes_max);
         d.labels.emplace_back(key, in.text(description::name_bytes_max));
     }
-    if (!in.empty()) throw error(errc::bad_message, "bytes behind the description of a member");
+    if (!in.empty()) throw error(errc::bad_message, "trailing bytes in a member description");
     if (const char* why = fault(d)) throw error(errc::bad_message, why);
     r->m_encoded.assign(encoded.begin(), encoded.end());
     return r;

@@ -25,8 +25,8 @@ inline bool is_host_name(std::string_view host) noexcept {
 
 COVEY_INLINE seed_list::seed_list(std::span<const std::string> texts) {
     if (texts.size() > texts_max) {
-        throw error(errc::bad_argument, covey::detail::concat({texts.size(), " members to join were named, and ", texts_max,
-                                                               " is the most; a few are enough, or one name with many addresses"}));
+        throw error(errc::bad_argument, covey::detail::concat({texts.size(), " seeds were given, and ", texts_max,
+                                                               " is the maximum; a few are enough, or one name with many addresses"}));
     }
     for (const std::string& text : texts) {
         const std::size_t colon = std::min(text.rfind(':'), text.size());
@@ -72,7 +72,7 @@ COVEY_INLINE std::optional<std::string> seed_list::set_found(std::size_t i, std:
     name.fault = why.empty() ? covey::detail::concat({"\"", name.text, "\" has no address"}) : std::move(why);
     ++name.failures;
     if (name.failures > 3 && name.failures % 10 != 0) return std::nullopt;
-    return covey::detail::concat({"a member to join: ", name.fault, " (attempt ", name.failures,
+    return covey::detail::concat({"cannot resolve a seed: ", name.fault, " (attempt ", name.failures,
                                   "); it is looked up again with the next attempt to join",
                                   (name.found.empty() ? ". Is the name right, and does this machine reach its name server?"
                                                       : ", and until then the addresses that it had are used")});

@@ -29,46 +29,46 @@ inline constexpr duration interval_min = std::chrono::milliseconds(1);
 inline constexpr duration day = std::chrono::hours(24);
 
 inline constexpr std::array all_settings{
-    time_setting("probe_interval", &config::probe_interval, interval_min, day, "one member is pinged each"),
+    time_setting("probe_interval", &config::probe_interval, interval_min, day, "time between probes"),
     time_setting("quiet_probe_interval", &config::quiet_probe_interval, interval_min, day,
-                 "the same while nothing happens; if it is longer"),
-    time_setting("probe_timeout", &config::probe_timeout, interval_min, day, "then others are asked to ping it, and a stream is tried"),
-    time_setting("probe_give_up", &config::probe_give_up, interval_min, day, "then it is suspected; more than probe_timeout"),
-    count_setting("indirect_probes", &config::indirect_probes, 0, 16, "others that are asked to ping it"),
-    count_setting("inconclusive_max", &config::inconclusive_max, 0, 1000, "probes without a word from any helper that conclude nothing"),
-    count_setting("health_max", &config::health_max, 0, 64, "how often a peer that hears badly gives others so much time again"),
+                 "time between probes while the mesh is quiet, if longer"),
+    time_setting("probe_timeout", &config::probe_timeout, interval_min, day, "wait before indirect and TCP probes"),
+    time_setting("probe_give_up", &config::probe_give_up, interval_min, day, "wait before suspecting a member; more than probe_timeout"),
+    count_setting("indirect_probes", &config::indirect_probes, 0, 16, "members asked to probe indirectly"),
+    count_setting("inconclusive_max", &config::inconclusive_max, 0, 1000, "probes ignored when no helper answers"),
+    count_setting("health_max", &config::health_max, 0, 64, "max factor by which an unhealthy peer extends its timeouts"),
     count_setting("suspicion_multiplier", &config::suspicion_multiplier, 1, 64,
                   "times log10(members) probe intervals: the shortest suspicion"),
-    count_setting("suspicion_factor_max", &config::suspicion_factor_max, 1, 64, "times that: the longest suspicion"),
-    time_setting("suspicion_floor", &config::suspicion_floor, duration::zero(), day, "no suspicion is shorter"),
-    time_setting("mark_half_life", &config::mark_half_life, interval_min, day, "marks against a member fade by half each"),
-    count_setting("flaky_marks", &config::flaky_marks, 1, 1'000'000, "marks from which on a member is flaky"),
-    count_setting("steady_marks", &config::steady_marks, 0, 1'000'000, "marks from which on it no longer is; fewer than flaky_marks"),
+    count_setting("suspicion_factor_max", &config::suspicion_factor_max, 1, 64, "max suspicion time as a multiple of the min"),
+    time_setting("suspicion_floor", &config::suspicion_floor, duration::zero(), day, "lower bound of the suspicion time"),
+    time_setting("mark_half_life", &config::mark_half_life, interval_min, day, "half-life of a member's failure score"),
+    count_setting("flaky_marks", &config::flaky_marks, 1, 1'000'000, "score at which a member becomes flaky"),
+    count_setting("steady_marks", &config::steady_marks, 0, 1'000'000, "score at which it recovers; less than flaky_marks"),
     count_setting("accuser_marks", &config::accuser_marks, 1, 1'000'000, "refuted accusations after which an accuser is not believed"),
-    time_setting("gossip_interval", &config::gossip_interval, interval_min, day, "news is told each"),
-    count_setting("gossip_fanout", &config::gossip_fanout, 1, 64, "to so many members"),
-    count_setting("retransmit_multiplier", &config::retransmit_multiplier, 1, 64, "times 1 + log10(members): how often each news is told"),
-    time_setting("gossip_to_dead", &config::gossip_to_dead, duration::zero(), day, "for so long the dead are told too, lest they live"),
-    time_setting("load_interval", &config::load_interval, interval_min, day, "a changed load is told once each at most"),
-    time_setting("push_pull_interval", &config::push_pull_interval, interval_min, day, "tables are compared each; longer above 32 members"),
-    size_setting("exchange_bytes", &config::exchange_bytes, 8192, exchange_bytes_max / 2, "one answer in a comparison while the mesh forms",
+    time_setting("gossip_interval", &config::gossip_interval, interval_min, day, "time between gossip rounds"),
+    count_setting("gossip_fanout", &config::gossip_fanout, 1, 64, "members contacted per gossip round"),
+    count_setting("retransmit_multiplier", &config::retransmit_multiplier, 1, 64, "times 1 + log10(members): transmissions of each update"),
+    time_setting("gossip_to_dead", &config::gossip_to_dead, duration::zero(), day, "how long dead members still receive gossip"),
+    time_setting("load_interval", &config::load_interval, interval_min, day, "min time between load updates"),
+    time_setting("push_pull_interval", &config::push_pull_interval, interval_min, day, "time between table syncs; longer above 32 members"),
+    size_setting("exchange_bytes", &config::exchange_bytes, 8192, exchange_bytes_max / 2, "max size of a sync reply while the mesh forms",
                  true),
     size_setting("exchange_bytes_per_second", &config::exchange_bytes_per_second, 8192, std::size_t{1} << 32,
-                 "all answers then; exchange_bytes at least", true),
+                 "sync reply budget while the mesh forms; at least exchange_bytes", true),
     size_setting("settled_bytes", &config::settled_bytes, 1024, std::size_t{1} << 32,
-                 "all answers of three seconds once the mesh has settled; exchange_bytes_per_second at most", true),
+                 "sync reply budget per 3 s in a settled mesh; at most exchange_bytes_per_second", true),
     count_setting("join_fanout", &config::join_fanout, 1, 16, "seeds asked at the same time"),
-    time_setting("join_retry_first", &config::join_retry_first, interval_min, day, "seeds that do not answer are asked again after"),
-    time_setting("join_retry_max", &config::join_retry_max, interval_min, day, "doubled each time, up to"),
-    time_setting("leave_linger", &config::leave_linger, interval_min, day, "a leaving peer still answers for so long at most"),
-    time_setting("dead_retry", &config::dead_retry, interval_min, day, "one of the dead is tried each"),
-    time_setting("split_memory", &config::split_memory, interval_min, day, "for so long the dead count as perhaps cut off"),
-    time_setting("tombstone_time", &config::tombstone_time, std::chrono::seconds(1), 30 * day, "for so long the dead are remembered"),
+    time_setting("join_retry_first", &config::join_retry_first, interval_min, day, "first delay before retrying the seeds"),
+    time_setting("join_retry_max", &config::join_retry_max, interval_min, day, "max delay before retrying the seeds"),
+    time_setting("leave_linger", &config::leave_linger, interval_min, day, "max time that a leaving peer still answers"),
+    time_setting("dead_retry", &config::dead_retry, interval_min, day, "time between attempts to reach a dead member"),
+    time_setting("split_memory", &config::split_memory, interval_min, day, "how long dead members count towards a suspected partition"),
+    time_setting("tombstone_time", &config::tombstone_time, std::chrono::seconds(1), 30 * day, "how long dead members are remembered"),
     size_setting("packet_bytes_max", &config::packet_bytes_max, 1024, 65000, "the largest datagram", true),
-    size_setting("members_max", &config::members_max, 2, 2'000'000, "more are not taken in"),
-    size_setting("tombstones_max", &config::tombstones_max, 0, 2'000'000, "dead ones remembered; beyond, the oldest is forgotten"),
-    size_setting("broadcasts_max", &config::broadcasts_max, 16, std::size_t{1} << 20, "news waiting to be told"),
-    size_setting("outputs_max", &config::outputs_max, 64, std::size_t{1} << 24, "datagrams waiting to be sent; beyond, they are dropped"),
+    size_setting("members_max", &config::members_max, 2, 2'000'000, "max members"),
+    size_setting("tombstones_max", &config::tombstones_max, 0, 2'000'000, "max dead members remembered"),
+    size_setting("broadcasts_max", &config::broadcasts_max, 16, std::size_t{1} << 20, "max queued gossip updates"),
+    size_setting("outputs_max", &config::outputs_max, 64, std::size_t{1} << 24, "max queued datagrams; more are dropped"),
 };
 
 /// How many members an aggregate has.
@@ -185,7 +185,7 @@ COVEY_INLINE void change(config& c, std::string_view name_and_value) {
     std::string names;
     for (const setting& s : settings()) names += covey::detail::concat({(names.empty() ? "" : ", "), s.name});
     throw error(errc::bad_argument,
-                covey::detail::concat({"\"", name_and_value, "\" sets nothing of the membership; write name=value, with one of ", names}));
+                covey::detail::concat({"\"", name_and_value, "\" is not a membership setting; write name=value, with one of ", names}));
 }
 
 COVEY_INLINE void check(const config& c) {
@@ -215,7 +215,7 @@ COVEY_INLINE config profile::named(std::string_view name) {
     if (name == "local") return local();
     if (name == "lan") return lan();
     if (name == "wan") return wan();
-    throw error(errc::bad_argument, covey::detail::concat({"\"", name, "\" is no profile of the membership: local, lan or wan"}));
+    throw error(errc::bad_argument, covey::detail::concat({"\"", name, "\" is not a membership profile: local, lan or wan"}));
 }
 
 }  // namespace covey::mesh

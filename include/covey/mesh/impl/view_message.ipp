@@ -75,7 +75,7 @@ COVEY_INLINE view_request decode_view_request(bytes_view bytes) {
     view_request message;
     message.number = detail::read_view_front(in, detail::kind_view_request);
     message.after.value = in.number<std::uint64_t>();
-    if (!in.empty()) throw error(errc::bad_message, "bytes behind a message about views");
+    if (!in.empty()) throw error(errc::bad_message, "trailing bytes in a view message");
     return message;
 }
 
@@ -114,7 +114,7 @@ COVEY_INLINE view_reply decode_view_reply(bytes_view bytes) {
     while (in.number<bool>()) message.what.members.push_back(detail::read_seen(in));
     const auto flags = in.number<std::uint8_t>();
     if (flags > (detail::view_is_last | detail::view_is_split) || !in.empty())
-        throw error(errc::bad_message, "bytes behind a message about views");
+        throw error(errc::bad_message, "trailing bytes in a view message");
     message.is_last = (flags & detail::view_is_last) != 0;
     message.what.is_split_suspected = (flags & detail::view_is_split) != 0;
     return message;

@@ -46,7 +46,7 @@ COVEY_INLINE task<void> epoch::connect_all() {
 /// Whoever gave the devices up says why to the host first, or soon.
 COVEY_INLINE void epoch::check_devices(ncclResult_t result, const char* doing) const {
     if (const auto why = m_host.state()->broken()) throw error(errc::group_broken, why->why, why->who);
-    if (result == ncclRemoteError) throw error(errc::group_broken, "another operation of the group was given up");
+    if (result == ncclRemoteError) throw error(errc::group_broken, "another operation of the group was aborted");
     check_nccl(result, doing);
 }
 

@@ -44,7 +44,7 @@ inline std::string read_file(const file_name& name, std::size_t bytes_max, read_
     if (::fstat(file.get(), &info) != 0) throw fail(system_text(errno));
     if (!S_ISREG(info.st_mode)) throw fail("not a regular file");
     if (who == read_by::owner_only && (info.st_mode & (S_IRWXG | S_IRWXO)) != 0)
-        throw fail(covey::detail::concat({"others than its owner may use it; run `chmod 600 ", name.path, "`"}));
+        throw fail(covey::detail::concat({"accessible to other users; run `chmod 600 ", name.path, "`"}));
     std::string text(bytes_max, '\0');
     std::size_t length = 0;
     while (length < text.size()) {

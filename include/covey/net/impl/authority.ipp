@@ -106,7 +106,7 @@ COVEY_INLINE authority authority::load(const std::string& certificate_path, cons
 COVEY_INLINE authority::texts authority::issue(const certified_name& who, validity when) const {
     const std::string uri = to_string(who);
     if (parse_certified_name(uri) != who) {
-        throw error(errc::bad_argument, covey::detail::concat({"\"", who.name, "\" cannot stand in a certificate: use 1 to ",
+        throw error(errc::bad_argument, covey::detail::concat({"\"", who.name, "\" is not a valid certificate name: use 1 to ",
                                                                certified_name::name_bytes_max, " of a-z, A-Z, 0-9, '.', '_' and '-'"}));
     }
     const detail::private_key_ptr key = detail::make_private_key();

@@ -69,8 +69,7 @@ inline private_key_ptr read_private_key(const file_name& name) {
     const auto no_passphrase = [](char*, int, int, void*) { return -1; };
     private_key_ptr key(in ? PEM_read_bio_PrivateKey(in.get(), nullptr, no_passphrase, nullptr) : nullptr, &EVP_PKEY_free);
     ERR_clear_error();
-    if (!key)
-        throw name.fail(errc::auth_failed, "holds no private key in PEM form, or one with a passphrase, which nobody could type here");
+    if (!key) throw name.fail(errc::auth_failed, "holds no private key in PEM form, or one with a passphrase, which is not supported");
     return key;
 }
 
@@ -84,7 +83,7 @@ inline std::string certificate_fault(int why) {
         case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
         case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
         case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-        case X509_V_ERR_CERT_SIGNATURE_FAILURE: return "it was not signed by an authority that this peer believes";
+        case X509_V_ERR_CERT_SIGNATURE_FAILURE: return "it was not signed by an authority that this peer trusts";
         default: return X509_verify_cert_error_string(why);
     }
 }
@@ -152,9 +151,9 @@ COVEY_INLINE std::shared_ptr<const certificate> certificate::load(const certific
     s.authorities = detail::read_certificates(authority);
     const std::optional<certified_name> name = detail::name_in(s.chain.front().get());
     if (!name) {
-        throw own.fail(errc::auth_failed,
-                       "names no peer: among its subject alternative names one URI must be covey:peer/NAME, or "
-                       "covey:call/NAME for who only calls");
+        throw own.fail(
+            errc::auth_failed,
+            "names no peer: among its subject alternative names one URI must be covey:peer/NAME, or covey:call/NAME for a client");
     }
     s.name = *name;
     if (X509_check_private_key(s.chain.front().get(), s.key.get()) != 1) {
@@ -179,7 +178,7 @@ COVEY_INLINE std::string certificate::fault() const {
     const int why = X509_STORE_CTX_get_error(check.get());
     ERR_clear_error();
     if (is_good) return {};
-    return covey::detail::concat({"the certificate in ", m_state->files.certificate, " is no good: ", detail::certificate_fault(why)});
+    return covey::detail::concat({"the certificate in ", m_state->files.certificate, " is invalid: ", detail::certificate_fault(why)});
 }
 
 COVEY_INLINE std::chrono::seconds certificate::time_left() const {

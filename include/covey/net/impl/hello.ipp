@@ -54,7 +54,7 @@ COVEY_INLINE void encode(const hello& h, byte_buffer& out) {
 COVEY_INLINE hello decode_hello(bytes_view body) {
     if (body.size() > hello::bytes_max) throw error(errc::bad_message, covey::detail::concat({"a hello of ", body.size(), " bytes"}));
     byte_reader reader(body);
-    if (reader.number<std::uint64_t>() != detail::hello_magic) throw error(errc::bad_message, "the first frame is no hello of covey");
+    if (reader.number<std::uint64_t>() != detail::hello_magic) throw error(errc::bad_message, "the first frame is not a covey handshake");
     hello h;
     h.version_min = reader.number<std::uint16_t>();
     h.version_max = reader.number<std::uint16_t>();
@@ -78,9 +78,8 @@ COVEY_INLINE hello decode_hello(bytes_view body) {
 COVEY_INLINE std::optional<refusal> check(const hello& mine, const hello& theirs, peer_id expected) {
     const auto range = [](const hello& h) { return covey::detail::concat({h.version_min, " to ", h.version_max}); };
     if (mine.version_min > theirs.version_max || theirs.version_min > mine.version_max) {
-        return refusal{errc::protocol_error,
-                       covey::detail::concat({"the versions of the protocol do not meet: this peer speaks ", range(mine), ", the other ",
-                                              range(theirs), "; build both with the same covey"})};
+        return refusal{errc::protocol_error, covey::detail::concat({"incompatible protocol versions: this peer speaks ", range(mine),
+                                                                    ", the other ", range(theirs), "; build both with the same covey"})};
     }
     if (mine.cluster != theirs.cluster) {
         return refusal{errc::wrong_cluster, covey::detail::concat({"the other side belongs to cluster ", to_string(theirs.cluster),

@@ -88,7 +88,7 @@ COVEY_INLINE std::vector<cluster_key> cluster_key::load_all(const std::string& p
             throw fail(covey::detail::concat({e.what(), "; make a new one with `peerd keygen`"}));
         }
         if (std::find(keys.begin(), keys.end() - 1, keys.back()) != keys.end() - 1)
-            throw fail(covey::detail::concat({"key ", to_string(keys.back().fingerprint()), " stands there twice"}));
+            throw fail(covey::detail::concat({"key ", to_string(keys.back().fingerprint()), " appears twice"}));
     } while (!rest.empty());
     return keys;
 }

@@ -351,7 +351,7 @@ COVEY_INLINE void link_table::core::on_timer() noexcept {
     // Where there may be no other link, nobody is to wonder whether the process is still there.
     for (const std::shared_ptr<link>& l : unused)
         l->close(l->is_for_membership() ? errc::shut_down : errc::link_lost, "this link is not needed any more");
-    for (const std::shared_ptr<link>& l : overdue) l->close(errc::link_lost, "what this link was made with is not accepted any more");
+    for (const std::shared_ptr<link>& l : overdue) l->close(errc::link_lost, "this link's key or authority is not accepted any more");
     if (has_certificate) look_at_certificate();
 }
 

@@ -302,7 +302,7 @@ COVEY_INLINE void tls_session::engine::fail_with_certificate(int number) {
     const char* why = nullptr;
     switch (number) {
         case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED: why = "it has expired, by the clock there"; break;
-        case SSL_R_TLSV1_ALERT_UNKNOWN_CA: why = "the authority that signed it is not believed there"; break;
+        case SSL_R_TLSV1_ALERT_UNKNOWN_CA: why = "the authority that signed it is not trusted there"; break;
         case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE: why = "it is not valid yet, or damaged"; break;
         case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
         case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE: why = "it was not made for this"; break;
