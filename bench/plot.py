@@ -13,6 +13,8 @@ import os
 import re
 import sys
 
+from plot_efficiency import draw_efficiency
+
 OURS, PEER, GOAL, TEXT, FAINT = "#2b6cb0", "#a0aec0", "#c53030", "#1a202c", "#718096"
 WIDTH, LABELS, RIGHT, BAR, GAP, HEAD = 860, 340, 150, 13, 14, 62
 
@@ -181,11 +183,11 @@ def main(arguments):
         for row in rows:
             order.setdefault(row["benchmark"], len(order))
         rows.sort(key=lambda r: (order[r["benchmark"]], int(r["threads"]), r["compiler"]))
-        kind = names.get(unit, "share")
+        kind = "by_length" if program == "efficiency" else names.get(unit, "share")
         path = os.path.join(target, f"{program}_{kind}.svg")
         with open(path, "w") as file:
             is_line = all(AT_PEERS.match(r["benchmark"]) for r in rows)
-            file.write((draw_lines if is_line else draw)(f"{program}: {kind}", rows))
+            file.write(draw_efficiency(rows) if program == "efficiency" else (draw_lines if is_line else draw)(f"{program}: {kind}", rows))
         print(path)
 
 

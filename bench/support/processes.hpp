@@ -23,9 +23,9 @@ inline covey::task<void> stay() { co_await covey::schedule_after(std::chrono::ho
 
 /// For the beginning of main: true when `processes` has started this one, which has served until now.
 inline bool has_served(int argc, char** argv) {
-    if (argc != 3 || std::string(argv[1]) != "--serve") return false;
+    if (argc != 4 || std::string(argv[1]) != "--serve") return false;
     covey::peer_config c;
-    c.threads = 1;
+    c.threads = static_cast<unsigned>(std::stoul(argv[3]));
     c.join = {argv[2]};
     c.role = covey::member_role::serve;
     covey::peer self(std::move(c));
@@ -33,16 +33,17 @@ inline bool has_served(int argc, char** argv) {
     return true;
 }
 
-/// A peer in this process, and others of one thread in processes of their own.
+/// A peer in this process, and others of `other_threads` threads in processes of their own.
 class processes {
 public:
-    explicit processes(unsigned others, unsigned threads = 1) : m_self(config(threads)) {
+    explicit processes(unsigned others, unsigned threads = 1, unsigned other_threads = 1) : m_self(config(threads)) {
         const std::string join = to_string(m_self.address());
+        const std::string thread_count = std::to_string(other_threads);
         for (unsigned i = 0; i < others; ++i) {
             const pid_t child = fork();
             if (child == 0) {
                 prctl(PR_SET_PDEATHSIG, SIGKILL);
-                execl("/proc/self/exe", program_invocation_short_name, "--serve", join.c_str(), nullptr);
+                execl("/proc/self/exe", program_invocation_short_name, "--serve", join.c_str(), thread_count.c_str(), nullptr);
                 _exit(1);
             }
             m_children.push_back(child);
