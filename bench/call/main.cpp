@@ -5,6 +5,7 @@
 // Placements: one_core (both processes on CPU 0), two_cores (bound to one each: threads sleep while nothing comes), polling (not bound;
 // threads never sleep), default (not bound: covey's threads look for events for a while before they sleep, the echo's sleep at once).
 // One call at a time is measured encrypted as well. Links: what calls go over; network is loopback TCP, as the echo's.
+// The last row of a placement is one when_all over 200,000 calls (--when-all N; 0 skips it), compared with the best rate of the rows above.
 #include "../../tests/support/allocations.hpp"
 
 #include <call/sides.hpp>
@@ -125,11 +126,29 @@ struct figures {
     }
 };
 
+/// Measures one when_all over `count` calls, in turn with `best`, the pipelined run that had the highest rate.
+void compare_when_all(const placement& where, const bench::work& best, unsigned count, unsigned repeat, bench::report& out) {
+    bench::work all = best;
+    all.rounds = count;
+    bench::samples joined;
+    bench::samples pipelined;
+    for (unsigned i = 0; i < repeat; ++i) {
+        pipelined.add(run(where, best, bench::serve_calls, bench::measure_calls).per_second);
+        joined.add(run(where, all, bench::serve_calls, bench::measure_when_all).per_second);
+    }
+    const std::string prefix = std::string_view(best.links) == "memory" ? "by memory, " : "";
+    const bench::figure& f = out.add(bench::compare(prefix + where.name + " when_all x" + std::to_string(count) + " rate", 1, "/s", joined,
+                                                    pipelined, "best call rate", {bench::goal::kind::ratio_at_least, 0.5}));
+    std::printf("| %s | %u | when_all rate, against covey x%u | %.1f /s | %.1f /s | %.2f | %s | %s | | |\n", where.name, count,
+                best.outstanding, f.ours, f.peer, f.ratio(), f.goal_text().c_str(), f.verdict());
+    std::fflush(stdout);
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
-    const bench::arguments given(argc, argv,
-                                 {"--links", "--placement", "--outstanding", "--rounds", "--repeat", "--side", "--grpc", "--csv"});
+    const bench::arguments given(
+        argc, argv, {"--links", "--placement", "--outstanding", "--rounds", "--repeat", "--side", "--grpc", "--when-all", "--csv"});
     bench::report out("call", given);
     const unsigned repeat = given.number("--repeat", 3);
     const std::vector<std::string> wanted = given.list("--placement", "one_core,two_cores,polling,default");
@@ -152,6 +171,8 @@ int main(int argc, char** argv) {
         "CPU time a call, client; server |\n| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |\n");
     for (const placement& where : placements) {
         if (std::find(wanted.begin(), wanted.end(), where.name) == wanted.end()) continue;
+        bench::work best;
+        double best_rate = 0;
         for (const std::string& n : given.list("--outstanding", "1,16,64,256")) {
             plain.outstanding = calls.outstanding = static_cast<unsigned>(std::max(1, std::atoi(n.c_str())));
             plain.is_polling = calls.is_polling = where.is_polling;
@@ -175,6 +196,10 @@ int main(int argc, char** argv) {
                 if (side != "plain" && plain.outstanding == 1)
                     encrypted.add(run(where, encrypted_now, bench::serve_calls, bench::measure_calls));
                 if (with_grpc) grpc.add(run(where, grpc_now, bench::serve_grpc(), bench::measure_grpc()));
+            }
+            if (calls.outstanding > 1 && ours.rate.median() > best_rate) {
+                best_rate = ours.rate.median();
+                best = calls_now;
             }
             const auto line = [&](const char* what, const char* unit, const bench::samples& mine, const bench::samples& other,
                                   bench::goal goal, const char* who = "plain echo") {
@@ -210,6 +235,9 @@ int main(int argc, char** argv) {
             } else {
                 line("rate, gRPC's beside it", "/s", ours.rate, grpc.rate, {bench::goal::kind::ratio_at_least, 20}, "gRPC");
             }
+        }
+        if (best_rate > 0 && given.text("--when-all", "") != "0") {
+            compare_when_all(where, best, given.number("--when-all", 200'000), repeat, out);
         }
     }
     return out.write();

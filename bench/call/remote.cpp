@@ -82,6 +82,26 @@ covey::task<void> measure(covey::peer& self, const work& how, result& out) {
     out.p99_us = us.quantile(0.99);
 }
 
+/// Returns calls per second. The warm-up is small, so the time includes the first use of the memory for the calls.
+covey::task<double> when_all_rate(covey::peer_id to, unsigned count) {
+    co_await call(to, 100, nullptr);
+    const message text{'x'};
+    const auto begin = clock::now();
+    std::vector<covey::task<message>> calls;
+    calls.reserve(count);
+    for (unsigned i = 0; i < count; ++i) calls.push_back(covey::remote(covey::on(to), echo, text));
+    const std::vector<message> replies = co_await covey::when_all(std::move(calls));
+    const double rate = count / us_since(begin) * 1e6;
+    require(std::count(replies.begin(), replies.end(), text) == count, "every call is echoed");
+    co_return rate;
+}
+
+covey::peer_config client_config(const work& how, unsigned short port) {
+    covey::peer_config c = config("client", how);
+    c.join = {"127.0.0.1:" + std::to_string(port)};
+    return c;
+}
+
 }  // namespace
 
 void serve_calls(const work& how, int ready) {
@@ -94,12 +114,16 @@ void serve_calls(const work& how, int ready) {
 }
 
 result measure_calls(const work& how, unsigned short port) {
-    covey::peer_config c = config("client", how);
-    c.join = {"127.0.0.1:" + std::to_string(port)};
-    covey::peer self(std::move(c));
+    covey::peer self(client_config(how, port));
     result out;
     self.run(measure(self, how, out));
     return out;
+}
+
+result measure_when_all(const work& how, unsigned short port) {
+    covey::peer self(client_config(how, port));
+    self.run(self.wait_for_members(2, 10s));
+    return {.per_second = self.run(when_all_rate(self.members()[1].id(), how.rounds))};
 }
 
 }  // namespace bench

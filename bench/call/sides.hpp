@@ -43,6 +43,8 @@ result measure_plain(const work& how, unsigned short port);
 // Remote calls: a peer with one thread each.
 void serve_calls(const work& how, int ready);
 result measure_calls(const work& how, unsigned short port);
+/// One `when_all` over `rounds` calls, including the time to create them. Sets only the rate.
+result measure_when_all(const work& how, unsigned short port);
 
 // gRPC: null where it is not installed.
 server serve_grpc() noexcept;
