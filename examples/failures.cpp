@@ -56,7 +56,8 @@ covey::task<int> run(covey::peer& self) {
 
     const std::vector<int> numbers{2, 7, 8};
     std::printf("some fail:        ");
-    for (const covey::result<int>& each : co_await covey::try_map(numbers, half)) {
+    const auto results = co_await covey::try_map(numbers, half);
+    for (const covey::result<int>& each : results) {
         if (each) {
             std::printf(" %d", *each);
         } else {

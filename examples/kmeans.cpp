@@ -154,20 +154,22 @@ covey::task<void> find_clusters(covey::peer& self) {
     for (std::uint32_t i = 0; i < parts; ++i)
         made.push_back(covey::remote({.retries = 5, .idempotent = true}, scatter, i, n / parts + 1, hidden, members.size() > 1 ? 1u : 0u));
     std::vector<placed> all;
-    for (const points& part : co_await covey::when_all(std::move(made))) {
+    const auto generated = co_await covey::when_all(std::move(made));
+    for (const points& part : generated) {
         std::vector<covey::peer_id> where = co_await part.where();
         all.push_back({part, std::move(where)});
     }
 
     const auto begin = std::chrono::steady_clock::now();
     std::vector<point> some;
-    for (const std::vector<point>& each : co_await on_parts(all, sample, std::uint64_t{500}))
-        some.insert(some.end(), each.begin(), each.end());
+    const auto samples = co_await on_parts(all, sample, std::uint64_t{500});
+    for (const std::vector<point>& each : samples) some.insert(some.end(), each.begin(), each.end());
     std::vector<point> centres = begin_with(some, clusters);
     int steps = 0;
     for (double moved = 1; moved > 1e-6 && steps < 100; ++steps) {
         std::vector<sum> sums(clusters);
-        for (const std::vector<sum>& part : co_await on_parts(all, add_up, centres)) {
+        const auto partial_sums = co_await on_parts(all, add_up, centres);
+        for (const std::vector<sum>& part : partial_sums) {
             for (std::size_t i = 0; i < clusters; ++i) {
                 sums[i].of = {sums[i].of.x + part[i].of.x, sums[i].of.y + part[i].of.y};
                 sums[i].count += part[i].count;

@@ -59,7 +59,8 @@ using model = covey::actor_mesh<shard>;
 /// All weights, as they are at the moment.
 covey::task<std::vector<float>> pull(model from) {
     std::vector<float> weights;
-    for (const auto& part : co_await from.call_all<&shard::pull>()) weights.insert(weights.end(), part.value().begin(), part.value().end());
+    const auto shard_weights = co_await from.call_all<&shard::pull>();
+    for (const auto& part : shard_weights) weights.insert(weights.end(), part.value().begin(), part.value().end());
     co_return weights;
 }
 
@@ -103,7 +104,8 @@ covey::task<int> run(covey::peer& self) {
     double now = loss(co_await pull(m), unseen);
     std::printf("%zu workers; the loss is %.3f\n", workers.size(), now);
     for (int round = 1; round <= 10; ++round) {
-        for (const auto& each : co_await workers.call_all<&worker::train>(50)) each.value();  // throws what a worker has thrown
+        const auto results = co_await workers.call_all<&worker::train>(50);
+        for (const auto& each : results) each.value();  // throws what a worker has thrown
         now = loss(co_await pull(m), unseen);
         std::printf("after %3d steps of each: %.3f\n", 50 * round, now);
     }

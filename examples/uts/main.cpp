@@ -3,12 +3,12 @@
 
 #include <covey/covey.hpp>
 
-#include <charconv>
 #include <chrono>
 #include <cinttypes>
 #include <cstdio>
 #include <cstring>
 #include <span>
+#include <sstream>
 #include <stdexcept>
 #include <string>
 #include <system_error>
@@ -48,8 +48,8 @@ struct options {
 template <class Number>
 void read(Number& to, const std::string& flag, const std::string& text, double least, double most) {
     Number value{};
-    const auto [end, failure] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (failure != std::errc() || end != text.data() + text.size() || !(value >= static_cast<Number>(least)) ||
+    std::istringstream in(text);
+    if (!(in >> value) || !in.eof() || (least >= 0 && text.starts_with('-')) || !(value >= static_cast<Number>(least)) ||
         value > static_cast<Number>(most)) {
         throw std::invalid_argument(flag + " needs a number from " + std::to_string(least) + " to " + std::to_string(most) + ", not \"" +
                                     text + "\"");
@@ -114,7 +114,8 @@ covey::task<uts::totals> print_progress(covey::peer& self) {
         std::uint64_t sum = 0;
         const std::vector<covey::member> members = self.members();
         const covey::call_options soon{.deadline = std::chrono::milliseconds(500), .priority = covey::priority::high};
-        for (const auto& each : co_await covey::on_every(soon, members, covey::fn<uts::tell_visited>)) {
+        const auto results = co_await covey::on_every(soon, members, covey::fn<uts::tell_visited>);
+        for (const auto& each : results) {
             if (each) sum += *each;
         }
         std::printf("visited %" PRIu64 "\n", sum);

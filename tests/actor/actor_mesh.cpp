@@ -76,7 +76,8 @@ public:
     peer_id where(context& about) const { return about.self(); }
     task<int> ask(actor_mesh<worker> others) {
         int sum = 0;
-        for (auto& each : co_await others.call_all<&worker::sum>()) sum += each.value();
+        auto results = co_await others.call_all<&worker::sum>();
+        for (auto& each : results) sum += each.value();
         co_return sum;
     }
 

@@ -133,7 +133,8 @@ TEST_CASE("a call runs on one of those named, on the one with the least to do", 
         std::vector<task<std::uint64_t>> calls;
         for (int i = 0; i < 2; ++i) calls.push_back(remote(on_any_of(among), meets, 2));
         std::set<std::uint64_t> ran;
-        for (const std::uint64_t id : co_await when_all(std::move(calls))) ran.insert(id);
+        const auto results = co_await when_all(std::move(calls));
+        for (const std::uint64_t id : results) ran.insert(id);
         co_return ran;
     };
     CHECK(a.run(both(ids)) == named);

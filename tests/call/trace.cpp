@@ -26,7 +26,8 @@ task<std::vector<std::string>> way(context& ctx, std::vector<std::uint64_t> hops
     if (hops.empty()) co_return seen;
     const peer_id next{hops.back()};
     hops.pop_back();
-    for (const std::string& more : co_await remote(on(next), fn<way>, hops)) seen.push_back(more);
+    const auto results = co_await remote(on(next), fn<way>, hops);
+    for (const std::string& more : results) seen.push_back(more);
     co_return seen;
 }
 std::uint64_t echo(std::uint64_t n) { return n; }
@@ -144,7 +145,8 @@ task<std::vector<trace_context>> traces_below() {
     std::vector<task<trace_context>> two;
     two.push_back(trace_here());
     two.push_back(trace_here());
-    for (const trace_context& t : co_await when_all(std::move(two))) seen.push_back(t);
+    const auto results = co_await when_all(std::move(two));
+    for (const trace_context& t : results) seen.push_back(t);
     scope s;
     future<trace_context> spawned = s.spawn_future(trace_here());
     seen.push_back(co_await std::move(spawned));

@@ -39,7 +39,8 @@ task<std::uint64_t> grow(context& ctx, std::uint64_t seed, int height) {
     std::vector<task<std::uint64_t>> children;
     for (std::uint64_t i = 0; i < children_of(seed, height); ++i) children.push_back(remote(fn<grow>, hash_combine(seed, i), height + 1));
     std::uint64_t all = 1;
-    for (const std::uint64_t each : co_await when_all(std::move(children))) all += each;
+    const auto results = co_await when_all(std::move(children));
+    for (const std::uint64_t each : results) all += each;
     ++ran[ctx.self().value];
     co_return all;
 }
@@ -116,7 +117,8 @@ task<std::vector<errc>> ask_all() {
     std::vector<task<result<int>>> calls;
     for (int i = 0; i < 50; ++i) calls.push_back(detail::result_of(remote({.gpus = 1}, fn<answer>)));
     std::vector<errc> ended;
-    for (const result<int>& each : co_await when_all(std::move(calls))) {
+    const auto results = co_await when_all(std::move(calls));
+    for (const result<int>& each : results) {
         try {
             if (each.error() != nullptr) std::rethrow_exception(each.error());
             ended.push_back(errc{});

@@ -130,7 +130,8 @@ task<int> wide(std::size_t n) {
     std::vector<task<int>> all;
     for (std::size_t i = 0; i < n; ++i) all.push_back(number(1));
     int sum = 0;
-    for (const int i : co_await when_all(std::move(all))) sum += i;
+    const auto results = co_await when_all(std::move(all));
+    for (const int i : results) sum += i;
     co_return sum;
 }
 task<std::size_t> in_a_loop(std::size_t n) {

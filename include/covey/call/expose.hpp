@@ -3,6 +3,7 @@
 
 #include <covey/call/context.hpp>
 #include <covey/call/detail/argument_stream.hpp>
+#include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/call/function_table.hpp>
@@ -190,12 +191,12 @@ struct lambda_signature<L, Args...> : signature_of<decltype(&L::operator())> {};
 
 /// Serves a call of a function that gives a stream: sends each item as soon as there is credit for it, and asks for no more before.
 template <class Signature, class F>
-task<void> serve_stream(served_call& call, F f, bytes_view arguments) {
+task<void> serve_stream(served_call& call, boxed<F> f, bytes_view arguments) {
     typename Signature::values values;
     decode_arguments<Signature>(call, arguments, values);
     if (call.has_to_wait()) co_await call.wait_for_place();
     co_await call.begin();
-    stream<typename Signature::item> items = Signature::invoke(f, call.context(), values);
+    stream<typename Signature::item> items = Signature::invoke(f.value, call.context(), values);
     for (;;) {
         co_await call.may_send_item();
         const std::optional<typename Signature::item> item = co_await items.next();
@@ -226,7 +227,7 @@ struct expose {
     static task<void> serve(served_call& call) {
         if constexpr (signature::gives_stream) {
             call.begin_stream();
-            return detail::serve_stream<signature>(call, F, call.arguments());
+            return detail::serve_stream<signature, decltype(F)>(call, F, call.arguments());
         } else {
             using run = detail::run_of<signature, std::remove_cv_t<decltype(F)>>;
             return detail::serve_run(call, std::unique_ptr<detail::function_run>(new run(F)), call.arguments());
@@ -269,7 +270,7 @@ struct lambda_entry {
             in = in.subspan(closure_bytes);
         }
         if constexpr (signature::gives_stream) {
-            return serve_stream<signature>(call, std::bit_cast<L>(bytes), in);
+            return serve_stream<signature, L>(call, std::bit_cast<L>(bytes), in);
         } else {
             return serve_run(call, std::unique_ptr<function_run>(new run_of<signature, L>(std::bit_cast<L>(bytes))), in);
         }

@@ -45,8 +45,9 @@ std::vector<peer_id> ids_of(const Range& peers) {
 
 /// One of the coroutines that share the peers: takes the next one until there is none.
 template <class Way, class F, class Values>
-task<void> fan_out_worker(call_options options, const demands* what, const function_entry& entry, const F& f, const Values& arguments,
-                          std::vector<peer_result<typename Way::result>>& results, std::atomic<std::size_t>& next) {
+task<void> fan_out_worker(call_options options, const demands* what, const function_entry& entry, const boxed<F>& f,
+                          const Values& arguments, std::vector<peer_result<typename Way::result>>& results,
+                          std::atomic<std::size_t>& next) {
     const task_context& here = co_await get_context();
     for (;;) {
         const std::size_t i = next.fetch_add(1, std::memory_order_relaxed);
@@ -73,8 +74,8 @@ task<void> fan_out_worker(call_options options, const demands* what, const funct
 /// `peers`: none given means all members of this program.
 template <class Way, class F, class Values>
 task<std::vector<peer_result<typename Way::result>>> fan_out(call_options options, demands_ptr what,
-                                                             std::optional<std::vector<peer_id>> peers, const function_entry& entry, F f,
-                                                             Values arguments) {
+                                                             std::optional<std::vector<peer_id>> peers, const function_entry& entry,
+                                                             boxed<F> f, Values arguments) {
     const task_context& context = co_await get_context();
     const call_service& service = calls_of(context);
     check_for_each(what.get());

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/detail/argument_stream.hpp>
+#include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/call_target.hpp>
 #include <covey/call/detail/demands_ptr.hpp>
@@ -34,15 +35,16 @@ struct awaited_call {
 
 /// A call that may be made again. `what`: see demands_of. `Arguments`: see call_of.
 template <class Way, class F, class Arguments>
-task<typename Way::result> remote_call(call_options options, demands_ptr what, const function_entry& entry, F f, Arguments arguments) {
-    call_of<typename Way::signature, F, Arguments> call(f, arguments, Way::gives_result);
+task<typename Way::result> remote_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
+                                       Arguments arguments) {
+    call_of<typename Way::signature, F, Arguments> call(f.value, arguments, Way::gives_result);
     co_await make_attempts(options, what.get(), entry, call);
     if constexpr (Way::gives_result) co_return call.get_result();
 }
 
 /// The stream is written beside the call: whichever ends first, or fails, ends the other.
 template <class Signature, class F>
-task<typename Signature::result> argument_stream_call(call_options options, demands_ptr what, const function_entry& entry, F f,
+task<typename Signature::result> argument_stream_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
                                                       typename Signature::values arguments) {
     single_start call(co_await get_context(), options, what.get(), entry, locality_of(arguments));
     auto& written = std::get<Signature::stream_place()>(arguments);
@@ -53,7 +55,7 @@ task<typename Signature::result> argument_stream_call(call_options options, dema
         std::optional<value_or_monostate<typename Signature::result>> result;
         std::exception_ptr failure;
         try {
-            const auto run = std::make_unique<run_of<Signature, F>>(f, arguments, false, false);
+            const auto run = std::make_unique<run_of<Signature, F>>(f.value, arguments, false, false);
             co_await call.run_here(*run);
             result.emplace(run->get_result());
         } catch (...) {
@@ -70,7 +72,7 @@ task<typename Signature::result> argument_stream_call(call_options options, dema
     }
     std::shared_ptr<call_channel> channel = co_await call.service.connect(call.target, call.terms.deadline, entry);
     argument_gate gate;
-    call_of<Signature, F> there(f, arguments);
+    call_of<Signature, F> there(f.value, arguments);
     co_await when_any(make_call(channel, entry, there, call.terms, &gate), feed(channel, gate, written));
     co_return there.get_result();
 }

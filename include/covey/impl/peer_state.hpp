@@ -24,6 +24,7 @@
 #include <unistd.h>
 
 #include <mutex>
+#include <thread>
 
 namespace covey {
 

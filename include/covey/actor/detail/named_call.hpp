@@ -56,8 +56,7 @@ task<R> apart(std::shared_ptr<named_handle> to, task<R> attempt) {
     run_beside(*to, attempt_here<R>::run(here, std::move(attempt)));
     co_await here->has_ended.wait();
     // The other one may still be going away, and no two threads should have a part in one exception.
-    std::exception_ptr failure;
-    failure.swap(here->ended.failure);
+    std::exception_ptr failure = std::exchange(here->ended.failure, nullptr);
     if (failure != nullptr) std::rethrow_exception(std::move(failure));
     co_return take(here->ended);
 }

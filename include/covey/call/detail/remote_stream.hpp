@@ -3,6 +3,7 @@
 
 #include <covey/call/context.hpp>
 #include <covey/call/detail/argument_stream.hpp>
+#include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/call_parts.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/demands_ptr.hpp>
@@ -77,8 +78,8 @@ task<std::optional<T>> next_of(stream<T>& s) {
 
 /// On this very peer: nothing is serialised, but errors look as they would from another peer.
 template <class Signature, class F>
-stream<typename Signature::item> stream_here(call_service& service, const function_entry& entry, F f, typename Signature::values arguments,
-                                             call_terms terms) {
+stream<typename Signature::item> stream_here(call_service& service, const function_entry& entry, boxed<F> f,
+                                             typename Signature::values arguments, call_terms terms) {
     using item = typename Signature::item;
     // Who reads may change, so what the function asks about its call is none of theirs. Its stop never fires: who leaves destroys this.
     task_context own = co_await get_context();
@@ -109,7 +110,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
         if (left <= duration::zero()) throw_late();
         bool is_late = false;
         try {
-            if (!items) items.emplace(Signature::invoke(f, ctx, arguments));
+            if (!items) items.emplace(Signature::invoke(f.value, ctx, arguments));
             if (deadline == never && !call.task().trace) {
                 each = co_await items->next();
             } else {
@@ -148,14 +149,14 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
 }
 
 template <class Signature, class F>
-stream<typename Signature::item> remote_stream_call(call_options options, demands_ptr what, const function_entry& entry, F f,
+stream<typename Signature::item> remote_stream_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
                                                     typename Signature::values arguments) {
     using item = typename Signature::item;
     const task_context& context = co_await get_context();  // of the first to read; not looked at afterwards
     single_start call(context, options, what.get(), entry, locality_of(arguments));
     if (call.terms.needs != nullptr) co_await call.take_place();
     if (call.target == call.service.self()) {
-        stream<item> here = stream_here<Signature>(call.service, entry, std::move(f), std::move(arguments), call.terms);
+        stream<item> here = stream_here<Signature>(call.service, entry, f, std::move(arguments), call.terms);
         while (std::optional<item> each = co_await here.next()) {
             co_yield covey::moved(*each);
         }
@@ -165,12 +166,12 @@ stream<typename Signature::item> remote_stream_call(call_options options, demand
     incoming_stream::handle items;
     if constexpr (Signature::reads_stream) {
         auto written = std::move(std::get<Signature::stream_place()>(arguments));
-        auto* const both_ways = new stream_call<Signature, F>(entry, std::move(f), std::move(arguments), call.terms, context);
+        auto* const both_ways = new stream_call<Signature, F>(entry, std::move(f.value), std::move(arguments), call.terms, context);
         items.reset(both_ways);
         items->open(channel);
         both_ways->write(call.service, channel, std::move(written));
     } else {
-        items.reset(new stream_call<Signature, F>(entry, std::move(f), std::move(arguments), call.terms, context));
+        items.reset(new stream_call<Signature, F>(entry, std::move(f.value), std::move(arguments), call.terms, context));
         items->open(channel);
     }
     for (;;) {

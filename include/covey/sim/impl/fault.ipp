@@ -8,6 +8,8 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <locale>
+#include <sstream>
 
 namespace covey::sim {
 
@@ -83,8 +85,9 @@ public:
     }
     double number(std::string_view w) const {
         double value = 0;
-        const auto [end, why] = std::from_chars(w.data(), w.data() + w.size(), value);
-        if (why != std::errc{} || end != w.data() + w.size()) refuse(covey::detail::concat({"\"", w, "\" is no number"}));
+        std::istringstream in{std::string(w)};  // libc++ 19 has no from_chars for double
+        in.imbue(std::locale::classic());
+        if (!(in >> value) || !in.eof()) refuse(covey::detail::concat({"\"", w, "\" is no number"}));
         return value;
     }
     duration seconds() {
