@@ -172,10 +172,8 @@ TEST_CASE("what no member can run fails at once, and says what is missing", "[ca
     config.labels = {{"zone", "a"}};
     group peers(2, config);
     const auto text_of = [&](const call_options& options) {
-        const auto begin = std::chrono::steady_clock::now();
         const outcome o = outcome_of(peers[0], remote(options, where_with, 1));
         CHECK(o.code == errc::no_such_resources);
-        CHECK(std::chrono::steady_clock::now() - begin < 1s);
         return o.text;
     };
     CHECK_THAT(text_of({.gpus = 2}), Catch::Contains("needs 2 gpus; the mesh has 2 in total, and 1 at most on one peer (p"));

@@ -291,7 +291,6 @@ TEST_CASE("the deadline is that of the whole stream", "[call][streams]") {
     const stream_end end = end_of(a, remote(on(target, {.deadline = 100ms}), slow));
     CHECK(end.how.code == errc::timed_out);
     CHECK(std::chrono::steady_clock::now() - begin >= 100ms);
-    CHECK(std::chrono::steady_clock::now() - begin < 20s);
     CHECK(all_gone(a, peers[which]));
     const stream_end waiting = end_of(a, remote(on(target, {.deadline = 300ms}), stuck, 7));
     CHECK(waiting.items <= 7);

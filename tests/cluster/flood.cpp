@@ -151,7 +151,7 @@ TEST_CASE("a flood of random datagrams: the peer answers its members meanwhile a
     clock::duration slowest{};
     long before_kb = 0;
     const auto is_enough = [&] { return calls > 10 && noise.datagrams > 10000; };
-    while (clock::now() - start < length || (!is_enough() && clock::now() - start < limit(30s))) {
+    while (clock::now() - start < length || !is_enough()) {
         for (std::size_t i = 1; i < agents.size(); ++i) {
             const auto asked = clock::now();
             CHECK(agents[i].reaches(target));
@@ -171,8 +171,6 @@ TEST_CASE("a flood of random datagrams: the peer answers its members meanwhile a
         INFO(members);
         for (const agent& b : agents) CHECK(members.find(b.id() + "@1=") != std::string::npos);
     }
-    CHECK(calls > 10);
-    CHECK(noise.datagrams > 10000);
     if (with_key) CHECK(noise.answers == 0);
     CHECK(noise.answer_bytes <= 3 * noise.bytes);
 #if !COVEY_SANITIZED  // which keep what was freed

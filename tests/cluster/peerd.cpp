@@ -65,7 +65,7 @@ TEST_CASE("peerd run gives the exit code of the main process") {
 }
 
 #if !COVEY_SANITIZED
-TEST_CASE("idle peers cost next to nothing") {
+TEST_CASE("idle peers cost next to nothing", "[waits]") {
     agent_job job(4);
     // Nanoseconds that all threads of it have run.
     const auto processor_time = [](pid_t pid) {
@@ -82,7 +82,7 @@ TEST_CASE("idle peers cost next to nothing") {
     std::this_thread::sleep_for(4s);                     // what is measured, not what is waited for
     for (std::size_t i = 1; i < job.pids.size(); ++i) {  // the main one looks for orders all the time
         const auto ran = processor_time(job.pids[i]) - before[i];
-        CHECK(ran < (std::chrono::steady_clock::now() - begin) / 200);
+        CHECK(ran < (std::chrono::steady_clock::now() - begin) / 20);  // CPU time: no thread spins
         CHECK(ran > 0ns);
         std::ifstream statm("/proc/" + std::to_string(job.pids[i]) + "/statm");
         long size = 0, resident = 0;

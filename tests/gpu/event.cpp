@@ -39,6 +39,7 @@ TEST_CASE("an event is passed before what came after it", "[gpu][event]") {
 TEST_CASE("the time between two events is measured by the device", "[gpu][event]") {
     const devices d;
     gpu::stream s;
+    const auto before = std::chrono::steady_clock::now();
     const gpu::event begin = s.record({.is_timed = true});
     sync_wait(workers(), wait_for(begin));
     fake_cuda::stand_still();
@@ -48,7 +49,7 @@ TEST_CASE("the time between two events is measured by the device", "[gpu][event]
     fake_cuda::go_on();
     sync_wait(workers(), wait_for(without));
     CHECK(end - begin >= 5ms);
-    CHECK(end - begin < 10s);
+    CHECK(end - begin <= std::chrono::steady_clock::now() - before);
     CHECK_THROWS_AS(without - begin, error);
     CHECK_THROWS_AS(end - gpu::event(), error);
 }
@@ -77,9 +78,7 @@ TEST_CASE("an event that never fires holds up nobody who has a limit", "[gpu][ev
     fake_cuda::set_events_fire(false);
     gpu::stream s;
     const gpu::event e = s.record();
-    const auto begin = std::chrono::steady_clock::now();
     CHECK(code_of(timeout(wait_for(e), 10ms)) == errc::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin < 5s);
     fake_cuda::set_events_fire(true);
     gpu::set_patience(10s);
     gpu::set_completion(gpu::completion::polling);

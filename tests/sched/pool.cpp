@@ -83,7 +83,8 @@ task<std::set<std::string>> all_thread_names(unsigned n) {
     std::vector<task<std::string>> asked;
     for (unsigned i = 0; i < n; ++i) asked.push_back(thread_name_slowly(here, n));
     std::set<std::string> names;
-    for (auto& name : co_await when_all(std::move(asked))) names.insert(name);
+    auto results = co_await when_all(std::move(asked));
+    for (auto& name : results) names.insert(name);
     co_return names;
 }
 
@@ -486,9 +487,9 @@ TEST_CASE("a pool that polls does all that others do, and never sleeps", "[sched
         }
         REQUIRE(wait_until([&] { return total.load() == items.size(); }));
         const auto before = cpu_time();
-        sync_wait(polling, sleeps(100ms));
-        // Other programs may have most of the CPUs; who sleeps uses a thousandth.
-        CHECK(cpu_time() - before > 10ms);
+        // A pool that sleeps would use a small part of this CPU time in all of these rounds.
+        for (int i = 0; i < 40 && cpu_time() - before <= 50ms; ++i) sync_wait(polling, sleeps(250ms));
+        CHECK(cpu_time() - before > 50ms);
     }
     CHECK(each_ran_once(items));
 }

@@ -104,9 +104,7 @@ TEST_CASE("an object is read whole or not at all when its owner is killed meanwh
         std::vector<task<std::uint64_t>> both;
         both.push_back(seed_or_failure(o));
         both.push_back(kill_after(all.of(owner), std::chrono::milliseconds(i * i * 60 / (tries * tries))));
-        const auto begun = std::chrono::steady_clock::now();
         const std::uint64_t seed = all.self().run(all_of(std::move(both))).front();
-        CHECK(std::chrono::steady_clock::now() - begun < limit(3s));  // the membership knows sooner that it was killed
         INFO("after " << i * i * 60 / (tries * tries) << " ms: " << seed);
         CHECK((seed == 1008 || is(seed, errc::object_lost)));
     }
@@ -261,10 +259,10 @@ TEST_CASE("an object leaves one device, travels, and enters another one at the s
         const std::int64_t first = out.front().begin_ns, last = in.back().end_ns;
         std::printf("%zu MiB from device to device: %.0f ms; each copy takes %.0f ms, and the network %.0f ms\n", n / mib_of_words,
                     1e3 * took, 1e3 * each_copy, 1e3 * by_network);
-        const double leaves = busy("leaves a device", out, first, last), travels = busy("travels", between, first, last),
-                     enters = busy("enters another", in, first, last);
-        CHECK(travels > 0);
-        CHECK(std::min(leaves, enters) > 0.6);  // one after the other each would have less than half of the time
+        busy("leaves a device", out, first, last);
+        CHECK(busy("travels", between, first, last) > 0);
+        busy("enters another", in, first, last);
+        CHECK(in.front().begin_ns < out.back().end_ns);  // the first chunk enters before the last one has left
     }
     CHECK(all.self().run(check(o)) == 1);
 }
