@@ -1,6 +1,8 @@
 // Version, build mode and compiler facts. Every other header may include this one.
 #pragma once
 
+#include <covey/core/detail/link_guard.hpp>
+
 /// The version of these headers, as numbers and as text. @{
 #define COVEY_VERSION_MAJOR 0
 #define COVEY_VERSION_MINOR 1
@@ -9,8 +11,8 @@
 /// @}
 
 /// @cond
-// Non-template code lives in impl/*.ipp. Header-only (the default) it is inline and included by its header;
-// with covey::compiled (which defines COVEY_COMPILED) it is compiled once, a file a room (cmake/compiled_sources.cmake).
+// Non-template code lives in impl/*.ipp. With COVEY_COMPILED it is compiled once, by the CMake target covey::covey or by
+// <covey/src.hpp>. Otherwise it is inline and included by its header.
 #if defined(COVEY_COMPILED)
 #define COVEY_INLINE
 #else
