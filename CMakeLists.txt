@@ -13,7 +13,7 @@ option(COVEY_BUILD_BENCH "Build the benchmarks" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_BUILD_EXAMPLES "Build the examples" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_BUILD_TOOLS "Build the launcher, peerd" ${PROJECT_IS_TOP_LEVEL})
 option(COVEY_INSTALL "Make the install rules" ${PROJECT_IS_TOP_LEVEL})
-option(COVEY_WERROR "Warnings are errors, in covey's own targets only" ${PROJECT_IS_TOP_LEVEL})
+option(COVEY_WERROR "Warnings are errors, in covey's own targets only" OFF)
 option(COVEY_UNITY "Compile the test files of a room together, which is less work" ON)
 option(COVEY_FUZZ "With the tests: fuzz targets (Clang only, with its address and undefined sanitizers)" OFF)
 set(COVEY_CUDA AUTO CACHE STRING "covey::gpu, which needs the CUDA Toolkit: ON, OFF, or AUTO for where that is found")
@@ -31,24 +31,26 @@ if(PROJECT_IS_TOP_LEVEL)
   set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
   set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
   include(ccache)
+  include(linker)
 endif()
 
 include(dependencies)
 include(own_target)
 
 # Header-only: everything is inline, nothing to link but OpenSSL and threads.
-add_library(covey INTERFACE)
-add_library(covey::covey ALIAS covey)
-target_compile_features(covey INTERFACE cxx_std_20)
-target_include_directories(covey INTERFACE
+add_library(covey_header_only INTERFACE)
+add_library(covey::header_only ALIAS covey_header_only)
+set_target_properties(covey_header_only PROPERTIES EXPORT_NAME header_only)
+target_compile_features(covey_header_only INTERFACE cxx_std_20)
+target_include_directories(covey_header_only INTERFACE
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
   $<INSTALL_INTERFACE:include>)
-target_link_libraries(covey INTERFACE covey::asio cereal::cereal OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
+target_link_libraries(covey_header_only INTERFACE covey::asio cereal::cereal OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 # CMake before 3.26 has no such standard for nvcc, and says nothing.
-target_compile_options(covey INTERFACE $<$<COMPILE_LANGUAGE:CUDA>:-std=c++20>)
+target_compile_options(covey_header_only INTERFACE $<$<COMPILE_LANGUAGE:CUDA>:-std=c++20>)
 # GCC makes a resumed coroutine a jump only with this on, and -O1 leaves it off (GCC 94794): awaits are a little faster there
 # with it. It changes nothing at -O0 and at -O2.
-target_compile_options(covey INTERFACE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-foptimize-sibling-calls>)
+target_compile_options(covey_header_only INTERFACE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-foptimize-sibling-calls>)
 
 # The same, with the code that is no template compiled once. COVEY_COMPILED tells the headers.
 include(compiled_sources)
@@ -57,9 +59,9 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
   # For what is found there. All else has none, and compiles a quarter faster.
   target_compile_options(covey_compiled PRIVATE -gline-tables-only)
   # Their many coroutines take Clang twice as long with the sanitizers' checks in between, and none of them computes much.
-  foreach(room actor group place peer)
-    set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_${room}.cpp PROPERTIES COMPILE_OPTIONS "-O0")
-  endforeach()
+  set(unoptimized ${covey_compiled_sources})
+  list(FILTER unoptimized INCLUDE REGEX "/covey_(actor|group|object|place|peer)\\.cpp$")
+  set_source_files_properties(${unoptimized} PROPERTIES COMPILE_OPTIONS "-O0")
 endif()
 add_library(covey::compiled ALIAS covey_compiled)
 set_target_properties(covey_compiled PROPERTIES
@@ -68,10 +70,15 @@ if(NOT COVEY_INSTALL)
   set_target_properties(covey_compiled PROPERTIES EXCLUDE_FROM_ALL ON)
 endif()
 target_compile_definitions(covey_compiled PUBLIC COVEY_COMPILED=1 PRIVATE ASIO_NO_DEPRECATED)
-target_link_libraries(covey_compiled PUBLIC covey)
+target_link_libraries(covey_compiled PUBLIC covey_header_only)
 covey_own_target(covey_compiled)
 # Warns of a local class in a coroutine of a file that is included, because several might include it; here one does.
 target_compile_options(covey_compiled PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+
+# The target that programs use. An installed package compiles the runtime in the user's build instead (cmake/covey-config.cmake.in).
+add_library(covey INTERFACE)
+add_library(covey::covey ALIAS covey)
+target_link_libraries(covey INTERFACE $<BUILD_INTERFACE:covey_compiled> covey_header_only)
 
 include(gpu)
 include(fabric)
@@ -82,7 +89,10 @@ endif()
 include(precompiled)
 covey_share_precompiled(programs)
 if(COVEY_BUILD_TOOLS)
+  include(peerd_dependencies)
   add_subdirectory(tools)
+elseif(NOT PROJECT_IS_TOP_LEVEL AND NOT TARGET peerd)
+  include(peerd_on_demand)
 endif()
 if(COVEY_BUILD_EXAMPLES)
   add_subdirectory(examples)

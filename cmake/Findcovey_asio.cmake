@@ -1,6 +1,20 @@
 # Standalone Asio is headers alone and brings no CMake package. Gives the target covey::asio. Installed beside
 # covey-config.cmake too, for programs that use an installed covey.
 find_package(Threads QUIET)
+
+# Use the project's own Asio target if it has one, so that the program contains a single Asio version.
+foreach(covey_asio_target asio::asio asio)
+  if(TARGET ${covey_asio_target} AND NOT COVEY_ASIO_INCLUDE_DIR)
+    if(NOT TARGET covey::asio)
+      add_library(covey::asio INTERFACE IMPORTED)
+      target_compile_definitions(covey::asio INTERFACE ASIO_STANDALONE)
+      target_link_libraries(covey::asio INTERFACE ${covey_asio_target} Threads::Threads)
+    endif()
+    set(covey_asio_FOUND TRUE)
+    return()
+  endif()
+endforeach()
+
 find_path(COVEY_ASIO_INCLUDE_DIR asio.hpp)
 mark_as_advanced(COVEY_ASIO_INCLUDE_DIR)
 if(COVEY_ASIO_INCLUDE_DIR AND EXISTS ${COVEY_ASIO_INCLUDE_DIR}/asio/version.hpp)

@@ -47,33 +47,6 @@ foreach(target IN LISTS covey_promote)
   endif()
 endforeach()
 
-# For the launcher alone.
-if(COVEY_BUILD_TOOLS)
-  find_package(CLI11 QUIET CONFIG)
-  if(NOT TARGET CLI11::CLI11)
-    covey_fetch_headers(cli11 https://github.com/CLIUtils/CLI11.git v2.3.2 CLI11::CLI11 include libcli11-dev)
-  endif()
-  find_package(nlohmann_json 3 QUIET CONFIG)
-  if(NOT TARGET nlohmann_json::nlohmann_json)
-    covey_fetch_headers(nlohmann_json https://github.com/nlohmann/json.git v3.11.2 nlohmann_json::nlohmann_json
-      include nlohmann-json3-dev)
-  endif()
-  # Debian and Ubuntu have compiled it apart, and pkg-config knows with which options; elsewhere it is a header with a CMake package.
-  find_package(httplib QUIET CONFIG)
-  if(NOT TARGET httplib::httplib)
-    find_package(PkgConfig QUIET)
-    if(PkgConfig_FOUND)
-      pkg_check_modules(covey_httplib QUIET IMPORTED_TARGET cpp-httplib)
-    endif()
-    if(TARGET PkgConfig::covey_httplib)
-      add_library(httplib::httplib INTERFACE IMPORTED GLOBAL)
-      target_link_libraries(httplib::httplib INTERFACE PkgConfig::covey_httplib)
-    else()
-      covey_fetch_headers(httplib https://github.com/yhirose/cpp-httplib.git v0.53.1 httplib::httplib . "libcpp-httplib-dev pkg-config")
-    endif()
-  endif()
-endif()
-
 # Catch2 2.13 (Debian 12) and 3 (Ubuntu 24.04) both do; tests write #include <catch2/catch.hpp> with either.
 if(COVEY_BUILD_TESTS)
   find_package(Catch2 QUIET)

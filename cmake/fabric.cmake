@@ -1,4 +1,4 @@
-# covey::fabric, for programs that read and write each other's memory over RDMA: covey::compiled, the code of fabric/ and libfabric. Sets
+# covey::fabric, for programs that read and write each other's memory over RDMA: covey::covey, the code of fabric/ and libfabric. Sets
 # COVEY_HAVE_FABRIC. Also part of the installed package, as gpu.cmake is.
 set(COVEY_HAVE_FABRIC FALSE)
 if(NOT COVEY_FABRIC)
@@ -25,7 +25,7 @@ add_library(covey_fabric STATIC ${covey_fabric_source})
 add_library(covey::fabric ALIAS covey_fabric)
 set_target_properties(covey_fabric PROPERTIES POSITION_INDEPENDENT_CODE ON EXCLUDE_FROM_ALL ON)
 target_include_directories(covey_fabric SYSTEM PUBLIC ${COVEY_FABRIC_INCLUDE_DIR})
-target_link_libraries(covey_fabric PUBLIC covey::compiled ${COVEY_FABRIC_LIBRARY})
+target_link_libraries(covey_fabric PUBLIC covey::covey ${COVEY_FABRIC_LIBRARY})
 if(COMMAND covey_own_target)
   covey_own_target(covey_fabric)
 endif()

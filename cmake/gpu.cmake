@@ -1,4 +1,4 @@
-# covey::gpu, for programs that use GPUs: covey::compiled, the code of gpu/ and the CUDA runtime. covey::nccl, for those that use groups of them:
+# covey::gpu, for programs that use GPUs: covey::covey, the code of gpu/ and the CUDA runtime. covey::nccl, for those that use groups of them:
 # that, the code of nccl/ and NCCL. Sets COVEY_HAVE_CUDA and COVEY_HAVE_NCCL. Also part of the installed package, where both libraries are compiled
 # by who uses them: so covey itself can be installed where there is no CUDA.
 set(COVEY_HAVE_CUDA FALSE)
@@ -26,7 +26,7 @@ function(covey_add_gpu_library name source)
     covey_own_target(covey_${name})
   endif()
 endfunction()
-covey_add_gpu_library(gpu ${covey_gpu_source} covey::compiled ${CUDA_CUDART})
+covey_add_gpu_library(gpu ${covey_gpu_source} covey::covey ${CUDA_CUDART})
 
 find_path(COVEY_NCCL_INCLUDE_DIR nccl.h HINTS ${CUDAToolkit_INCLUDE_DIRS})
 find_library(COVEY_NCCL_LIBRARY nccl HINTS ${CUDAToolkit_LIBRARY_DIR} ${CUDAToolkit_LIBRARY_ROOT}/lib)

@@ -3,13 +3,16 @@ include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
 set(covey_cmake_dir ${CMAKE_INSTALL_LIBDIR}/cmake/covey)
-install(TARGETS covey covey_compiled EXPORT covey-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT covey)
+install(TARGETS covey covey_header_only covey_compiled EXPORT covey-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT covey)
 install(EXPORT covey-targets NAMESPACE covey:: DESTINATION ${covey_cmake_dir} COMPONENT covey)
 install(DIRECTORY include/covey DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT covey
   FILES_MATCHING PATTERN "*.hpp" PATTERN "*.ipp")
 
+install(FILES ${covey_compiled_sources} DESTINATION ${covey_cmake_dir} COMPONENT covey)
+list(TRANSFORM covey_compiled_sources REPLACE ".*/" "" OUTPUT_VARIABLE covey_runtime_files)
+
 configure_package_config_file(cmake/covey-config.cmake.in ${PROJECT_BINARY_DIR}/covey-config.cmake
-  INSTALL_DESTINATION ${covey_cmake_dir} NO_SET_AND_CHECK_MACRO)
+  INSTALL_DESTINATION ${covey_cmake_dir} PATH_VARS CMAKE_INSTALL_BINDIR NO_SET_AND_CHECK_MACRO)
 # Before 1.0 a new minor version may break programs.
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY SameMinorVersion)
 install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake
@@ -23,7 +26,7 @@ foreach(name covey covey-compiled)
   install(FILES ${PROJECT_BINARY_DIR}/${name}.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT covey)
 endforeach()
 
-if(TARGET peerd)
+if(COVEY_BUILD_TOOLS)
   install(TARGETS peerd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd)
   install(FILES tools/deploy/peerd.service DESTINATION lib/systemd/system COMPONENT peerd)
   # Where shells look for what the Tab key completes.

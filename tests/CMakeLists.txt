@@ -1,52 +1,80 @@
 # tests/<room>/*.cpp is one program, test_<room>; a file is picked up when it appears. tests/<room>/programs/<name>.cpp is a
 # program bin/<room>_<name> that the tests of that room start. tests/compile and tests/consume have scripts of their own.
 
-# One Catch main and one precompiled header for all of them.
-add_library(covey_test_support OBJECT support/main.cpp support/skip.cpp)
-# Catch itself is compiled in this file, and compiles four times faster so.
-set_source_files_properties(support/main.cpp PROPERTIES SKIP_PRECOMPILE_HEADERS ON COMPILE_OPTIONS "-O0;-g0")
+# What tools/test builds. Tests with the label `full` need covey_full_tests as well.
+add_custom_target(covey_tests)
+add_custom_target(covey_full_tests)
+add_dependencies(covey_full_tests covey_tests)
+
+option(COVEY_OPTIMIZE_TESTS "Optimize all test files of a release build, not only those that compute a lot" OFF)
+
+add_library(covey_test_support OBJECT support/main.cpp support/skip.cpp support/bin_dir.cpp)
+# Catch itself is compiled here, four times faster without optimization.
+target_compile_options(covey_test_support PRIVATE -O0 -g0)
 target_include_directories(covey_test_support PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-target_link_libraries(covey_test_support PUBLIC covey::compiled covey::asio Catch2::Catch2)
-# Where the example programs and peerd are.
-target_compile_definitions(covey_test_support PUBLIC COVEY_BIN_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+target_link_libraries(covey_test_support PUBLIC covey::asio Catch2::Catch2 INTERFACE covey::compiled)
+target_compile_features(covey_test_support PUBLIC cxx_std_20)
 if(Catch2_VERSION VERSION_GREATER_EQUAL 3)
   target_include_directories(covey_test_support PUBLIC support/catch3)
 endif()
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_LAUNCHER)
-  # A precompiled header that names the time of its parts would never be found in the cache.
-  target_compile_options(covey_test_support PUBLIC "$<$<COMPILE_LANGUAGE:CXX>:SHELL:-Xclang -fno-pch-timestamp>")
-endif()
-# The library they test is optimised as the preset says; the test files themselves compile a third faster so.
-target_compile_options(covey_test_support PUBLIC $<$<AND:$<CONFIG:Release>,$<COMPILE_LANGUAGE:CXX>>:-O1>)
-if(NOT COVEY_SANITIZE STREQUAL "none")
-  # With sanitizers they compile in half the time so.
-  target_compile_options(covey_test_support PUBLIC $<$<COMPILE_LANGUAGE:CXX>:-O0>)
-endif()
-target_precompile_headers(covey_test_support PRIVATE support/pch.hpp)
 covey_own_target(covey_test_support)
 
-set(covey_timeout_s 240)
+set(covey_time_factor 1)
 if(NOT COVEY_SANITIZE STREQUAL "none")
-  set(covey_timeout_s 600)
+  set(covey_time_factor 3)
 endif()
 
+# Sets the options of test code. Compiling it takes longer than running it, so it is unoptimized, except for the local runtime
+# (mostly templates) and the simulations. The library keeps the build's optimization.
+function(covey_test_code name)
+  if(NOT COVEY_SANITIZE STREQUAL "none")
+    set(options -O0)
+  elseif(COVEY_OPTIMIZE_TESTS OR name MATCHES "^test_(task|sched|sim)$")
+    set(options "$<$<CONFIG:Release>:-O1;-g0>")
+  else()
+    set(options "$<$<CONFIG:Release>:-O0;-g0>")
+  endif()
+  target_compile_options(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:${options}>")
+  covey_own_target(${name})
+endfunction()
+
+# covey_add_test(name label sources... [ENVIRONMENT NAME=value]): a Catch2 program whose cases are separate tests.
 function(covey_add_test name label)
-  add_executable(${name} ${ARGN})
+  cmake_parse_arguments(PARSE_ARGV 2 arg "" ENVIRONMENT "")
+  add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
+  add_dependencies(covey_tests ${name})
   target_link_libraries(${name} PRIVATE covey_test_support)
-  target_precompile_headers(${name} REUSE_FROM covey_test_support)
-  # Six files at a time compile in a quarter of the time, most of which goes into the headers' templates. Those of wire/ name the same things.
+  covey_test_code(${name})
+  # Files that are compiled together share the work of instantiating templates. Those of wire/ and hosts/ reuse names.
   if(COVEY_UNITY AND NOT name MATCHES "^test_(wire|hosts)$")
-    set_target_properties(${name} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 6)
+    set_target_properties(${name} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 18)
     # GCC takes what a test file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(${name} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
+  else()
+    target_precompile_headers(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:<support/pch.hpp$<ANGLE-R>>")
+    # A precompiled header with timestamps would never be found in the cache.
+    target_compile_options(${name} PRIVATE "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
   endif()
-  covey_own_target(${name})
-  add_test(NAME ${name} COMMAND ${covey_launcher} $<TARGET_FILE:${name}> ${at_a_time})
-  set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT ${covey_timeout_s} SKIP_RETURN_CODE 77)
+
+  # The share of a core that a case takes, in quarters, unless a tag says otherwise (support/register_cases.cmake).
+  set(quarters 2)
+  if(label STREQUAL "hosts")
+    set(quarters 1)
+  elseif(name MATCHES "^test_(sim|transfer)$")
+    set(quarters 4)
+  endif()
+  set(script ${CMAKE_CURRENT_BINARY_DIR}/${name}_cases)
+  file(GENERATE OUTPUT ${script}$<CONFIG>.cmake CONTENT "include(\"${PROJECT_SOURCE_DIR}/tests/support/register_cases.cmake\")
+covey_register_cases(${name} \"$<TARGET_FILE:${name}>\" ${label} ${quarters} ${covey_time_factor} \"${arg_ENVIRONMENT}\")\n")
+  set(config ${CMAKE_BUILD_TYPE})
+  if(CMAKE_CONFIGURATION_TYPES)
+    set(config "\${CTEST_CONFIGURATION_TYPE}")
+  endif()
+  set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${script}${config}.cmake)
 endfunction()
 
 file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
-list(REMOVE_ITEM covey_rooms support compile consume gpu nccl fabric transfer)
+list(REMOVE_ITEM covey_rooms support compat compile consume gpu nccl fabric transfer)
 foreach(room IN LISTS covey_rooms)
   file(GLOB sources CONFIGURE_DEPENDS ${room}/*.cpp)
   if(NOT sources)
@@ -57,15 +85,9 @@ foreach(room IN LISTS covey_rooms)
   else()
     set(label unit)
   endif()
-  set(covey_launcher)
-  set(at_a_time)
-  if(room MATCHES "^(cluster|hosts)$")
-    set(covey_launcher bash ${CMAKE_CURRENT_SOURCE_DIR}/support/side_by_side.sh)
-  endif()
   if(room STREQUAL "hosts")
     list(APPEND sources cluster/process.cpp)
   elseif(room STREQUAL "cluster")
-    set(at_a_time 2)  # each starts up to ten processes
     list(APPEND sources ${PROJECT_SOURCE_DIR}/tools/peerd/program_store.cpp)
     # They have a namespace agent, or peerd, which are a class and a function for the others.
     set_source_files_properties(cluster/broken_calls.cpp cluster/near.cpp cluster/program_store.cpp ${PROJECT_SOURCE_DIR}/tools/peerd/program_store.cpp
@@ -75,12 +97,7 @@ foreach(room IN LISTS covey_rooms)
   if(room STREQUAL "cluster")
     target_include_directories(test_cluster PRIVATE ${PROJECT_SOURCE_DIR}/tools)  # parts of peerd are tested by themselves
   endif()
-  if(room MATCHES "^(sim|call|sched|mesh|task)$")
-    set_tests_properties(test_${room} PROPERTIES COST 100)  # the longest ones begin first, so that no core waits for them at the end
-  endif()
   if(room MATCHES "^(cluster|hosts)$")
-    # These kill and stop processes under deadlines; another test at their side would only make them wait longer.
-    set_tests_properties(test_${room} PROPERTIES RUN_SERIAL ON)
     get_property(covey_programs GLOBAL PROPERTY covey_programs)
     if(covey_programs)
       add_dependencies(test_${room} ${covey_programs})
@@ -93,12 +110,12 @@ foreach(room IN LISTS covey_rooms)
     add_executable(${room}_${program} ${source})
     target_include_directories(${room}_${program} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
     target_link_libraries(${room}_${program} PRIVATE covey::compiled)
-    target_precompile_headers(${room}_${program} REUSE_FROM covey_programs)
-    covey_own_target(${room}_${program})
+    covey_test_code(${room}_${program})
     add_dependencies(test_${room} ${room}_${program})
   endforeach()
 endforeach()
 add_dependencies(test_hosts cluster_agent)
+add_subdirectory(compat)
 add_subdirectory(gpu)
 add_subdirectory(nccl)
 add_subdirectory(fabric)
@@ -120,7 +137,7 @@ if(COVEY_SANITIZE STREQUAL "none" AND TARGET cluster_older)
       set(includes $<TARGET_PROPERTY:cluster_${program},INCLUDE_DIRECTORIES>)
       set(definitions $<TARGET_PROPERTY:cluster_${program},COMPILE_DEFINITIONS>)
       add_custom_command(OUTPUT ${object} DEPFILE ${object}.d DEPENDS cluster/programs/${program}.cpp VERBATIM COMMAND_EXPAND_LISTS
-        COMMAND ${CMAKE_CXX_COMPILER_LAUNCHER} ${COVEY_OTHER_CXX} -std=c++20 -O1 -MD -MF ${object}.d -MT ${object}
+        COMMAND ${CMAKE_CXX_COMPILER_LAUNCHER} ${COVEY_OTHER_CXX} -std=c++20 -O0 -MD -MF ${object}.d -MT ${object}
           "$<$<BOOL:${includes}>:-I$<JOIN:${includes},;-I>>" "$<$<BOOL:${definitions}>:-D$<JOIN:${definitions},;-D>>"
           -c ${CMAKE_CURRENT_SOURCE_DIR}/cluster/programs/${program}.cpp -o ${object})
       add_executable(cluster_${program}_other ${object})
@@ -146,7 +163,7 @@ endif()
 # Two files that include every public header in header-only mode, one of them from the last to the first, linked into one
 # program: what is not inline there is defined twice and does not link.
 file(GLOB_RECURSE covey_headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/covey/*.hpp)
-list(FILTER covey_headers EXCLUDE REGEX "/impl/")
+list(FILTER covey_headers EXCLUDE REGEX "/impl/|^covey/src\\.hpp$")
 if(NOT COVEY_HWLOC_INCLUDE_DIR)
   list(FILTER covey_headers EXCLUDE REGEX "sched/topology\\.hpp$")
 endif()
@@ -173,7 +190,8 @@ if(COVEY_SANITIZE STREQUAL "none")
   if(Catch2_VERSION VERSION_GREATER_EQUAL 3)
     target_include_directories(test_header_only PRIVATE support/catch3)
   endif()
-  target_link_libraries(test_header_only PRIVATE covey::covey Catch2::Catch2)
+  target_link_libraries(test_header_only PRIVATE covey::header_only Catch2::Catch2)
+  add_dependencies(covey_full_tests test_header_only)
   if(COVEY_HAVE_CUDA)
     target_include_directories(test_header_only SYSTEM PRIVATE ${CUDAToolkit_INCLUDE_DIRS})
     target_link_libraries(test_header_only PRIVATE ${CUDA_CUDART})
@@ -189,7 +207,7 @@ if(COVEY_SANITIZE STREQUAL "none")
   covey_own_target(test_header_only)
   target_compile_options(test_header_only PRIVATE -O0)  # it is to link, not to be fast
   add_test(NAME test_header_only COMMAND test_header_only)
-  set_tests_properties(test_header_only PROPERTIES LABELS unit TIMEOUT ${covey_timeout_s})
+  set_tests_properties(test_header_only PROPERTIES LABELS "unit;full" TIMEOUT 120)
 endif()
 
 # What can be said about the sources without compiling them.
@@ -198,13 +216,15 @@ foreach(check order heavy)
     COMMAND ${CMAKE_COMMAND} -DCHECK=${check} -P ${PROJECT_SOURCE_DIR}/cmake/check_sources.cmake)
   set_tests_properties(sources.${check} PROPERTIES LABELS unit TIMEOUT 60)
 endforeach()
+add_test(NAME sources.src_header COMMAND ${CMAKE_COMMAND} -DCHECK=ON -P ${PROJECT_SOURCE_DIR}/cmake/source_header.cmake)
+set_tests_properties(sources.src_header PROPERTIES LABELS unit TIMEOUT 60)
 
 # Every public name has a comment. Once is enough, so not again with sanitizers.
 if(COVEY_SANITIZE STREQUAL "none")
   add_test(NAME docs.reference
     COMMAND ${CMAKE_COMMAND} -DFOLDER=${CMAKE_CURRENT_BINARY_DIR}/reference -DVERSION=${PROJECT_VERSION} -DCHECK=ON
       -P ${PROJECT_SOURCE_DIR}/cmake/reference.cmake)
-  set_tests_properties(docs.reference PROPERTIES LABELS docs TIMEOUT ${covey_timeout_s} SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  set_tests_properties(docs.reference PROPERTIES LABELS docs TIMEOUT 240 SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
 
 if(COVEY_FUZZ)

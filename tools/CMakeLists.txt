@@ -28,9 +28,15 @@ if(sources)
       target_compile_definitions(peerd PRIVATE COVEY_HAVE_GPUDIRECT=1)
     endif()
   endif()
-  target_precompile_headers(peerd REUSE_FROM covey_programs)
+  add_executable(covey::peerd ALIAS peerd)
+  # peerd mostly waits, so its own files trade speed for compile time. The library keeps the build's optimization.
+  if(NOT COVEY_SANITIZE STREQUAL "none")
+    target_compile_options(peerd PRIVATE -O0)
+  else()
+    target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-O1>)
+  endif()
   if(COVEY_UNITY)
-    set_target_properties(peerd PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 9)  # most of the work are the headers that all of them include
+    set_target_properties(peerd PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13)  # most of the work are the headers that all of them include
     # GCC takes what a file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(peerd PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
   endif()

@@ -107,6 +107,8 @@ need_to_build() {
 }
 
 need_to_test() {
+    need ccache "caches compilations" have ccache
+    need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h
 }
@@ -171,7 +173,7 @@ configure() {
     mkdir -p "build/$preset"
     log=build/$preset/configure.log
     step "Configuring build/$preset"
-    if ! cmake --preset "$preset" "$@" > "$log" 2>&1; then
+    if ! cmake --preset "$preset" ${COVEY_WERROR:+"-DCOVEY_WERROR=$COVEY_WERROR"} "$@" > "$log" 2>&1; then
         cat "$log"
         die "cmake --preset $preset failed"
     fi
@@ -183,5 +185,18 @@ build() {
     local preset=$1
     shift
     step "Building build/$preset${*:+: $*}"
-    NINJA_STATUS='    [%f/%t] ' cmake --build --preset "$preset" -j "$(parallel_jobs)" ${*:+--target "$@"} || die "the build of preset $preset failed"
+    # Huge pages save the compilers many page faults.
+    GLIBC_TUNABLES=${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1} NINJA_STATUS='    [%f/%t] ' \
+        cmake --build --preset "$preset" -j "$(parallel_jobs)" ${*:+--target "$@"} || die "the build of preset $preset failed"
+}
+
+# conda_install NAME PACKAGE...: installs conda-forge packages into build/tools/NAME, once. For tools that Debian lacks.
+conda_install() {
+    local prefix=$top/build/tools/$1
+    shift
+    [[ ! -e $prefix/installed ]] || return 0
+    have micromamba || die "installing $* needs micromamba on PATH"
+    step "Installing $* from conda-forge"
+    micromamba create -q -y -p "$prefix" -c conda-forge "$@" || die "micromamba could not install: $*"
+    touch "$prefix/installed"
 }

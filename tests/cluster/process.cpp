@@ -2,6 +2,8 @@
 
 #include <covey/core/config.hpp>
 
+#include <support/bin_dir.hpp>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstdint>
@@ -59,7 +61,7 @@ int open_pidfd(pid_t pid) { return static_cast<int>(syscall(SYS_pidfd_open, pid,
 
 std::chrono::milliseconds limit(std::chrono::milliseconds as_measured) { return as_measured * (COVEY_SANITIZED ? 4 : 1); }
 
-std::string program(const std::string& name) { return std::string(COVEY_BIN_DIR) + "/" + name; }
+std::string program(const std::string& name) { return in_bin_dir(name); }
 
 process::process(std::vector<std::string> argv, start_options options) : m_argv(std::move(argv)) {
     std::vector<std::string> environment = std::move(options.environment);

@@ -41,6 +41,7 @@ foreach(header IN LISTS covey_headers)
   list(APPEND checked ${work}/${name}.checked)
 endforeach()
 add_custom_target(covey_headers_alone ALL DEPENDS ${checked})
+add_dependencies(covey_full_tests covey_headers_alone)
 file(CONFIGURE OUTPUT ${work}/all_headers.cpp CONTENT "${all_headers}")
 
 # The compiler of this build and one of the other family: g++ beside clang, the newest clang of 16 or later beside g++.
@@ -50,7 +51,7 @@ set(compilers ${CMAKE_CXX_COMPILER} ${COVEY_OTHER_COMPILER})
 
 function(covey_compile_test name)
   add_test(NAME ${name} COMMAND ${ARGN})
-  set_tests_properties(${name} PROPERTIES LABELS compile TIMEOUT 600 SKIP_RETURN_CODE 77)
+  set_tests_properties(${name} PROPERTIES LABELS "compile;full" TIMEOUT 600 SKIP_RETURN_CODE 77)
 endfunction()
 
 if(COVEY_OTHER_COMPILER)
@@ -69,6 +70,7 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/include/covey/covey.hpp)
   covey_compile_test(compile.umbrella_is_light
     ${CMAKE_COMMAND} -DCOMPILER=${CMAKE_CXX_COMPILER} -DFLAGS=${work}/flags.txt -DHEADER=${PROJECT_SOURCE_DIR}/include/covey/covey.hpp
     -P ${CMAKE_CURRENT_SOURCE_DIR}/light.cmake)
+  set_tests_properties(compile.umbrella_is_light PROPERTIES LABELS compile)
 endif()
 
 # What must fail reads covey precompiled: two dozen files, each with two compilers.
@@ -81,6 +83,8 @@ foreach(compiler IN LISTS compilers)
   else()
     cmake_path(GET compiler FILENAME id)
   endif()
+  covey_compile_test(compile.link_guard.${id} bash ${CMAKE_CURRENT_SOURCE_DIR}/link_guard.sh ${PROJECT_SOURCE_DIR}/include ${compiler})
+  set_tests_properties(compile.link_guard.${id} PROPERTIES LABELS compile)
   # Both find it beside the header that they are told to include.
   set(output ${work}/${id}/covey.hpp.gch)
   file(CONFIGURE OUTPUT ${work}/${id}/covey.hpp CONTENT "#include <covey/covey.hpp>\n")
@@ -99,3 +103,4 @@ foreach(compiler IN LISTS compilers)
   endforeach()
 endforeach()
 add_custom_target(covey_precompiled_for_failures ALL DEPENDS ${precompiled})
+add_dependencies(covey_full_tests covey_precompiled_for_failures)

@@ -5,7 +5,7 @@ set(compilers ${CMAKE_CXX_COMPILER} ${other})
 if(NOT other)
   add_test(NAME consume.other_compiler
     COMMAND sh -c "echo 'SKIPPED: no compiler of the other family (g++ 12 or clang++ 16, or later) is installed'; exit 77")
-  set_tests_properties(consume.other_compiler PROPERTIES LABELS consume SKIP_RETURN_CODE 77)
+  set_tests_properties(consume.other_compiler PROPERTIES LABELS "consume;full" SKIP_RETURN_CODE 77)
 endif()
 
 # ccache, where this build uses it.
@@ -22,14 +22,14 @@ foreach(compiler IN LISTS compilers)
   endif()
   set(ways installed)
   if(compiler STREQUAL CMAKE_CXX_COMPILER)
-    list(PREPEND ways fetch_content)  # which compiles the library: that other compilers do so as well is seen elsewhere
+    list(PREPEND ways fetch_content no_peerd debian source_header)
   endif()
   foreach(way IN LISTS ways)
     set(name consume.${way}.${id})
     add_test(NAME ${name} COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/consume.sh
       ${way} ${compiler} ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${CMAKE_CURRENT_BINARY_DIR}/${name})
     set_tests_properties(${name} PROPERTIES
-      LABELS consume COST 200 TIMEOUT 300 SKIP_RETURN_CODE 77
+      LABELS "consume;full" COST 200 TIMEOUT 1200 RUN_SERIAL ON SKIP_RETURN_CODE 77
       ENVIRONMENT "CMAKE_COMMAND=${CMAKE_COMMAND};LAUNCHER=${launcher}")
   endforeach()
 endforeach()

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds tests/consume/project as a user outside the tree would, and runs it.
-#   consume.sh fetch_content|installed COMPILER SOURCE_DIR BINARY_DIR WORK_DIR
+#   consume.sh fetch_content|no_peerd|installed|debian|source_header COMPILER SOURCE_DIR BINARY_DIR WORK_DIR
 # BINARY_DIR is a finished build of covey; what is installed comes from there.
 set -euo pipefail
 way=$1 compiler=$2 source_dir=$3 binary_dir=$4 work_dir=$5
@@ -18,14 +18,40 @@ install_covey() {
     mv "$work_dir/prefix" "$work_dir/moved"
 }
 
-# Configures and builds the project with CMake, with the given definitions, and runs both programs. Not optimised, which takes a third of the time.
-build_project() {
+# Not optimized, which takes a third of the time.
+configure_project() {
     "$cmake" -S "$work_dir/project" -B "$work_dir/build" -G Ninja -DCMAKE_CXX_COMPILER="$compiler" -DCMAKE_BUILD_TYPE=Debug \
         -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DCMAKE_CXX_COMPILER_LAUNCHER="${LAUNCHER:-}" "$@"
-    "$cmake" --build "$work_dir/build" -j 2
-    "$work_dir/build/header_only"
-    "$work_dir/build/compiled"
-    if [[ -e $work_dir/build/gpu ]]; then "$work_dir/build/gpu"; fi
+}
+
+build() { "$cmake" --build "$work_dir/build" -j 2 --target "$@"; }
+
+# Builds and runs these programs. The project has `gpu` only where CUDA is installed.
+run_programs() {
+    local name
+    for name; do
+        if [[ $name == gpu ]] && ! grep -q '^build gpu:' "$work_dir/build/build.ninja"; then continue; fi
+        build "$name"
+        "$work_dir/build/$name"
+    done
+}
+
+# Runs `app` on three peers with the project's own peerd. A change to one of its files must compile that file alone.
+check_app() {
+    build app
+    "$(< "$work_dir/build/peerd_path")" run -n 3 "$work_dir/build/app" | grep -x '3 peers, sum 14'
+    echo '// changed' >> "$work_dir/project/app/square.cpp"
+    local TIMEFORMAT='rebuilding one file: %R s (CPU: %U s user, %S s system)'
+    time CCACHE_DISABLE=1 build app > "$work_dir/rebuild.log"
+    [[ $(grep -c 'Building CXX' "$work_dir/rebuild.log") == 1 ]]
+}
+
+# Commits the sources as they are now to a repository of their own.
+make_repository() {
+    local git=(git --git-dir="$work_dir/covey.git" --work-tree=. -C "$source_dir" -c user.name=test -c user.email=test@localhost)
+    git init -q --bare -b main "$work_dir/covey.git"
+    "${git[@]}" add CMakeLists.txt cmake include tools
+    "${git[@]}" commit -q --allow-empty --no-gpg-sign -m sources
 }
 
 # use_flags PACKAGE TARGET: the flags of pkg-config make the same of the source as those of CMake's target, to the last character, and link what
@@ -46,13 +72,40 @@ use_flags() {
 
 case $way in
     fetch_content)
-        # Together the files of the library compile in a third of the time.
-        build_project -DCMAKE_UNITY_BUILD=ON -DCONSUME=fetch_content -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" -DFETCHCONTENT_FULLY_DISCONNECTED=ON
+        make_repository
+        configure_project -DCONSUME=fetch_content -DCOVEY_URL="file://$work_dir/covey.git"
+        build peerd
+        check_app
+        run_programs header_only compiled gpu
+        ;;
+    no_peerd) # without peerd's dependencies the project configures, and the target says what to install
+        configure_project -DCONSUME=fetch_content -DCOVEY_URL=unused -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" \
+            -DCMAKE_DISABLE_FIND_PACKAGE_CLI11=ON
+        if build peerd > "$work_dir/peerd.log"; then exit 1; fi
+        grep '^peerd needs .*libcli11-dev' "$work_dir/peerd.log"
+        ;;
+    debian)
+        if ! command -v dpkg-shlibdeps > /dev/null || ! command -v file > /dev/null; then
+            echo "SKIPPED: making Debian packages needs dpkg-dev and file"
+            exit 77
+        fi
+        rm -rf "$work_dir/packages"
+        (cd "$binary_dir" && "${cmake%cmake}cpack" -G DEB -B "$work_dir/packages")
+        for package in "$work_dir"/packages/*.deb; do dpkg-deb -x "$package" "$work_dir/prefix"; done
+        configure_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/prefix/usr"
+        check_app
+        run_programs gpu
+        ;;
+    source_header)
+        echo '#include <covey/src.hpp>' > "$work_dir/project/app/covey.cpp"
+        "$compiler" -std=c++20 -DCOVEY_COMPILED -I"$source_dir/include" "$work_dir"/project/app/*.cpp -lssl -lcrypto -pthread -o "$work_dir/app"
+        "$work_dir/app" | grep -x '1 peers, sum 1'
         ;;
     installed) # found by CMake, and by pkg-config
         install_covey
-        build_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/moved" -DCMAKE_CXX_EXTENSIONS=OFF \
+        configure_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/moved" -DCMAKE_CXX_EXTENSIONS=OFF \
             -DCMAKE_EXPORT_COMPILE_COMMANDS=ON
+        run_programs header_only compiled
         if ! command -v pkg-config > /dev/null; then
             echo "SKIPPED: pkg-config is not installed (Debian: apt install pkg-config)"
             exit 77

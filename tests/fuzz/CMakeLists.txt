@@ -12,7 +12,7 @@ foreach(target packet compound decrypt exchange hello question machine handshake
   target_compile_definitions(fuzz_${target} PRIVATE
     COVEY_FUZZ_TARGET=${target} COVEY_FUZZ_HEADER=<fuzz/targets/${target}.hpp>)
   target_include_directories(fuzz_${target} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
-  target_link_libraries(fuzz_${target} PRIVATE covey::covey)
+  target_link_libraries(fuzz_${target} PRIVATE covey::header_only)
   covey_own_target(fuzz_${target})
   set(flags -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer)
   target_compile_options(fuzz_${target} PRIVATE ${flags} -O1 -gline-tables-only)

@@ -4,6 +4,8 @@
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 
+#include <support/bin_dir.hpp>
+
 #include <atomic>
 #include <chrono>
 #include <memory>
@@ -200,7 +202,7 @@ TEST_CASE("without a device everything says so", "[gpu]") {
 }
 
 TEST_CASE("after an illegal address everybody hears of it, until the process ends", "[gpu]") {
-    REQUIRE(std::system(COVEY_BIN_DIR "/gpu_lost") == 0);
+    REQUIRE(std::system(covey_test::in_bin_dir("gpu_lost").c_str()) == 0);
 }
 
 }  // namespace covey_test_gpu

@@ -4,6 +4,8 @@
 
 #include <catch2/catch.hpp>
 
+namespace covey_test_mesh_message {
+
 using namespace mesh_test;
 using mesh::claim;
 using mesh::control;
@@ -117,3 +119,5 @@ TEST_CASE("random bytes never decode into something large") {
     CHECK(accepted > 1000);
     CHECK(accepted < 99000);
 }
+
+}  // namespace covey_test_mesh_message

@@ -9,7 +9,7 @@ add_library(covey_fake_nccl STATIC fake_nccl.cpp ${covey_nccl_source})
 target_include_directories(covey_fake_nccl PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 target_include_directories(covey_fake_nccl SYSTEM PUBLIC ${COVEY_NCCL_INCLUDE_DIR})
 target_link_libraries(covey_fake_nccl PUBLIC covey_fake_gpu)
-covey_own_target(covey_fake_nccl)
+covey_test_code(covey_fake_nccl)
 
 covey_add_test(test_nccl gpu group.cpp)
 target_link_libraries(test_nccl PRIVATE covey_fake_nccl)

@@ -1,6 +1,8 @@
 // run(): flags, exit codes and texts, in processes of their own.
 #include <covey/run.hpp>
 
+#include <support/bin_dir.hpp>
+
 #include <catch2/catch.hpp>
 
 #include <csignal>
@@ -23,7 +25,7 @@ public:
         int output[2];
         int errors[2];
         if (::pipe2(output, O_CLOEXEC) != 0 || ::pipe2(errors, O_CLOEXEC) != 0) throw std::runtime_error("no pipes");
-        const std::string path = std::string(COVEY_BIN_DIR) + "/peer_runner";
+        const std::string path = covey_test::in_bin_dir("peer_runner");
         arguments.insert(arguments.begin(), path);
         std::vector<char*> argv;
         for (std::string& a : arguments) argv.push_back(a.data());

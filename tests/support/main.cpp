@@ -6,6 +6,7 @@
 
 #include <csignal>
 #include <cstddef>
+#include <cstdio>
 #include <cstring>
 #include <string>
 
@@ -35,8 +36,10 @@ void begin_case(const std::string& name) {
 
 #if defined(CATCH_VERSION_MAJOR) && CATCH_VERSION_MAJOR >= 3
 using listener = Catch::EventListenerBase;
+const Catch::TestCaseInfo& info_of(const Catch::TestCaseHandle& test) { return test.getTestCaseInfo(); }
 #else
 using listener = Catch::TestEventListenerBase;
+const Catch::TestCaseInfo& info_of(const Catch::TestCase& test) { return test; }
 #endif
 struct case_watcher : listener {
     using listener::listener;
@@ -44,7 +47,27 @@ struct case_watcher : listener {
 };
 CATCH_REGISTER_LISTENER(case_watcher)
 
-constexpr int skip_exit_code = 77;  // as SKIP_RETURN_CODE in tests/CMakeLists.txt
+// Returns the Catch filter that selects the case with this name.
+std::string filter_for(const std::string& name) {
+    std::string filter;
+    for (const char c : name) {
+        if (std::strchr("\\,[]\"~", c) != nullptr || (filter.empty() && c == '-')) filter += '\\';
+        filter += c;
+    }
+    return filter;
+}
+
+// Prints one CMake call per case, for register_cases.cmake.
+void list_for_ctest(Catch::Session& session) {
+    for (const auto& test : Catch::getAllTestCasesSorted(session.config())) {
+        const Catch::TestCaseInfo& info = info_of(test);
+        if (info.isHidden()) continue;
+        std::printf("covey_register_case([==[%s]==] [==[%s]==] [==[%s]==])\n", info.name.c_str(), filter_for(info.name).c_str(),
+                    info.tagsAsString().c_str());
+    }
+}
+
+constexpr int skip_exit_code = 77;  // as SKIP_RETURN_CODE in register_cases.cmake
 
 }  // namespace
 
@@ -53,8 +76,13 @@ int main(int argc, char** argv) {
     on_alarm.sa_handler = say_it_is_long;
     on_alarm.sa_flags = SA_RESTART;
     sigaction(SIGALRM, &on_alarm, nullptr);
-    const int failed = Catch::Session().run(argc, argv);
-    if (failed != 0) return failed;
+    Catch::Session session;
+    if (argc == 2 && std::strcmp(argv[1], "--list-for-ctest") == 0) {
+        list_for_ctest(session);
+        return 0;
+    }
+    // Catch returns the number of failures, which could equal skip_exit_code.
+    if (session.run(argc, argv) != 0) return 1;
     const bool all_skipped = g_cases_run != 0 && static_cast<std::size_t>(covey_test::skipped()) == g_cases_run;
     return all_skipped ? skip_exit_code : 0;
 }

@@ -9,6 +9,8 @@
 #include <covey/task/task.hpp>
 #include <covey/task/when_all.hpp>
 
+#include <support/bin_dir.hpp>
+
 #include <algorithm>
 #include <array>
 #include <atomic>
@@ -268,7 +270,7 @@ TEST_CASE("the frame of a task is the one that the last of its kind had", "[fram
 
 TEST_CASE("what runs again and again allocates nothing, and memory has a bound", "[frame_pool]") {
     // A program of its own, which counts what goes to the heap.
-    REQUIRE(std::system(COVEY_BIN_DIR "/task_allocations") == 0);
+    REQUIRE(std::system(covey_test::in_bin_dir("task_allocations").c_str()) == 0);
 }
 
 }  // namespace covey_test_task_frame_pool

@@ -4,14 +4,20 @@ project(consumer LANGUAGES CXX)
 
 if(CONSUME STREQUAL "fetch_content")
   include(FetchContent)
-  FetchContent_Declare(covey GIT_REPOSITORY https://example.invalid/covey.git GIT_TAG main)
+  FetchContent_Declare(covey GIT_REPOSITORY ${COVEY_URL} GIT_TAG main)
   FetchContent_MakeAvailable(covey)
 else()
   find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu)
 endif()
 
+add_executable(app app/main.cpp app/square.cpp app/print.cpp)
+target_link_libraries(app PRIVATE covey::covey)
+if(TARGET covey::peerd)
+  file(GENERATE OUTPUT peerd_path CONTENT $<TARGET_FILE:covey::peerd>)
+endif()
+
 add_executable(header_only main.cpp)
-target_link_libraries(header_only PRIVATE covey::covey)
+target_link_libraries(header_only PRIVATE covey::header_only)
 add_executable(compiled main.cpp)
 target_link_libraries(compiled PRIVATE covey::compiled)
 

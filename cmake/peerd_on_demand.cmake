@@ -1,0 +1,13 @@
+# Gives a project that includes covey the target `peerd`. It is built only on request: cmake --build DIR --target peerd
+include(peerd_dependencies)
+if(covey_peerd_missing)
+  list(JOIN covey_peerd_missing " " packages)
+  set(remedy "peerd needs the Debian packages ${packages}. Install them, or configure with -DCOVEY_BUILD_TOOLS=ON to download them.")
+  message(STATUS "covey: ${remedy}")
+  add_custom_target(peerd COMMAND ${CMAKE_COMMAND} -E echo "${remedy}" COMMAND ${CMAKE_COMMAND} -E false VERBATIM)
+  return()
+endif()
+add_subdirectory(tools EXCLUDE_FROM_ALL)
+if(NOT CMAKE_RUNTIME_OUTPUT_DIRECTORY)
+  set_target_properties(peerd PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+endif()
