@@ -16,6 +16,17 @@ std::size_t allocated_bytes() noexcept {
     return all.uordblks + all.hblkhd;
 }
 
+void print_row(const figure& f) {
+    std::printf("| %s | %u | %.3f %s | ", f.benchmark.c_str(), f.threads, f.ours, f.unit);
+    if (f.peer > 0) {
+        std::printf("%.3f (%s) | %.2f", f.peer, f.peer_name, f.ratio());
+    } else {
+        std::printf("not measured |");
+    }
+    std::printf(" | %s | %s |\n", f.goal_text().c_str(), f.verdict());
+    std::fflush(stdout);
+}
+
 struct pattern {
     const char* name;
     const char* unit;
@@ -59,10 +70,7 @@ int run(const arguments& given, unsigned threads) {
             mine.add(m);
             others.add(o);
         }
-        const figure& f = out.add(compare(p.name, threads, p.unit, mine, others, theirs.name, p.goal));
-        std::printf("| %s | %u | %.3f %s | %.3f | %.2f | %s | %s |\n", p.name, threads, f.ours, p.unit, f.peer, f.ratio(),
-                    f.goal_text().c_str(), theirs.ask_us != nullptr || p.goal.which == goal::kind::at_most ? f.verdict() : "");
-        std::fflush(stdout);
+        print_row(out.add(compare(p.name, threads, p.unit, mine, others, theirs.name, p.goal)));
     }
     return out.write();
 }
@@ -71,7 +79,7 @@ int run(const arguments& given, unsigned threads) {
 
 int main(int argc, char** argv) {
     const bench::arguments given(argc, argv, {"--threads", "--repeat", "--csv"});
-    std::printf("%s\n\n| | threads | covey | CAF | ratio | goal | met |\n| --- | --- | --- | --- | --- | --- | --- |\n",
+    std::printf("%s\n\n| | threads | covey | baseline | ratio | goal | met |\n| --- | --- | --- | --- | --- | --- | --- |\n",
                 bench::compiler().c_str());
     std::fflush(stdout);
     bool is_well = true;

@@ -88,15 +88,12 @@ void measure_others(report& out, unsigned repeat) {
     std::array<pid_t, others> children{};
     for (pid_t& each : children) each = start_other("127.0.0.1:" + std::to_string(self.address().port));
     self.run(self.wait_for_members(1 + others, std::chrono::seconds(20)));
-    const auto show = [&](const figure& f) {
-        std::printf("| %s | 1 | %.3f %s | %.3f | %.2f | %s | %s |\n", f.benchmark.c_str(), f.ours, f.unit, f.peer, f.ratio(),
-                    f.goal_text().c_str(), f.verdict());
-    };
     const auto [asked, called] = self.run(compare_calls(self.members()[1].id(), 5000 * repeat));
-    show(out.add(compare("ask another process, beside a remote call", 1, "us", asked, called, "remote", {goal::kind::ratio_at_most, 1.1})));
+    print_row(
+        out.add(compare("ask another process, beside a remote call", 1, "us", asked, called, "remote", {goal::kind::ratio_at_most, 1.1})));
     samples spawned;
     for (unsigned i = 0; i < repeat; ++i) spawned.add(self.run(spawn_on_all(self.members(), 10'000)));
-    show(out.add(compare("10,000 spawned on 4 processes", 1, "s", spawned, {}, "", {goal::kind::at_most, 1})));
+    print_row(out.add(compare("10,000 spawned on 4 processes", 1, "s", spawned, {}, "", {goal::kind::at_most, 1})));
     for (const pid_t each : children) kill(each, SIGKILL);
     for (const pid_t each : children) waitpid(each, nullptr, 0);
 }

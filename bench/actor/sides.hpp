@@ -22,6 +22,10 @@ actor_side caf_side(unsigned threads);
 class report;
 void measure_others(report& out, unsigned repeat);
 
+/// Prints one table row. A baseline that was not measured has no value and no ratio.
+struct figure;
+void print_row(const figure& f);
+
 /// On the heap, in all arenas.
 std::size_t allocated_bytes() noexcept;
 

@@ -147,7 +147,12 @@ struct figure {
         }
         return text;
     }
-    const char* verdict() const noexcept { return goal.which == goal::kind::none ? "" : met() ? "yes" : "NO"; }
+    /// Empty if there is no goal, or if the goal needs a baseline that was not measured.
+    const char* verdict() const noexcept {
+        const bool needs_baseline = goal.which == goal::kind::ratio_at_most || goal.which == goal::kind::ratio_at_least;
+        if (goal.which == goal::kind::none || (needs_baseline && peer <= 0)) return "";
+        return met() ? "yes" : "NO";
+    }
 };
 
 /// Medians and leasts of runs of both sides.
