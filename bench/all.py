@@ -1,97 +1,155 @@
 #!/usr/bin/env python3
-"""Runs every benchmark of one or more builds, a program at a time, and prints the figures that have a goal as a table.
+"""Runs the benchmarks of one or more builds, one program at a time, and prints their figures.
 
-    cmake --preset release && cmake --build --preset release        # g++
-    cmake --preset clang && cmake --build --preset clang            # Clang 19
-    bench/all.py build/release build/clang                          # a quarter of an hour, with nothing beside it
-
-    bench/all.py --figures FILE    only the table, of figures that were written before; plot.py draws pictures from the same file
-
-What the programs print goes to standard error. Programs that a build lacks, for want of what they compare with, are left out there. Where figures
-were measured several times the table has the median.
+The programs' own output goes to standard error, and the raw figures to build/figures.csv. Programs that were not built are skipped.
+See bench/README.md.
 """
-import csv
-import pathlib
-import statistics
+
+import argparse
+import os
+import platform
+import re
+import shutil
 import subprocess
 import sys
+import tempfile
+import time
+from pathlib import Path
 
-# Others run as they do without arguments.
+import page
+
+# One entry per command. Other programs run once, without arguments.
 ARGUMENTS = {
     "call": ["--outstanding 1,256", "--outstanding 1,256 --links memory"],
-    "mesh_real": ["--rounds 1"],  # a minute each
+    "group_all_reduce": ["--links network"],  # its baseline uses TCP
+    "mesh_real": ["--rounds 1"],
     "mesh_sim": ["--peers 100,1000 --seeds 2"],
 }
+SHORT_ARGUMENTS = {
+    "actor": ["--threads 1 --repeat 3"],
+    "call": [f"--outstanding 1,256 --placement polling,default --rounds 10000 --links {links}" for links in ("network", "memory")],
+    "call_bulk": ["--repeat 7"],
+    "efficiency": [
+        "--shapes 8x2 --links memory --ms 1,10,100,1000",
+        "--run map --shapes 8x2 --links network --ms 1,10,100,1000",
+        "--run map --shapes 16x1,2x8 --links memory --ms 1,10,100,1000",
+    ],
+    "fabric": ["--mib 64 --repeat 5"],
+    "group_all_reduce": ["--links network --repeat 7"],
+    "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
+    "mesh_sim": ["--peers 100,1000 --seeds 1"],
+    "object": ["--repeat 3"],
+    "place": ["--rounds 1"],
+    "place_sim": ["--peers 100 --seeds 2"],
+    "sched_echo": ["--threads 1 --repeat 3"],
+    "sched_fork_join": ["--run fib,queens,skynet,uts1 --repeat 3"],
+    "sched_idle": ["--threads 2 --seconds 2"],
+    "sched_parallel": ["--threads 2 --repeat 3"],
+    "sched_primitives": ["--repeat 5"],
+    "spread": ["--mib 128"],
+}
 NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU, where there is none
-LIMIT_S = 900  # for a program
+COMMAND_LIMIT_S = 900
+SHORT_RUN_LIMIT_S = 360
+FIGURES = Path("build/figures.csv")
 
 
-def run_all(builds, figures):
-    programs = sorted({p.name for b in builds for p in (b / "bin").glob("bench_*")})
-    if not programs:
-        sys.exit(f"no benchmark in {', '.join(str(b / 'bin') for b in builds)}: build them first")
-    for program in programs:
-        for arguments in ARGUMENTS.get(program.removeprefix("bench_"), [""]):
-            for build in builds:
-                if (build / "bin" / program).exists():
-                    run([str(build / "bin" / program), *arguments.split(), "--csv", str(figures)])
+def git(*arguments: str) -> str:
+    return subprocess.run(["git", *arguments], cwd=page.BENCH.parent, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def run(command):
-    print("==>", *command, file=sys.stderr, flush=True)
-    try:
-        status = subprocess.run(command, stdout=sys.stderr, timeout=LIMIT_S).returncode
-        if status not in (0, NOTHING_TO_MEASURE):
-            print(f"{command[0]} ended with {status}: figures are missing", file=sys.stderr)
-    except subprocess.TimeoutExpired:
-        print(f"{command[0]} was ended after {LIMIT_S} s: figures are missing", file=sys.stderr)
+def describe_run() -> page.Row:
+    model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text("utf-8"), re.MULTILINE)
+    system = platform.freedesktop_os_release()["PRETTY_NAME"]
+    return {
+        "commit": git("rev-parse", "--short", "HEAD") or "unknown",
+        "date": time.strftime("%Y-%m-%d"),
+        "hardware": f"{len(os.sched_getaffinity(0))} CPUs ({model[1] if model else platform.machine()}), {system}",
+        "note": "The sources had uncommitted changes." if git("status", "--porcelain", "include", "bench/*pp") else "",
+    }
 
 
-def short(value):
-    return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.3g}"
+def measure(program: Path, arguments: str, deadline: float) -> list[page.Row]:
+    """Runs one command and returns its rows. Raises subprocess.SubprocessError if it fails or passes the deadline."""
+    print("==>", program, arguments, file=sys.stderr, flush=True)
+    start = time.monotonic()
+    if start >= deadline:
+        raise subprocess.SubprocessError("the time limit of --short has passed")
+    before = len(page.read(FIGURES))
+    command = [str(program), *arguments.split(), "--csv", str(FIGURES)]
+    done = subprocess.run(command, stdout=sys.stderr, timeout=min(COMMAND_LIMIT_S, deadline - start), check=False)
+    if done.returncode != NOTHING_TO_MEASURE:
+        done.check_returncode()
+    print(f"==> {time.monotonic() - start:.0f} s", file=sys.stderr)
+    return [row | {"command": f"{program.name} {arguments}".strip()} for row in page.read(FIGURES)[before:]]
 
 
-def table(figures):
-    rows, compilers = {}, {}
-    with open(figures, newline="") as file:
-        for row in csv.DictReader(file):
-            compilers[row["compiler"]] = None
-            if row["goal"]:
-                key = row["program"], row["benchmark"], int(row["threads"]), row["unit"], row["goal"]
-                rows.setdefault(key, {}).setdefault(row["compiler"], []).append(row)
-    print("| program | figure | goal |", " | ".join(compilers), "|")
-    print("| --- | --- | --- |", " | ".join("---" for _ in compilers), "|")
-    for (program, name, threads, unit, goal), by_compiler in sorted(rows.items(), key=lambda row: row[0][0]):
-        cells = []
-        for compiler in compilers:
-            measured = by_compiler.get(compiler, [])
-            if not measured:
-                cells.append("")
-                continue
-            value = statistics.median(float(r["covey"]) for r in measured)
-            text = f"{short(value)} {unit}".strip()
-            ratios = [float(r["covey"]) / float(r["peer"]) for r in measured if float(r["peer"]) > 0]
-            if goal.endswith(" x") and ratios:
-                value = statistics.median(ratios)
-                text = f"{value:.2f} x ({text})"
-            limit = float(goal.split()[1])
-            is_met = value <= limit if goal.startswith("<=") else value >= limit
-            cells.append(text if is_met else f"**{text}**")
-        what = name if threads == 1 else f"{name}, {threads} threads"
-        print(f"| {program} | {what} | {goal} |", " | ".join(cells), "|")
+def run_all(builds: list[Path], only: str | None, short: bool) -> tuple[list[page.Row], bool]:
+    """Returns the rows of the programs that succeeded, and whether all did."""
+    built = sorted({path.name.removeprefix("bench_") for build in builds for path in (build / "bin").glob("bench_*")})
+    if not built:
+        sys.exit(f"no benchmark in {', '.join(str(build / 'bin') for build in builds)}: build them first")
+    names = only.split(",") if only else built
+    if unknown := set(names) - set(built):
+        sys.exit(f"--only: {', '.join(sorted(unknown))} is not built; choose from {', '.join(built)}")
+    FIGURES.parent.mkdir(exist_ok=True)
+    FIGURES.write_text("")
+    deadline = time.monotonic() + (SHORT_RUN_LIMIT_S if short else float("inf"))
+    rows: list[page.Row] = []
+    succeeded = True
+    for name in names:
+        programs = [path for build in builds if (path := build / "bin" / f"bench_{name}").exists()]
+        commands = (SHORT_ARGUMENTS if short else ARGUMENTS).get(name, [""])
+        try:
+            rows += [row for arguments in commands for program in programs for row in measure(program, arguments, deadline)]
+        except subprocess.SubprocessError as error:
+            print(f"bench_{name} has no new figures: {error}", file=sys.stderr)
+            succeeded = False
+    return rows, succeeded
 
 
-def main(arguments):
-    figures = pathlib.Path("build/figures.csv")
-    if arguments[:1] == ["--figures"] and len(arguments) == 2:
-        figures = pathlib.Path(arguments[1])
-    elif not arguments or arguments[0].startswith("-"):
-        sys.exit(__doc__)
-    else:
-        figures.unlink(missing_ok=True)
-        run_all([pathlib.Path(a) for a in arguments], figures)
-    table(figures)
+def render() -> None:
+    """Writes the generated pages, and the plots that they show."""
+    with tempfile.TemporaryDirectory() as plots:
+        subprocess.run([sys.executable, page.BENCH / "plot.py", page.RESULTS, "--out", plots], stdout=subprocess.DEVNULL, check=True)
+        (page.BENCH / "plots").mkdir(exist_ok=True)
+        for path, text in page.generated(page.read(page.RESULTS)).items():
+            path.write_text(text, "utf-8")
+            for name in re.findall(r"bench/plots/(\w+\.svg)", text):
+                shutil.copy(Path(plots, name), page.BENCH / "plots")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("builds", nargs="*", type=Path, metavar="BUILD", help="a build directory, such as build/release")
+    parser.add_argument("--only", metavar="NAMES", help="comma-separated programs, without the prefix bench_")
+    parser.add_argument("--short", action="store_true", help="use smaller inputs and stop after six minutes")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--update", action="store_true", help="store the results in bench/results.csv and regenerate the docs")
+    mode.add_argument("--render", action="store_true", help="only regenerate the docs from the stored results")
+    mode.add_argument("--check", action="store_true", help="only test whether the docs match the stored results")
+    mode.add_argument("--figures", type=Path, metavar="FILE", help="only print the figures of a CSV file")
+    options = parser.parse_args()
+    if bool(options.builds) == bool(options.render or options.check or options.figures):
+        parser.error("give either build directories, or one of --render, --check and --figures")
+
+    if options.check:
+        return int(any(path.read_text("utf-8") != text for path, text in page.generated(page.read(page.RESULTS)).items()))
+    if options.render:
+        render()
+        return 0
+    run = describe_run() if options.update else {}
+    rows, succeeded = (page.read(options.figures), True) if options.figures else run_all(options.builds, options.only, options.short)
+    for (program,), own in page.grouped(rows, "program").items():
+        print(f"## {program}\n\n{page.table(own)}\n")
+    if options.update and rows:
+        page.store([row | run for row in rows])
+        render()
+    return 0 if succeeded else 1
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    try:
+        sys.exit(main())
+    except OSError as failure:
+        sys.exit(f"bench/all.py: {failure}")

@@ -16,6 +16,10 @@ function id_of(path) {
     if (path == "") return "index"
     if (path == "include/covey") return "house"
     if (path ~ /^include\/covey\/[a-z]+$/) return "room_" substr(path, 15)
+    if (path ~ /^docs\/[a-z-]+\.md$/) {
+        gsub(/^docs\/|\.md$|-/, "", path)
+        return "manual_" path
+    }
     if (path == "examples") return "programs"  # doxygen has a page examples
     return ""
 }
@@ -65,7 +69,7 @@ BEGIN {
     folder = path
     sub(/detail\//, "", folder)
     sub(/[^\/]*$/, "", folder)
-    own_id = id_of(folder)
+    own_id = id_of(folder == "docs/" ? path : folder)
 }
 
 path ~ /\.md$/ {

@@ -33,7 +33,7 @@ struct team_epoch {
 };
 
 /// What a team goes on from.
-struct team_state {
+struct team_state {            // NOLINT(clang-analyzer-core.uninitialized.Assign): the analyzer does not see co_await set its result
     std::uint64_t schema = 0;  ///< of its type
     any_object state;          ///< null: nothing was committed
 };
