@@ -93,6 +93,19 @@ public:
         return std::coroutine_handle<>::from_address(slot(bottom));
     }
 
+    /// Owner only: pops the newest handle if it is private and equals `expected`. It calls nothing, so its caller saves no registers.
+    [[gnu::always_inline]] bool try_pop(std::coroutine_handle<> expected) noexcept {
+        const std::int64_t bottom = m_bottom.load(std::memory_order_relaxed) - 1;
+        if (slot(bottom) != expected.address()) [[unlikely]]
+            return false;
+        m_bottom.store(bottom, std::memory_order_release);
+        asm volatile("" ::: "memory");
+        if (bottom >= m_split.load(std::memory_order_relaxed)) [[likely]]
+            return true;
+        m_bottom.store(bottom + 1, std::memory_order_release);
+        return false;
+    }
+
     /// Owner only: the oldest, for fairness.
     std::coroutine_handle<> pop_oldest() noexcept {
         if (empty()) return nullptr;
@@ -147,6 +160,9 @@ public:
     }
     /// Before it is used, where thieves cannot make others pass a fence: nothing is private, and each pop takes the lock.
     void keep_public() noexcept { m_split.store(everything, std::memory_order_relaxed); }
+
+    /// Owner only: the number of handles, of which thieves may have just taken some.
+    std::int64_t size() const noexcept { return m_bottom.load(std::memory_order_relaxed) - m_top.load(std::memory_order_relaxed); }
 
     /// Any thread; guesses unless nobody else is at work.
     bool empty() const noexcept { return m_top.load(std::memory_order_acquire) >= m_bottom.load(std::memory_order_acquire); }

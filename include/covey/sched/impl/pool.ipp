@@ -249,6 +249,10 @@ COVEY_INLINE std::coroutine_handle<> pool::state::find(worker& self) noexcept {
         }
     }
     if (self.deque.wanted()) self.offer();
+    // A wide join must let its started children finish, or all of them hold memory at once. Every fourth turn still starts one.
+    if (injected.load(std::memory_order_relaxed) > max_backlog && self.deque.size() > wide_join && self.tick % 4 != 0) {
+        if (const auto work = take_common(self)) return work;
+    }
     if (const auto work = self.deque.pop()) return work;
     if (const auto work = take_common(self)) return work;
     if (const auto work = take_after(self)) return work;

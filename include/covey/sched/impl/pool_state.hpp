@@ -202,6 +202,8 @@ struct pool::state {
     // ---- members
 
     static constexpr unsigned fairness_interval = 61;
+    static constexpr std::size_t max_backlog = 128;  // a longer common queue goes before a wide join
+    static constexpr std::int64_t wide_join = 1024;  // entries in a worker's own queue
     static constexpr unsigned common_long_max = 8;
     static constexpr unsigned events_at_once = 16;            // each is short, and what they post can be stolen
     static constexpr std::uint64_t patience_cycles = 60'000;  // some 20 us: a fence on another processor costs 3 to 10
