@@ -6,6 +6,7 @@
 
 #include "recursions.hpp"
 
+#include <covey/peer.hpp>
 #include <covey/sched/pool.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/task.hpp>
@@ -43,6 +44,22 @@ private:
     covey::pool m_pool;
 };
 
+/// A peer with its sockets and timers, which is what `covey::run` runs a main coroutine on.
+class peer_side {
+public:
+    explicit peer_side(unsigned threads) : m_peer(config(threads)) {}
+    long run(covey::task<long> t) { return m_peer.run(std::move(t)); }
+
+private:
+    static covey::peer_config config(unsigned threads) {
+        covey::peer_config c;
+        c.threads = threads;
+        return c;
+    }
+
+    covey::peer m_peer;
+};
+
 /// The calling thread is one of `threads`, as oneTBB has it.
 class tbb_side {
 public:
@@ -75,11 +92,11 @@ struct settings {
     std::size_t leaf;
 };
 
-/// Measures both sides in turn. `ours(covey_side&)` and `theirs(tbb_side&)` do the work once and check what comes out. `limit` 0:
+/// Measures both sides in turn. `ours(Side&)` and `theirs(tbb_side&)` do the work once and check what comes out. `limit` 0:
 /// there is no goal.
-template <class Ours, class Theirs>
+template <class Side = covey_side, class Ours, class Theirs>
 bench::figure measure(const std::string& name, unsigned threads, unsigned repeat, double limit, const Ours& ours, const Theirs& theirs) {
-    covey_side covey(threads);
+    Side covey(threads);
     tbb_side tbb(threads);
     bench::samples ours_ms;
     bench::samples theirs_ms;
@@ -114,10 +131,12 @@ void run_benchmark(const std::string& name, unsigned threads, const settings& ho
         const long right = serial_fib(n);
         const double calls = static_cast<double>(2 * serial_fib(n + 1) - 1);
         const std::string label = "fib(" + std::to_string(n) + ")";
-        const auto ours = [&](covey_side& s) { bench::require(s.run(covey_fib(n)) == right, "covey fib"); };
-        compare(label, calls, 0.24, ours, [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib(n); }) == right, "oneTBB fib"); });
-        compare(label + " oneTBB half inline", calls, 0, ours,
-                [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib_half(n); }) == right, "oneTBB fib, half inline"); });
+        const auto ours = [&](auto& s) { bench::require(s.run(covey_fib(n)) == right, "covey fib"); };
+        const auto one_inline = [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib_half(n); }) == right, "oneTBB fib"); };
+        const auto two_tasks = [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib(n); }) == right, "oneTBB fib, two tasks"); };
+        print(out.add(measure<peer_side>(label + " on a peer, oneTBB one branch inline", threads, how.repeat, 0.27, ours, one_inline)),
+              calls);
+        compare(label + " on a pool, oneTBB two tasks", calls, 0, ours, two_tasks);
     } else if (name == "queens") {
         static constexpr int answers[queens_max + 1] = {1,   1,   0,    0,     2,     10,     4,       40,      92,
                                                         352, 724, 2680, 14200, 73712, 365596, 2279184, 14772512};

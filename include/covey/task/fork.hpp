@@ -16,10 +16,9 @@ class [[nodiscard("it must be joined")]] forked {
 public:
     /// For `fork`.
     forked(task<T>&& t, const task_context& context, std::uint32_t flags) noexcept {
-        const auto child = t.release();
-        child.promise().set_value_to(&m_value);
-        m_child = child.address();
-        m_join.make(&m_child, 1u, 2u, nullptr, context, flags).fork();
+        m_child = t.release().address();
+        m_join.make(&m_child, 1u, 2u, nullptr, context).adopt(m_child, 0, true, nullptr, &m_value, flags);
+        m_join->fork();
     }
     forked(const forked&) = delete;
     forked& operator=(const forked&) = delete;
@@ -40,8 +39,7 @@ public:
         }
         T await_resume() {
             m_forked.m_joined = true;
-            const detail::join_end end(m_forked.m_join);
-            m_forked.m_join->rethrow_first();
+            m_forked.m_join->finish();
             return m_forked.m_value.value();
         }
 

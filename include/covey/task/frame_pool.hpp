@@ -19,7 +19,7 @@ struct frame_cache {
     struct block {
         block* next;
         block* next_batch;
-        std::size_t count;
+        std::size_t count;  // length of the list from this block on, so that allocation updates no counter
     };
 
     static constexpr std::size_t class_of(std::size_t size) noexcept { return (size + granule - 1) / granule - 1; }
@@ -29,7 +29,7 @@ struct frame_cache {
     }
 
     block* free[classes] = {};
-    std::int32_t room[classes] = {};  // how many more may be kept; 0 before the first use, and after the thread's end
+    std::uint32_t limit[classes] = {};  // max length of a list; 0 before the first use, and after the thread's end
     bool used = false;
     bool closed = false;
 };
@@ -44,7 +44,7 @@ COVEY_NOINLINE  // as this_thread_state
     return this_frame_cache;
 }
 
-/// Where the lists are empty; and where they are full, so that `room` is below zero.
+/// Where the lists are empty; and where they are full.
 void* new_frame(frame_cache& cache, std::size_t size_class);
 void spill_frame(frame_cache& cache, void* frame, std::size_t size_class) noexcept;
 
@@ -57,7 +57,6 @@ inline void* allocate_frame(std::size_t size) {
     if (block == nullptr) [[unlikely]]
         return new_frame(cache, size_class);
     cache.free[size_class] = block->next;
-    ++cache.room[size_class];
     return block;
 }
 
@@ -65,10 +64,15 @@ inline void free_frame(void* frame, std::size_t size) noexcept {
     const std::size_t size_class = frame_cache::class_of(size);
     if (size_class >= frame_cache::classes) return ::operator delete(frame);
     frame_cache& cache = frames();
-    if (--cache.room[size_class] < 0) [[unlikely]]
+    frame_cache::block* const head = cache.free[size_class];
+    std::size_t count = 0;
+    if (head != nullptr) [[likely]]
+        count = head->count;
+    if (count >= cache.limit[size_class]) [[unlikely]]
         return spill_frame(cache, frame, size_class);
     auto* const block = static_cast<frame_cache::block*>(frame);
-    block->next = cache.free[size_class];
+    block->next = head;
+    block->count = count + 1;
     cache.free[size_class] = block;
 }
 

@@ -47,6 +47,13 @@ struct local_queue {
         }
         return deque.pop();
     }
+    /// Pops the newest work if it is `expected` and no slow path is due. Otherwise changes nothing, and the caller uses `pop`.
+    [[gnu::always_inline]] bool try_pop(std::coroutine_handle<> expected) noexcept {
+        if (pops_left == 1 || !deque.try_pop(expected)) [[unlikely]]
+            return false;
+        --pops_left;
+        return true;
+    }
     COVEY_NOINLINE void attend() noexcept {
         deque.make_room();
         offer_if_wanted();

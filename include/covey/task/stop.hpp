@@ -187,6 +187,7 @@ private:
     mutable std::atomic<bool> m_lock{false};
     std::atomic<bool> m_requested{false};
     std::atomic<bool> m_linked{false};
+    [[maybe_unused]] bool m_padding[5] = {};  // lets one store initialize the flags
     detail::stop_callback_base* m_callbacks = nullptr;
     stop_token m_parent;
     stop_source* m_back;     // set by a request

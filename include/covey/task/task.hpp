@@ -104,7 +104,8 @@ public:
         return *this;
     }
     ~task() {
-        if (m_handle) m_handle.destroy();
+        if (m_handle) [[unlikely]]
+            m_handle.destroy();
     }
     void swap(task& other) noexcept { std::swap(m_handle, other.m_handle); }
 
@@ -123,6 +124,7 @@ namespace detail {
 
 template <class T>
 task<T> task_promise<T>::get_return_object() noexcept {
+    static_assert(sizeof(task_promise) == sizeof(promise_base) && alignof(task_promise) == alignof(promise_base));  // see join::promise_in
     return task<T>(std::coroutine_handle<task_promise>::from_promise(*this));
 }
 template <class T>
@@ -193,13 +195,6 @@ private:
     std::coroutine_handle<> m_next;
     const task_context* m_context = nullptr;
 };
-
-/// The promise in the frame at an address: of a task<T>.
-template <class T>
-task_promise<T>& promise_of(void* frame) noexcept {
-    static_assert(sizeof(task_promise<T>) == sizeof(promise_base) && alignof(task_promise<T>) == alignof(promise_base));
-    return std::coroutine_handle<task_promise<T>>::from_address(frame).promise();
-}
 
 template <class T>
 inline constexpr bool is_task = false;

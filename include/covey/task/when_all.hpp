@@ -21,8 +21,7 @@ public:
         return this->template run<0>(parent);
     }
     std::tuple<value_or_monostate<Ts>...> await_resume() {
-        const join_end end(this->m_join);
-        this->m_join->rethrow_first();
+        this->m_join->finish();
         return std::apply([](auto&... values) { return std::tuple<value_or_monostate<Ts>...>(value_of(values)...); }, this->m_values);
     }
 };
@@ -38,9 +37,8 @@ public:
     }
     std::vector<value_or_monostate<T>> await_resume() {
         if (this->m_tasks.empty()) return {};
-        const join_end end(this->m_join);
         this->forget_tasks();
-        this->m_join->rethrow_first();
+        this->m_join->finish();
         return this->m_values.take_all();
     }
 };

@@ -27,9 +27,9 @@ public:
         return this->template run<join::stop_at_first>(parent);
     }
     result_type await_resume() {
-        const join_end end(this->m_join);
-        this->m_join->rethrow_first();
-        return pick<0>(this->m_join->first());
+        const std::size_t first = this->m_join->first();
+        this->m_join->finish();
+        return pick<0>(first);
     }
 
 private:
@@ -52,10 +52,9 @@ public:
         return this->template run<join::stop_at_first>(parent);
     }
     std::pair<std::size_t, value_or_monostate<T>> await_resume() {
-        const join_end end(this->m_join);
         this->forget_tasks();
-        this->m_join->rethrow_first();
         const std::size_t first = this->m_join->first();
+        this->m_join->finish();
         return {first, this->m_values.take(first)};
     }
 };

@@ -95,20 +95,28 @@ inline void resume_work(std::coroutine_handle<> work, const void* context = null
     state.stack_limit = outer_limit;
 }
 
+namespace detail {
+
+/// The slow path of `transfer`. If inlined, it would make every coroutine save more registers on each resumption.
+COVEY_NOINLINE inline std::coroutine_handle<> transfer_by_loop(std::coroutine_handle<> next) noexcept {
+    thread_state& state = this_thread_state();
+    if (state.next == state.nothing) {
+        state.leave_to_loop(next);
+    } else {
+        resume_work(next, state.context);
+    }
+    return std::noop_coroutine();
+}
+
+}  // namespace detail
+
 /// What `await_suspend` returns to continue with `next`: a jump where the compiler makes one. Where it makes a call, and nobody
 /// can tell when this is compiled (GCC says no word about -foptimize-sibling-calls), the stack tells: what has grown by this
 /// much since the loop in resume_work goes back there and leaves `next` to it, so that chains of any length fit.
 inline std::coroutine_handle<> transfer(std::coroutine_handle<> next) noexcept {
 #if !COVEY_ALWAYS_JUMPS
-    detail::thread_state& state = detail::this_thread_state();
-    if (detail::stack_position() <= state.stack_limit) [[unlikely]] {
-        if (state.next == state.nothing) {
-            state.leave_to_loop(next);
-        } else {
-            resume_work(next, state.context);
-        }
-        return std::noop_coroutine();
-    }
+    if (detail::stack_position() <= detail::this_thread_state().stack_limit) [[unlikely]]
+        return detail::transfer_by_loop(next);
 #endif
     return next;
 }

@@ -28,7 +28,6 @@ public:
         return *::new (static_cast<void*>(&m_join)) join(std::forward<Args>(args)...);
     }
     join* operator->() noexcept { return &m_join; }
-    void end() noexcept { m_join.~join(); }
 
 private:
     union {
@@ -64,14 +63,16 @@ private:
     // Part of the coroutine, where all it writes to lies at constant distances from the frame.
     [[gnu::always_inline]] std::coroutine_handle<> run(std::coroutine_handle<> parent, const task_context& context,
                                                        std::uint32_t flags) noexcept {
-        place_values(std::index_sequence_for<Ts...>());
-        const std::coroutine_handle<> first = m_join.make(m_children.data(), count, count, parent, context, flags).start(count);
-        m_children[0] = nullptr;  // they own themselves now, and the first has begun
-        return first;
+        m_join.make(m_children.data(), count, count, parent, context);
+        adopt_all(std::make_integer_sequence<std::uint32_t, count>(), parent, flags);
+        m_join->start(count);
+        return std::coroutine_handle<>::from_address(std::exchange(m_children[0], nullptr));  // they own themselves now
     }
-    template <std::size_t... I>
-    void place_values(std::index_sequence<I...>) noexcept {
-        (promise_of<Ts>(m_children[I]).set_value_to(&std::get<I>(m_values)), ...);
+    template <std::uint32_t... I>
+    [[gnu::always_inline]] void adopt_all(std::integer_sequence<std::uint32_t, I...>, std::coroutine_handle<> parent,
+                                          std::uint32_t flags) noexcept {
+        void* const order[] = {m_children[I]..., parent.address()};
+        (m_join->adopt(order[I], I, I + 1 == count, order[I + 1], &std::get<I>(m_values), flags), ...);
     }
     COVEY_NOINLINE void destroy() noexcept {
         for (void* child : m_children) std::coroutine_handle<>::from_address(child).destroy();
@@ -162,21 +163,13 @@ private:
         void* const* const children = reinterpret_cast<void* const*>(m_tasks.data());
         const auto count = static_cast<std::uint32_t>(m_tasks.size());
         m_values.resize(count);
-        for (std::uint32_t i = 0; i < count; ++i) promise_of<T>(children[i]).set_value_to(m_values.place(i));
-        return m_join.make(children, count, count, parent, context, flags).start(count);
+        m_join.make(children, count, count, parent, context);
+        const std::uint32_t last = count - 1;
+        for (std::uint32_t i = 0; i < last; ++i) m_join->adopt(children[i], i, false, children[i + 1], m_values.place(i), flags);
+        m_join->adopt(children[last], last, true, parent.address(), m_values.place(last), flags);
+        m_join->start(count);
+        return std::coroutine_handle<>::from_address(children[0]);
     }
-};
-
-/// Ends the join when the parent goes on, whichever way: with results or with an exception.
-class join_end {
-public:
-    explicit join_end(late_join& j) noexcept : m_join(j) { m_join->resumed(); }
-    join_end(const join_end&) = delete;
-    join_end& operator=(const join_end&) = delete;
-    ~join_end() { m_join.end(); }
-
-private:
-    late_join& m_join;
 };
 
 }  // namespace covey::detail

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/context.hpp>
+#include <covey/task/detail/outcome.hpp>
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/local_queue.hpp>
 #include <covey/task/work.hpp>
@@ -54,15 +55,13 @@ public:
         m_context = &context;
         m_failure = &failure;
         m_value = value;
-        m_flags = flags;
+        m_index_and_flags = flags;
     }
-    /// Where a child of a join leaves its value; the join tells it the rest.
-    void set_value_to(void* value) noexcept { m_value = value; }
 
     /// Resumed by code that expects to be returned to only afterwards: the loop of resume_work is below that on the stack.
     static constexpr std::uint32_t foreign_caller = 16;
     /// What goes from the coroutine that awaits to the one that is awaited.
-    std::uint32_t inherited_flags() const noexcept { return m_flags & foreign_caller; }
+    std::uint32_t inherited_flags() const noexcept { return own_flags() & foreign_caller; }
     void unhandled_exception() noexcept;  // not inlined, as end_long: it would be in every coroutine
 
 private:
@@ -70,25 +69,25 @@ private:
     template <class T>
     friend class task_promise;
     // The way out that is taken most is that of an awaited task and of the last child in line, then that of children before it.
-    static constexpr std::uint32_t in_join = 1;       // otherwise, somebody awaits it alone
-    static constexpr std::uint32_t has_more = 2;      // it is in line, and others come after it
-    static constexpr std::uint32_t on_its_own = 4;    // it was stolen
-    static constexpr std::uint32_t noteworthy = 8;    // its end may decide about the others
-    static constexpr std::uint32_t line_broken = 32;  // the child after this one was stolen; m_next is other work
+    static constexpr std::uint32_t in_join = 1;     // otherwise, somebody awaits it alone
+    static constexpr std::uint32_t has_more = 2;    // it is in line, and others come after it
+    static constexpr std::uint32_t on_its_own = 4;  // it was stolen
+    static constexpr std::uint32_t noteworthy = 8;  // its end may decide about the others
 
+    std::uint32_t own_flags() const noexcept { return static_cast<std::uint32_t>(m_index_and_flags); }
+    /// Only for a child of a join. @{
+    std::uint32_t index_in_join() const noexcept { return static_cast<std::uint32_t>(m_index_and_flags >> 32); }
+    join& parent_join() const noexcept;
+    /// @}
     bool end_short() noexcept;
     std::coroutine_handle<> end_long(std::coroutine_handle<> self) noexcept;
 
     // In an order in which compilers do not store neighbours as one vector, which takes more instructions than it saves.
-    void* m_next;  // the coroutine that awaits, or the next child in line
-    std::uint32_t m_flags;
-    std::uint32_t m_index;  // in a join
+    void* m_next;                     // the coroutine that awaits, or the next child in line
+    std::uint64_t m_index_and_flags;  // the high and low half, written by one store
     const task_context* m_context;
-    void* m_value;  // the slot for it
-    union {
-        join* m_join;
-        std::exception_ptr* m_failure;
-    };
+    void* m_value;                  // the slot for it
+    std::exception_ptr* m_failure;  // unused in a join
 };
 
 /// The context and the manner of the coroutine that awaits.
@@ -128,37 +127,50 @@ std::coroutine_handle<> transfer_from(std::coroutine_handle<Promise>, std::corou
 /// at once. (To pay for a join only after a steal is the idea of the split counter in C. Williams and J. Elliott, "Libfork:
 /// portable continuation-stealing with stackless coroutines", 2024; here it is the children that are stolen, so ordinary
 /// lazy tasks can be joined.)
-class join : work_item {
+///
+/// A join is also the context of its children, so a child needs one pointer for both. Its cost is mostly the number of stores it makes.
+class join : work_item, task_context {
 public:
-    /// Of tasks that have not started, with their values' places set. `children` are the addresses of their frames, and belong to
-    /// the join as soon as it starts. `arrivals`: the children, and whoever else arrives.
-    join(void* const* children, std::uint32_t count, std::uint32_t arrivals, std::coroutine_handle<> parent, const task_context& context,
-         std::uint32_t flags) noexcept
+    /// `children` are the frames of tasks that have not started. Each must be adopted before the join starts. `arrivals` counts the
+    /// children and whoever else arrives.
+    join(void* const* children, std::uint32_t count, std::uint32_t arrivals, std::coroutine_handle<> parent,
+         const task_context& context) noexcept
         : work_item(&run_stolen),
+          task_context(context),
           m_count(count),
           m_left(arrivals),
           m_children(children),
-          m_flags(flags | promise_base::in_join),
           m_parent(parent),
           m_parent_context(&context),
-          m_stop(context.stop),
-          m_child_context{context.scheduler, m_stop.get_token(), context.deadline, context.peer, context.trace, context.turn, context.job} {
+          m_stop(context.stop) {
+        scheduler = alone(context.scheduler);  // one wide load of this and the token would stall on the parent's two recent stores
+        stop = m_stop.get_token();
     }
     ~join() {}  // the failure is gone by then
 
     /// The flag for a join whose first end stops the other children.
     static constexpr std::uint32_t stop_at_first = promise_base::noteworthy;
 
-    /// Returns what to transfer into: the first child. As that has not started, the join cannot end before. `count` is that of the
-    /// children, once more, for compilers to see where it is a constant.
-    [[gnu::always_inline]] std::coroutine_handle<> start(std::uint32_t count) noexcept {
+    /// Links child `index` to this join, as if no child will be stolen. `next` is the following child, or the parent after the last one.
+    /// The child writes its result to `value`. Linking all children up front makes most of these constants for a fixed-size join.
+    [[gnu::always_inline]] void adopt(void* child, std::uint32_t index, bool is_last, void* next, void* value,
+                                      std::uint32_t flags) noexcept {
+        promise_base& promise = promise_in(child);
+        promise.m_next = next;
+        promise.m_index_and_flags = std::uint64_t{index} << 32 | flags | promise_base::in_join | (is_last ? 0 : promise_base::has_more);
+        promise.m_context = this;
+        promise.m_value = value;
+    }
+
+    /// Offers all children but the first, which the caller must resume next. The join cannot end before that. `count` repeats the number
+    /// of children, so that compilers see where it is a constant.
+    [[gnu::always_inline]] void start(std::uint32_t count) noexcept {
         local_queue* const mine = queue();
         if (mine == nullptr) [[unlikely]]
             return start_without_queue();
         m_queue = mine;
-        const std::coroutine_handle<> first = begin_in_line(0);
+        enter();
         mine->push_copies(handle(), count - 1);
-        return first;
     }
 
     /// For a fork, which is a join of two: starts the only child; its parent comes later.
@@ -172,19 +184,22 @@ public:
         m_parent = parent;
         if (m_queue == nullptr || m_queue != this_thread_state().queue) return arrive(1);
         const std::coroutine_handle<> popped = m_queue->pop();
-        if (is_ticket(popped)) return begin_in_line(0);
+        if (is_ticket(popped)) {
+            promise_in(m_children[0]).m_next = parent.address();
+            return begin(0);
+        }
         if (popped) m_queue->push(popped);
         return arrive(1);
     }
 
-    /// For the parent, when it goes on.
-    void resumed() const noexcept { m_parent_context->enter(); }
     /// The child that ended first, or that failed first where the others are not stopped at the first end. There is one.
     std::uint32_t first() const noexcept { return (m_first.load(std::memory_order_relaxed) >> 1) - 1; }
-    /// Once, when the parent goes on.
-    void rethrow_first() {
+    /// Called once, when the parent resumes: restores its context, destroys the join and rethrows the first failure.
+    [[gnu::always_inline]] void finish() {
+        m_parent_context->enter();
         if ((m_first.load(std::memory_order_relaxed) & failed) != 0) [[unlikely]]
-            rethrow_failure();
+            destroy_and_rethrow();
+        this->~join();
     }
 
 private:
@@ -194,33 +209,20 @@ private:
     /// The queue to use, if this thread has one of the scheduler's.
     local_queue* queue() const noexcept {
         local_queue* const mine = this_thread_state().queue;
-        return mine != nullptr && mine->owner == m_child_context.scheduler ? mine : nullptr;
+        return mine != nullptr && mine->owner == scheduler ? mine : nullptr;
     }
     bool is_ticket(std::coroutine_handle<> popped) noexcept { return popped == handle(); }
 
-    [[gnu::always_inline]] std::coroutine_handle<promise_base> begin(std::coroutine_handle<> child, std::uint32_t i,
-                                                                     std::uint32_t flags) noexcept {
-        // Promises of all types have the same place in their frames, and are of no other type than this but for their functions.
-        const auto handle = std::coroutine_handle<promise_base>::from_address(child.address());
-        promise_base& promise = handle.promise();
-        promise.m_context = &m_child_context;
-        m_child_context.enter();
-        promise.m_join = this;
-        promise.m_flags = flags;
-        promise.m_index = i;
-        return handle;
+    /// Promises of all task types have the same layout and the same offset in their frames.
+    static promise_base& promise_in(void* frame) noexcept { return std::coroutine_handle<promise_base>::from_address(frame).promise(); }
+    std::coroutine_handle<> begin(std::uint32_t i) noexcept {
+        enter();
+        return std::coroutine_handle<>::from_address(m_children[i]);
     }
-    std::coroutine_handle<> child(std::uint32_t i) const noexcept { return std::coroutine_handle<>::from_address(m_children[i]); }
-    [[gnu::always_inline]] std::coroutine_handle<> begin_in_line(std::coroutine_handle<> child_i, std::uint32_t i) noexcept {
-        if (i + 1 != m_count) {
-            begin(child_i, i, m_flags | promise_base::has_more).promise().m_next = m_children[i + 1];
-        } else {
-            begin(child_i, i, m_flags).promise().m_next = m_parent.address();
-        }
-        return child_i;
+    std::coroutine_handle<> begin_on_its_own(std::uint32_t i) noexcept {
+        promise_in(m_children[i]).m_index_and_flags |= promise_base::on_its_own;
+        return begin(i);
     }
-    std::coroutine_handle<> begin_in_line(std::uint32_t i) noexcept { return begin_in_line(child(i), i); }
-    std::coroutine_handle<> begin_on_its_own(std::uint32_t i) noexcept { return begin(child(i), i, m_flags | promise_base::on_its_own); }
 
     /// What resuming a ticket does, wherever that is.
     static void run_stolen(work_item* item) {
@@ -229,14 +231,14 @@ private:
         if (thread.next != thread.nothing) return resume_work(self.handle());
         thread.leave_to_loop(self.begin_on_its_own(self.m_count - 1 - self.m_stolen.fetch_add(1, std::memory_order_relaxed)));
     }
-    COVEY_NOINLINE std::coroutine_handle<> start_without_queue() noexcept {
+    COVEY_NOINLINE void start_without_queue() noexcept {
         m_queue = nullptr;
         for (std::uint32_t i = 1; i < m_count; ++i) offer_elsewhere();
-        return begin_on_its_own(0);
+        begin_on_its_own(0);
     }
     COVEY_NOINLINE void offer_elsewhere() noexcept {
-        if (m_child_context.scheduler != nullptr) {
-            m_child_context.scheduler->post(handle());
+        if (scheduler != nullptr) {
+            scheduler->post(handle());
         } else {
             resume_work(handle());
         }
@@ -270,9 +272,10 @@ private:
         ::new (static_cast<void*>(&m_failure)) std::exception_ptr(std::current_exception());
         m_stop.request_stop();
     }
-    [[noreturn]] COVEY_NOINLINE void rethrow_failure() {
+    [[noreturn]] COVEY_NOINLINE void destroy_and_rethrow() {
         const std::exception_ptr failure = std::move(m_failure);
         m_failure.~exception_ptr();
+        this->~join();
         std::rethrow_exception(failure);
     }
 
@@ -282,7 +285,6 @@ private:
     std::atomic<std::uint32_t> m_stolen{0};  // children that were begun from the other end
     std::atomic<std::uint32_t> m_first{0};   // one more than the number of that child, and whether it failed; 0: none yet
     void* const* m_children;
-    std::uint32_t m_flags;
     std::coroutine_handle<> m_parent;
     const task_context* m_parent_context;
     local_queue* m_queue;  // where the tickets were pushed
@@ -290,27 +292,24 @@ private:
         std::exception_ptr m_failure;  // of that child
     };
     stop_source m_stop;
-    task_context m_child_context;
 };
+
+inline join& promise_base::parent_join() const noexcept { return static_cast<join&>(const_cast<task_context&>(*m_context)); }
 
 [[gnu::always_inline]] inline bool promise_base::end_short() noexcept {
     thread_state& thread = this_thread_state();
     if (thread.next != thread.nothing) [[unlikely]]
         return false;
-    const auto next = std::coroutine_handle<>::from_address(m_next);
-    if (m_flags > in_join) {
+    if (own_flags() > in_join) {
         // A child that suspended may end on another thread, whose queue does not hold its join's tickets.
-        if (m_flags != (in_join | has_more) || thread.queue != m_join->m_queue) [[unlikely]]
+        if (own_flags() != (in_join | has_more) || thread.queue != parent_join().m_queue) [[unlikely]]
             return false;
-        const std::coroutine_handle<> popped = thread.queue->pop();
-        if (!m_join->is_ticket(popped)) [[unlikely]] {
-            m_flags = line_broken;
-            m_next = popped.address();
+        if (!thread.queue->try_pop(parent_join().handle())) [[unlikely]]
             return false;
-        }
-        m_join->begin_in_line(next, m_index + 1);
+        if (thread.context != m_context) [[unlikely]]
+            m_context->enter();  // the next child has the same context
     }
-    thread.leave_to_loop(next);
+    thread.leave_to_loop(std::coroutine_handle<>::from_address(m_next));
     return true;
 }
 

@@ -17,13 +17,12 @@ struct frame_depot {
     std::array<std::atomic<frame_cache::block*>, frame_cache::classes> batches{};
     std::array<std::size_t, frame_cache::classes> bytes{};
 
-    /// Takes over a chain of `count` blocks. False: it is full.
-    bool put(frame_cache::block* batch, std::size_t count, std::size_t size_class) noexcept {
+    /// Takes over a chain of blocks. False: it is full.
+    bool put(frame_cache::block* batch, std::size_t size_class) noexcept {
         const std::lock_guard lock(mutex);
-        const std::size_t size = count * frame_cache::size_of(size_class);
+        const std::size_t size = batch->count * frame_cache::size_of(size_class);
         if (bytes[size_class] + size > most_bytes) return false;
         bytes[size_class] += size;
-        batch->count = count;
         batch->next_batch = batches[size_class].load(std::memory_order_relaxed);
         batches[size_class].store(batch, std::memory_order_relaxed);
         return true;
@@ -41,9 +40,9 @@ struct frame_depot {
 
 inline constinit frame_depot frame_batches;
 
-inline void give_back(frame_cache::block* batch, std::size_t count, std::size_t size_class) noexcept {
-    if (count == 0 || frame_batches.put(batch, count, size_class)) return;
-    for (; count != 0; --count) {
+inline void give_back(frame_cache::block* batch, std::size_t size_class) noexcept {
+    if (batch == nullptr || frame_batches.put(batch, size_class)) return;
+    while (batch != nullptr) {
         frame_cache::block* const next = batch->next;
         ::operator delete(batch);
         batch = next;
@@ -57,9 +56,8 @@ struct frame_cache_end {
         if (cache == nullptr) return;
         cache->closed = true;
         for (std::size_t i = 0; i < frame_cache::classes; ++i) {
-            const std::int32_t kept = cache->free[i] == nullptr ? 0 : frame_cache::most(i) - cache->room[i];
-            give_back(std::exchange(cache->free[i], nullptr), static_cast<std::size_t>(kept), i);
-            cache->room[i] = 0;
+            give_back(std::exchange(cache->free[i], nullptr), i);
+            cache->limit[i] = 0;
         }
     }
 };
@@ -69,40 +67,38 @@ inline void begin_use(frame_cache& cache) noexcept {
     static thread_local frame_cache_end end;
     end.cache = &cache;
     cache.used = true;
-    for (std::size_t i = 0; i < frame_cache::classes; ++i) cache.room[i] = frame_cache::most(i);
+    for (std::size_t i = 0; i < frame_cache::classes; ++i) cache.limit[i] = static_cast<std::uint32_t>(frame_cache::most(i));
 }
 
 COVEY_INLINE void* new_frame(frame_cache& cache, std::size_t size_class) {
     if (frame_cache::block* const batch = frame_batches.take(size_class)) {
         if (!cache.used) begin_use(cache);
         if (!cache.closed) {
-            cache.room[size_class] -= static_cast<std::int32_t>(batch->count - 1);
             cache.free[size_class] = batch->next;
             return batch;
         }
-        give_back(batch->next, batch->count - 1, size_class);
+        give_back(batch->next, size_class);
         return batch;
     }
     return ::operator new(frame_cache::size_of(size_class));
 }
 
 COVEY_INLINE void spill_frame(frame_cache& cache, void* frame, std::size_t size_class) noexcept {
-    cache.room[size_class] = 0;
     if (cache.closed) return ::operator delete(frame);
     if (!cache.used) {
         begin_use(cache);
     } else {
         // Full: the newer half stays, for it is still in the processor's caches.
-        const std::int32_t stay = frame_cache::most(size_class) / 2;
-        frame_cache::block* last = cache.free[size_class];
-        for (std::int32_t i = 1; i < stay; ++i) last = last->next;
-        const std::int32_t go = frame_cache::most(size_class) - stay;
-        give_back(std::exchange(last->next, nullptr), static_cast<std::size_t>(go), size_class);
-        cache.room[size_class] = go;
+        frame_cache::block** link = &cache.free[size_class];
+        for (std::size_t count = cache.limit[size_class] / 2; count != 0; --count) {
+            (*link)->count = count;
+            link = &(*link)->next;
+        }
+        give_back(std::exchange(*link, nullptr), size_class);
     }
-    --cache.room[size_class];
     auto* const block = static_cast<frame_cache::block*>(frame);
     block->next = std::exchange(cache.free[size_class], block);
+    block->count = block->next != nullptr ? block->next->count + 1 : 1;
 }
 
 }  // namespace covey::detail

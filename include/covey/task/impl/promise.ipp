@@ -8,8 +8,8 @@
 namespace covey::detail {
 
 COVEY_INLINE void promise_base::unhandled_exception() noexcept {
-    if ((m_flags & in_join) != 0) {
-        m_join->note_failure(m_index);
+    if ((own_flags() & in_join) != 0) {
+        parent_join().note_failure(index_in_join());
     } else {
         *m_failure = std::current_exception();
     }
@@ -17,18 +17,21 @@ COVEY_INLINE void promise_base::unhandled_exception() noexcept {
 
 COVEY_NOINLINE COVEY_INLINE std::coroutine_handle<> promise_base::end_long(std::coroutine_handle<> self) noexcept {
     const auto next = std::coroutine_handle<>::from_address(m_next);
-    join* const parent = m_join;  // if it is in one
-    const std::uint32_t flags = m_flags;
-    const std::uint32_t index = m_index;
+    const std::uint32_t flags = own_flags();
+    if ((flags & in_join) == 0) {
+        self.destroy();
+        return transfer(next);
+    }
+    join* const parent = &parent_join();
+    const std::uint32_t index = index_in_join();
     if ((flags & noteworthy) != 0) parent->note_end(index);
     self.destroy();
-    if ((flags & line_broken) != 0) return transfer(parent->leave(index + 1, next));
     if ((flags & on_its_own) != 0) return transfer(parent->arrive(1));
     if ((flags & has_more) == 0) return transfer(next);
     if (parent->m_queue != this_thread_state().queue) return transfer(parent->arrive(index + 1));
     const std::coroutine_handle<> popped = parent->m_queue->pop();
     if (!parent->is_ticket(popped)) return transfer(parent->leave(index + 1, popped));
-    return transfer(parent->begin_in_line(index + 1));
+    return transfer(parent->begin(index + 1));
 }
 
 }  // namespace covey::detail
