@@ -90,6 +90,8 @@ public:
     }
     /// What coroutines of this peer run under. Its stop token fires at request_stop and when the peer closes.
     const task_context& root_context() const noexcept;
+    /// Returns the host of this peer's services, through which a library extends a peer.
+    service_host& services() noexcept { return calls().services(); }
     /// Datagrams and messages of the membership that were thrown away, by reason.
     mesh::rejection_counts rejections() const;
     /// How many links there are, and those refused or closed for what the other side did, by reason.

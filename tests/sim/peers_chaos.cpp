@@ -102,6 +102,7 @@ public:
         if (m_peers[h]) m_peers[h]->start_leave([] {});
     }
     void pause(sim::host_index h, duration span) override { m_sim.pause(m_sim.at(h), span); }
+    void hold_worker(sim::host_index h, duration span) override { m_sim.at(h).hold_worker(span); }
     void slow(sim::host_index h, duration service) override { m_sim.slow(m_sim.at(h), service / 20); }  // one message is many events here
     void set_drift(sim::host_index h, std::int64_t ppm) override { m_sim.at(h).set_drift(ppm); }
     void step_clock(sim::host_index h, duration forward) override { m_sim.at(h).step_clock(forward); }
@@ -191,6 +192,7 @@ sim::fault_schedule faults_of(std::uint64_t seed) {
     shape.hosts = peer_count;
     shape.length = safety;
     shape.faults_max = 12;
+    shape.max_busy_faults = 6;
     shape.without = sim::fault_bit(sim::fault_kind::mixed_digest);
     sim::fault_schedule faults = sim::draw_schedule(seed, shape);
     // The first peer makes the calls: it may be cut off, stopped and slowed down, but it stays.

@@ -252,6 +252,11 @@ struct fn_t {
     static constexpr auto function = F;
 };
 
+template <auto F>
+struct control_registration {
+    static inline const bool is_done = (function_table::instance().add_control(expose<F>::entry), true);
+};
+
 /// A lambda with the argument types it is called with. Captures travel as their bytes.
 template <class L, class... Args>
 struct lambda_entry {
@@ -288,5 +293,14 @@ struct lambda_entry {
 /// cast: `fn<static_cast<int (*)(int)>(f)>`.
 template <auto F>
 inline constexpr detail::fn_t<F> fn{};
+
+/// Names a function as `fn<f>` does, and makes it a control function in this program: `remote(on(id), control_fn<f>(), args...)` is
+/// served even while user code holds every worker of that peer. f must be short, thread-safe and must not block; see scheduler::control.
+template <auto F>
+    requires std::is_function_v<std::remove_pointer_t<decltype(F)>>
+detail::fn_t<F> control_fn() noexcept {
+    static_cast<void>(&detail::control_registration<F>::is_done);
+    return {};
+}
 
 }  // namespace covey

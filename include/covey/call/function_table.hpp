@@ -40,6 +40,8 @@ struct function_entry {
     mutable std::atomic<std::uint32_t> index{UINT32_MAX};
     /// Hash of the name without parameters, which is the same in builds that differ in these; set by freeze().
     mutable std::atomic<std::uint64_t> general_name{0};
+    /// It runs as control work (see control_fn); set by freeze().
+    mutable std::atomic<bool> is_control{false};
 
     /// For messages: "count_words(std::string)".
     std::string readable_name() const;
@@ -55,6 +57,8 @@ public:
 
     /// Before freeze() only.
     void add(const function_entry& entry) noexcept;
+    /// Marks an entry as a control function. Before freeze() only.
+    void add_control(const function_entry& entry) noexcept;
     /// Idempotent.
     void freeze();
 

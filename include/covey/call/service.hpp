@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/locality.hpp>
 #include <covey/call/options.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/call/waiting.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/function.hpp>
@@ -198,17 +199,12 @@ public:
     /// Threads of all members that `choose` would consider.
     std::size_t threads_in_reach(std::span<const peer_id> among = {}) const;
 
-    /// What another room keeps for this peer: made, of this service if it can be, when it is first asked for, and destroyed with the peer.
-    /// If it has a `task<void> hand_over()`, that runs before the peer leaves. Thread-safe.
+    /// Returns the host of this peer's services.
+    service_host& services() noexcept { return m_services; }
+    /// The same as `*services().get<Part>()`. A member `task<void> hand_over()` is its drain hook.
     template <class Part>
     Part& part() {
-        // Calls of other rooms begin here.
-        const std::size_t number = part_number<Part>();
-        if (number >= m_known_parts.size()) return make_part<Part>();
-        if (void* const known = m_known_parts[number].load(std::memory_order_acquire)) return *static_cast<Part*>(known);
-        Part& made = make_part<Part>();
-        m_known_parts[number].store(&made, std::memory_order_release);
-        return made;
+        return *m_services.get<Part>();
     }
 
     /// Before this peer leaves: has the parts give what others still need to one of them. Throws nothing.
@@ -224,32 +220,6 @@ private:
     bool is_unheard_of(peer_id peer) const;
     /// How long to wait for the news that it is there: some seconds from when it was called first. Past: it is known.
     time_point news_of(peer_id peer);
-    template <class Part>
-    static inline const char part_key = 0;
-    static inline std::atomic<std::size_t> parts_in_program{0};
-    /// The same for all peers of this process.
-    template <class Part>
-    static std::size_t part_number() noexcept {
-        static const std::size_t number = parts_in_program.fetch_add(1, std::memory_order_relaxed);
-        return number;
-    }
-
-    template <class Part>
-    Part& make_part() {
-        const auto make = [](call_service& self) -> std::shared_ptr<void> {
-            if constexpr (std::is_constructible_v<Part, call_service&>) {
-                return std::make_shared<Part>(self);
-            } else {
-                return std::make_shared<Part>();
-            }
-        };
-        task<void> (*before_leaving)(void*) = nullptr;
-        if constexpr (requires(Part& p) { p.hand_over(); })
-            before_leaving = [](void* part) { return static_cast<Part*>(part)->hand_over(); };
-        return *static_cast<Part*>(find_part(&part_key<Part>, make, before_leaving));
-    }
-    /// Makes it if there is none of that key.
-    void* find_part(const char* key, std::shared_ptr<void> (*make)(call_service&), task<void> (*before_leaving)(void*));
 
     static bool is_in_reach(const mesh::member& m, std::span<const peer_id> among);
     /// In words; empty: it is a member, or was none.
@@ -260,8 +230,8 @@ private:
     environment& m_env;
     const task_context m_context;
     const peer_id m_self;
-    std::array<std::atomic<void*>, 16> m_known_parts{};  // those with a number that is small enough, for who must not wait
     const std::unique_ptr<state> m_state;
+    service_host m_services{*this};
 };
 
 }  // namespace covey
@@ -275,6 +245,7 @@ private:
 #include <covey/call/impl/service.ipp>
 #include <covey/call/impl/service_choice.ipp>
 #include <covey/call/impl/service_connect.ipp>
+#include <covey/call/impl/service_host.ipp>
 #include <covey/call/impl/streams.ipp>
 #include <covey/call/impl/waiting.ipp>
 #endif

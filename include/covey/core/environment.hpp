@@ -74,6 +74,10 @@ public:
 
     /// How many coroutines can run at the same moment.
     virtual unsigned concurrency() const noexcept = 0;
+
+    /// Returns the scheduler for control work: short steps that never block and must make progress while user code holds every worker.
+    /// Control work may run in parallel with user code even if `concurrency()` is 1. The clock and the timers are shared.
+    virtual scheduler& control() noexcept { return *this; }
 };
 
 /// Receives datagrams. Calls are serialised per socket.

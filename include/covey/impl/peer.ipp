@@ -20,7 +20,8 @@ namespace covey {
 
 COVEY_INLINE peer::peer(peer_config config) {
     auto runtime = std::make_unique<state::own_runtime>();
-    runtime->workers = std::make_unique<pool>(pool_options{.threads = config.threads, .busy_poll = config.busy_poll});
+    runtime->workers =
+        std::make_unique<pool>(pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true});
     runtime->env = std::make_unique<asio_environment>(*runtime->workers);
     environment& env = *runtime->env;
     m_state = std::make_unique<state>(*this, std::move(runtime), env, std::move(config));
@@ -127,25 +128,25 @@ COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, duration limit) {
 COVEY_INLINE call_statistics peer::call_statistics() const { return m_state->calls->records().counters.read(); }
 
 COVEY_INLINE task<call_statistics> peer::call_statistics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), fn<detail::tell_call_statistics>);
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_call_statistics>());
 }
 
 COVEY_INLINE std::vector<waiting_calls> peer::why() const { return m_state->calls->waiting(); }
 
 COVEY_INLINE task<std::vector<waiting_calls>> peer::why_at(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), fn<detail::tell_waiting>);
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_waiting>());
 }
 
 COVEY_INLINE placement_statistics peer::placement_statistics() const { return m_state->work->statistics(); }
 
 COVEY_INLINE task<placement_statistics> peer::placement_statistics_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), fn<&place::placement::tell_statistics>);
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<&place::placement::tell_statistics>());
 }
 
 COVEY_INLINE span_list peer::spans() const { return m_state->calls->spans(); }
 
 COVEY_INLINE task<span_list> peer::spans_of(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), fn<detail::tell_spans>);
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_spans>());
 }
 
 COVEY_INLINE mesh::rejection_counts peer::rejections() const { return m_state->membership->rejections(); }

@@ -308,7 +308,12 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             report_ready(self->address());
             const bool is_member = self->mesh_view()->members.front().role() != member_role::observer;
             if (is_member && !shares.devices.empty()) processes.emplace(*self, std::move(shares), argv);
-            code = self->run(serves ? serve_until(*self, signals->told()) : main_job(*self, main_task));
+            if (serves) {
+                // As control work, so that the process notices the end of the job while its workers are busy.
+                code = sync_wait(self->services().control_context(), serve_until(*self, signals->told()));
+            } else {
+                code = self->run(main_job(*self, main_task));
+            }
         } catch (const stopped&) {
             code = 1;
         } catch (const std::exception& e) {

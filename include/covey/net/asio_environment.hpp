@@ -35,6 +35,7 @@ public:
     explicit asio_environment(pool& on);
 
     scheduler& workers() noexcept override { return m_pool; }
+    scheduler& control() noexcept override { return m_pool.control(); }
     void post(std::coroutine_handle<> work) noexcept override { m_pool.post(work); }
     void post_last(std::coroutine_handle<> work) noexcept override { m_pool.post_last(work); }
     void post_first(std::coroutine_handle<> work) noexcept override { m_pool.post_first(work); }

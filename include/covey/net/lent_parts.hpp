@@ -1,6 +1,7 @@
 // Large values that are sent from where they lie: lent to a link until it has written them.
 #pragma once
 
+#include <covey/core/environment.hpp>
 #include <covey/wire/apart.hpp>
 #include <covey/wire/frame.hpp>
 
@@ -32,6 +33,7 @@ private:
     std::size_t m_sent = 0;       // bytes of it that have been given to the writer
     lent_parts* m_next = nullptr;
     std::coroutine_handle<> m_waiter;
+    scheduler* m_resume_on = nullptr;
 };
 
 }  // namespace covey::net

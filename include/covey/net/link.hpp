@@ -109,7 +109,9 @@ public:
 
     /// False: all of these large values has been sent, or the link is down. True: `waiter` will be posted once when that is so;
     /// perhaps before this call returns.
-    bool wait_sent(lent_parts& parts, std::coroutine_handle<> waiter);
+    bool wait_sent(lent_parts& parts, std::coroutine_handle<> waiter) { return wait_sent(parts, waiter, m_env); }
+    /// The same, but resumes the waiter on the given scheduler.
+    bool wait_sent(lent_parts& parts, std::coroutine_handle<> waiter, scheduler& on);
     /// Sends no more of them, and touches them no more. Waits at most for one system call that is writing a part.
     void take_back(lent_parts& parts) noexcept;
 
@@ -117,7 +119,11 @@ public:
     bool congested() const noexcept { return m_waiting.load(std::memory_order_relaxed) > m_setup.config.send_high && is_up(); }
     /// False: the link is not congested, go on. True: `waiter` will be posted once, when `send_low` is reached or the link
     /// goes down; that may be before this call returns.
-    bool wait_writable(std::coroutine_handle<> waiter);
+    bool wait_writable(std::coroutine_handle<> waiter) { return wait_writable(waiter, m_env); }
+    /// The same, but resumes the waiter on the given scheduler.
+    bool wait_writable(std::coroutine_handle<> waiter, scheduler& on);
+    /// Returns the control scheduler of the link's environment.
+    scheduler& control() const noexcept { return m_workers.control(); }
 
     /// Sends what is waiting, then a goodbye with this text. The link is down when the other side has read all that and closed; at the
     /// latest after `goodbye_timeout`. The other side reports `why` and the text. Nothing is received any more. The first reason given
@@ -291,10 +297,10 @@ private:
     bool m_waits_for_end = false;       // closed when the other side has closed; otherwise when all is written
     bool m_has_ended_writing = false;
     bool m_socket_closed = false;
-    std::vector<std::coroutine_handle<>> m_waiters;  // at most one for each coroutine that sends
-    put_off m_put_off{*this};                        // sends what several coroutines of one thread have appended
-    const void* m_put_off_by = nullptr;              // the thread that will run it; null: it is not queued
-    std::shared_ptr<link> m_put_off_self;            // while it is queued
+    std::vector<std::pair<std::coroutine_handle<>, scheduler*>> m_waiters;  // at most one for each coroutine that sends
+    put_off m_put_off{*this};                                               // sends what several coroutines of one thread have appended
+    const void* m_put_off_by = nullptr;                                     // the thread that will run it; null: it is not queued
+    std::shared_ptr<link> m_put_off_self;                                   // while it is queued
 
     watch m_timer{*this};
     std::shared_ptr<link> m_timer_self;  // keeps the timer where it is while it is armed

@@ -28,6 +28,9 @@ struct pool_options {
     /// Workers without work look for some all the time instead of sleeping. That takes their CPUs whole, so it is for machines with CPUs
     /// to spare, where the time that waking up takes matters.
     bool busy_poll = false;
+    /// Starts a standby thread that runs the reactor and control work (see scheduler::control) while user code holds every worker. Timer
+    /// callbacks and Asio handlers may then run in parallel with the workers. A peer that creates its own pool turns this on.
+    bool standby_thread = false;
 };
 
 /// A work-stealing scheduler with timers and a reactor. Every member is thread-safe. The destructor stops the workers; what
@@ -49,6 +52,7 @@ public:
     bool cancel(timer& t) noexcept override;
     std::uint64_t random() noexcept override;
     unsigned concurrency() const noexcept override;
+    scheduler& control() noexcept override;
 
     /// Asio's context, run by the idle workers. Handlers begin with `on_event`.
     asio::io_context& io() noexcept;
@@ -88,4 +92,5 @@ private:
 #include <covey/sched/impl/pool.ipp>
 #include <covey/sched/impl/pool_idle.ipp>
 #include <covey/sched/impl/pool_memory.ipp>
+#include <covey/sched/impl/pool_standby.ipp>
 #endif

@@ -115,7 +115,8 @@ protected:
         }
         // Only pools install queues.
         const local_queue* const queue = this_thread_state().queue;
-        if (queue == nullptr) throw error(errc::no_peer, "use_task needs a worker of a covey::pool: run the coroutine with sync_wait(...)");
+        if (queue == nullptr || queue->owner == nullptr)
+            throw error(errc::no_peer, "use_task needs a worker of a covey::pool: run the coroutine with sync_wait(...)");
         m_pool = static_cast<pool*>(queue->owner);
         m_waiter = waiter;
         if (context.stop.stop_possible()) m_left.store(2, std::memory_order_relaxed);

@@ -36,6 +36,8 @@ public:
     /// @}
     /// A datagram from somebody without a key.
     virtual void forge(host_index h) = 0;
+    /// See host::hold_worker. Does nothing in a world that runs no user code.
+    virtual void hold_worker([[maybe_unused]] host_index h, [[maybe_unused]] duration span) {}
 };
 
 /// Plays one schedule. It outlives what it has planned in the world, which is all over after `length`.

@@ -33,6 +33,7 @@ struct event {
     void* target = nullptr;              ///< of work and timers: what is resumed or fired
     byte_buffer bytes{};                 ///< of a datagram: what is in it
     unique_function<void()> action{};    ///< of an action
+    bool needs_worker = false;           ///< of work: it waits while user code holds the worker
 };
 
 /// Equal times run in the order in which they were added. Adding, taking and cancelling cost O(log n). One thread.

@@ -35,6 +35,7 @@ enum class fault_kind : std::uint8_t {
     join,          ///< at once: processes start on all of a
     hostile,       ///< a[0] gets `amount` datagrams a second from somebody who holds no key
     mixed_digest,  ///< from the beginning: a has another function table
+    busy,          ///< user code holds the worker of a[0]
     count_         ///< not a kind
 };
 
@@ -76,6 +77,8 @@ struct fault_shape {
     std::size_t faults_max = 40;                          ///< at most
     /// Kinds that are never drawn, one bit each.
     std::uint32_t without = 0;
+    /// The maximum number of `busy` faults, which are drawn in addition to the others. They affect only worlds that run user code.
+    std::size_t max_busy_faults = 0;
 };
 
 /// For fault_shape::without.

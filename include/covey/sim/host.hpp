@@ -1,11 +1,13 @@
 // One machine of a simulation: an environment, as peers know it, with an address of its own.
 #pragma once
 
+#include <covey/core/detail/control_scheduler.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/core/random.hpp>
 #include <covey/sim/clock.hpp>
 #include <covey/sim/event_queue.hpp>
 #include <covey/sim/stream.hpp>
+#include <covey/task/context.hpp>
 
 #include <map>
 #include <memory>
@@ -60,7 +62,32 @@ public:
     void step_clock(duration forward) noexcept { m_clock.step(forward); }
     /// @}
 
+    /// The result of compute().
+    class compute_awaiter {
+    public:
+        /// For compute().
+        compute_awaiter(host& on, duration span) noexcept : m_host(&on), m_span(span) {}
+        bool await_ready() const noexcept { return false; }
+        template <class Promise>
+        void await_suspend(std::coroutine_handle<Promise> self) {
+            m_context = &covey::detail::context_of(self);
+            m_host->hold_worker(m_span);
+            m_host->post_at(m_host->m_held_until, self, false);
+        }
+        void await_resume() const noexcept { m_context->enter(); }
+
+    private:
+        host* m_host;
+        duration m_span;
+        const task_context* m_context = nullptr;
+    };
+    /// `co_await h.compute(2s)` models user code that spins or blocks: it holds the worker for that long and ignores stop requests.
+    compute_awaiter compute(duration span) noexcept { return {*this, span}; }
+    /// Holds the worker for `span`. Posted work waits; timers, sockets and control work continue, as on a pool's standby thread.
+    void hold_worker(duration span) noexcept;
+
     // scheduler
+    scheduler& control() noexcept override { return m_control; }
     void post(std::coroutine_handle<> work) noexcept override;
     time_point now() const noexcept override;
     void arm(timer& t, time_point when) override;
@@ -89,7 +116,14 @@ private:
         unsigned side = 0;
     };
 
+    struct control_queue final : covey::detail::control_scheduler {
+        explicit control_queue(host& h) noexcept : control_scheduler(h), home(h) {}
+        void post(std::coroutine_handle<> work) noexcept override;
+        host& home;
+    };
+
     host(simulation& sim, host_index index, std::string name);
+    void post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept;
 
     bool is_here(const endpoint& e) const noexcept;
     std::uint16_t pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const);
@@ -109,6 +143,8 @@ private:
     bool m_on = true;
     std::uint32_t m_lives_lost = 0;
     time_point m_paused_until{};
+    time_point m_held_until{};
+    control_queue m_control{*this};
     std::size_t m_put_off_bytes = 0;  // datagrams that wait for the end of the pause
     std::uint16_t m_next_port = 49152;
     std::map<std::uint16_t, std::shared_ptr<detail::datagram_port>> m_datagrams;

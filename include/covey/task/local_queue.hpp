@@ -3,6 +3,7 @@
 
 #include <covey/core/environment.hpp>
 #include <covey/task/deque.hpp>
+#include <covey/task/work.hpp>
 
 #include <atomic>
 #include <coroutine>
@@ -16,7 +17,7 @@ struct local_queue {
     static constexpr unsigned pops_between_looks = 32;
 
     work_deque deque;
-    scheduler* owner = nullptr;
+    scheduler* owner = nullptr;  // null: the standby thread, which runs no user code
     /// How many of the scheduler's workers have no work: they look for some, or sleep. They want some of every deque.
     const std::atomic<unsigned>* hungry = nullptr;
     unsigned pops_left = pops_between_looks;
@@ -80,10 +81,25 @@ struct local_queue {
     /// Any thread: a parent that awaited here goes on here, where its data are in the caches, if this worker has nothing else to do.
     /// False: it goes on where its last child ended.
     virtual bool take_back([[maybe_unused]] std::coroutine_handle<> parent) noexcept { return false; }
+    /// See should_yield_before_long_work().
+    virtual bool should_yield() noexcept { return false; }
 
 protected:
     local_queue() = default;
     ~local_queue() = default;
 };
+
+/// Called before starting a function that may hold this worker for long. Returns true if the caller should first go to the end of the
+/// queue, because ready coroutines would be stuck behind the function. Returns false after a bounded number of calls.
+inline bool should_yield_before_long_work() noexcept {
+    local_queue* const queue = this_thread_state().queue;
+    return queue != nullptr && queue->should_yield();
+}
+
+/// Returns true on a pool's standby thread.
+inline bool on_standby_thread() noexcept {
+    const local_queue* const queue = this_thread_state().queue;
+    return queue != nullptr && queue->owner == nullptr;
+}
 
 }  // namespace covey::detail

@@ -61,7 +61,8 @@ public:
     }
     /// The last handle has gone.
     ~actor_cell() override {
-        if constexpr (has_on_stop<T>) {
+        if constexpr (ends_with_user_code) {
+            if (!has_on_stop<T> && !on_standby_thread()) return;  // the destructor can run here
             call_service* const calls = home().calls();
             if (calls != nullptr && m_value) calls->run_detached(end(std::move(m_value), calls), calls->root_context());
         }
@@ -69,7 +70,7 @@ public:
 
     template <class... Args>
     void construct(Args&&... args) {
-        if constexpr (has_on_stop<T>) {
+        if constexpr (ends_with_user_code) {
             m_value = std::make_unique<T>(std::forward<Args>(args)...);
         } else {
             m_value.emplace(std::forward<Args>(args)...);
@@ -96,16 +97,20 @@ public:
     }
 
 private:
+    static constexpr bool ends_with_user_code = has_on_stop<T> || !std::is_trivially_destructible_v<T>;
+
     static task<void> end(std::unique_ptr<T> last, call_service* calls) {
         try {
-            co_await run_on_stop(*last);
+            if constexpr (has_on_stop<T>) co_await run_on_stop(*last);
         } catch (...) {
             failed_at_end(*calls, typeid(T));
         }
+        last.reset();
+        co_return;
     }
 
     // One that is to live on for a while when the last handle has gone lies apart.
-    std::conditional_t<has_on_stop<T>, std::unique_ptr<T>, std::optional<T>> m_value;
+    std::conditional_t<ends_with_user_code, std::unique_ptr<T>, std::optional<T>> m_value;
 };
 
 }  // namespace covey::detail

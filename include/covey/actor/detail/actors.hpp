@@ -51,7 +51,9 @@ public:
     void leave() noexcept { m_has_left.store(true, std::memory_order_relaxed); }
 
     /// The peer has gone, and nothing runs any more. Actors that refer to each other end, too.
-    void close() noexcept;
+    void on_close() noexcept;
+    /// Stops the unnamed actors, each after its mailbox is empty.
+    task<void> on_drain();
 
 private:
     static constexpr std::size_t senders_max = 10'000;
@@ -71,18 +73,6 @@ private:
 /// An actor's home is always one of these.
 inline actors& all_at(actor_home& home) noexcept { return static_cast<actors&>(home); }
 inline const actors& all_at(const actor_home& home) noexcept { return static_cast<const actors&>(home); }
-
-/// As a part of a peer's calls.
-struct actors_of_peer {
-    explicit actors_of_peer(call_service& calls) : all(std::make_shared<actors>(calls)) {}
-    actors_of_peer(const actors_of_peer&) = delete;
-    actors_of_peer& operator=(const actors_of_peer&) = delete;
-    ~actors_of_peer() { all->close(); }
-    /// Before the peer leaves: they end, each when it has done what it was told.
-    task<void> hand_over();
-
-    const std::shared_ptr<actors> all;
-};
 
 }  // namespace covey::detail
 

@@ -28,7 +28,7 @@ class named_actor;
 class named_handle;
 
 /// Thread-safe. Handles may outlive the peer.
-class names final : public std::enable_shared_from_this<names>, timer {
+class names final : public std::enable_shared_from_this<names> {
 public:
     explicit names(call_service& calls);
     names(const names&) = delete;
@@ -38,7 +38,8 @@ public:
     static const std::shared_ptr<names>& of(call_service& calls);
     peer_id self() const noexcept { return m_here; }
     /// The peer has gone.
-    void close() noexcept;
+    void on_close() noexcept;
+    task<void> on_drain() { return hand_over(shared_from_this()); }
     /// Before it leaves.
     static task<void> hand_over(std::shared_ptr<names> self);
     bool is_open() const;
@@ -91,7 +92,7 @@ public:
     std::vector<std::string> need(const std::vector<std::string>& all);
 
 private:
-    static constexpr duration look_around_every = std::chrono::milliseconds(100);
+    static constexpr duration maintenance_period = std::chrono::milliseconds(100);
     /// How often holders speak of each name, unless there are more than a thousand a second.
     static constexpr duration confirm_every = std::chrono::seconds(2);
     static constexpr std::size_t stamps_most = 1000;
@@ -110,8 +111,7 @@ private:
         bool fails = false;  // to begin, and its keepers are being told
     };
 
-    static void fired(timer& t) noexcept;
-    void look_around(call_service& calls);
+    void maintain(call_service& calls);
     /// At the actors here: tells their keepers, and ends those that nobody needs.
     void look_after(call_service& calls, const std::vector<hosted>& all);
     /// Tells holders of whose actors there are handles here. Only names that were made up count: their actors live as long as there are handles.
@@ -159,19 +159,9 @@ private:
     std::set<std::string> m_taking_over;
     std::map<std::string, time_point> m_placing;  // until when to leave them alone
     time_point m_confirmed{};
-    std::shared_ptr<names> m_self;  // while the timer is armed
+    bool m_is_maintenance_due = false;
+    maintenance_timer& m_maintenance;  // valid while m_calls is set
     name_log m_log;
-};
-
-/// As a part of a peer's calls.
-struct names_of_peer {
-    explicit names_of_peer(call_service& calls) : all(std::make_shared<names>(calls)) {}
-    names_of_peer(const names_of_peer&) = delete;
-    names_of_peer& operator=(const names_of_peer&) = delete;
-    ~names_of_peer() { all->close(); }
-    task<void> hand_over() { return names::hand_over(all); }
-
-    const std::shared_ptr<names> all;
 };
 
 }  // namespace covey::detail

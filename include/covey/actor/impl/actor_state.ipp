@@ -21,7 +21,7 @@ namespace covey::detail {
 
 // ---- those of a peer
 
-COVEY_INLINE const std::shared_ptr<actors>& actors_of(call_service& calls) { return calls.part<actors_of_peer>().all; }
+COVEY_INLINE const std::shared_ptr<actors>& actors_of(call_service& calls) { return calls.services().get<actors>(); }
 
 COVEY_INLINE void actors::add(actor_state& a) noexcept {
     const std::lock_guard lock(m_lock);
@@ -102,7 +102,7 @@ COVEY_INLINE std::shared_ptr<event> actor_state::watch_end() {
     return end;
 }
 
-COVEY_INLINE void actors::close() noexcept {
+COVEY_INLINE void actors::on_close() noexcept {
     m_calls.store(nullptr, std::memory_order_release);
     for (const std::shared_ptr<actor_state>& each : all()) each->destroy();
 }
@@ -114,9 +114,9 @@ COVEY_INLINE task<void> stop_here(std::shared_ptr<actor_state> a) {
     if (!a->has_ended()) co_await a->stop();
 }
 
-COVEY_INLINE task<void> actors_of_peer::hand_over() {
-    all->leave();
-    for (const std::shared_ptr<actor_state>& each : all->all()) {
+COVEY_INLINE task<void> actors::on_drain() {
+    leave();
+    for (const std::shared_ptr<actor_state>& each : all()) {
         if (!each->has_name()) co_await stop_here(each);  // of the others see names
     }
 }

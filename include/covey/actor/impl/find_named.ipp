@@ -48,7 +48,7 @@ COVEY_INLINE task<std::vector<name_info>> tell_names() {
 namespace covey {
 
 COVEY_INLINE task<std::vector<name_info>> names_at(peer_id id) {
-    return remote(on(id, {.deadline = std::chrono::seconds(5)}), fn<detail::tell_names>);
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_names>());
 }
 
 COVEY_INLINE stream<name_event> name_events() {

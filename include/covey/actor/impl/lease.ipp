@@ -47,6 +47,10 @@ public:
     static const std::shared_ptr<lease_desk>& of(call_service& calls);
 
     lease_vote vote(const lease_bid& bid);
+    void on_close() noexcept {
+        const std::lock_guard lock(mutex);
+        calls = nullptr;
+    }
 
     std::mutex mutex;     // guards all of these, and the claims of this peer
     call_service* calls;  // null: the peer is gone
@@ -56,19 +60,7 @@ private:
     std::vector<place*> m_waiting;
 };
 
-/// As a part of a peer's calls.
-struct lease_desk_of_peer {
-    explicit lease_desk_of_peer(call_service& calls) : desk(std::make_shared<lease_desk>(calls)) {}
-    lease_desk_of_peer(const lease_desk_of_peer&) = delete;
-    lease_desk_of_peer& operator=(const lease_desk_of_peer&) = delete;
-    ~lease_desk_of_peer() {
-        const std::lock_guard lock(desk->mutex);
-        desk->calls = nullptr;
-    }
-    const std::shared_ptr<lease_desk> desk;
-};
-
-COVEY_INLINE const std::shared_ptr<lease_desk>& lease_desk::of(call_service& calls) { return calls.part<lease_desk_of_peer>().desk; }
+COVEY_INLINE const std::shared_ptr<lease_desk>& lease_desk::of(call_service& calls) { return calls.services().get<lease_desk>(); }
 
 COVEY_INLINE lease_vote lease_desk::vote(const lease_bid& bid) {
     const std::lock_guard lock(mutex);
@@ -197,7 +189,7 @@ COVEY_INLINE bool lease_claim::ask_locked() {
     if (calls == nullptr || calls->is_closed()) return false;
     const lease_round round = m_holder.begin(calls->env().now());
     m_decided.reset();
-    task_context context = calls->root_context();
+    task_context context = calls->services().control_context();
     // Voters are told of the end also where everything was asked to stop. That holds nobody up for longer than the limit of an answer.
     if (round.bid.is == lease_bid::purpose::release) context.stop = {};
     for (std::size_t i = 0; i < m_voters.size(); ++i) calls->run_detached(ask_one(shared_from_this(), i, round), context);
@@ -214,7 +206,7 @@ COVEY_INLINE task<void> lease_claim::ask_one(std::shared_ptr<lease_claim> self, 
     std::string trouble;
     const call_options where = on(self->m_voters[voter], {.deadline = self->answer_limit()});
     try {
-        said = co_await remote(where, fn<vote_on_lease>, round.bid);
+        said = co_await remote(where, control_fn<vote_on_lease>(), round.bid);
     } catch (const std::exception& e) {
         trouble = e.what();
     } catch (const stopped&) {
@@ -232,7 +224,7 @@ COVEY_INLINE task<void> lease_claim::wait_for_holder(std::shared_ptr<lease_claim
     const call_options where = on(self->m_voters[voter], {.deadline = std::max<duration>(limit, std::chrono::milliseconds(1))});
     bool may_wait = true;
     try {
-        may_wait = co_await remote(where, fn<wait_for_lease>, self->m_name);
+        may_wait = co_await remote(where, control_fn<wait_for_lease>(), self->m_name);
     } catch (const std::exception&) {
         // It has run out, or this voter has gone: the others know.
     }
@@ -353,7 +345,7 @@ COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id
         }
     }
     wanted.m_token = claim->token();
-    calls.run_detached(keep(claim), calls.root_context());
+    calls.services().spawn_control(keep(claim));
     co_return wanted;
 }
 

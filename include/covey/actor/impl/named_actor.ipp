@@ -78,7 +78,7 @@ COVEY_INLINE void named_actor::tell_keepers(call_service& calls) {
     for (auto& [who, has] : m_keepers) {
         if (has.is_being_told || has.version >= m_record->version) continue;
         has.is_being_told = true;
-        calls.run_detached(tell(shared_from_this(), who), calls.root_context());
+        calls.services().spawn_control(tell(shared_from_this(), who));
     }
 }
 
@@ -99,7 +99,7 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
         name_answer said;
         bool is_told = false;
         try {
-            said = co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), fn<put_name>, *news);
+            said = co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<put_name>(), *news);
             is_told = true;
         } catch (const std::exception&) {
             // Whether that peer is gone the membership says.

@@ -263,7 +263,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
     has_changed();
     co_await give_lease_back();
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
-    if (!keepers.empty()) co_await on_every(soon, keepers, fn<end_name>, last->name, last->held, why);
+    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, why);
 }
 
 COVEY_INLINE task<bool> named_actor::fail(std::string why) {

@@ -4,7 +4,6 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
-#include <covey/call/detail/at_work.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
@@ -55,22 +54,23 @@ COVEY_INLINE task<std::vector<std::string>> need_names(std::vector<std::string> 
 
 // ---- the peer's own
 
-COVEY_INLINE names::names(call_service& calls) : timer(&fired), m_calls(&calls), m_here(calls.self()), m_sender(calls.env().random()) {}
+COVEY_INLINE names::names(call_service& calls)
+    : m_calls(&calls),
+      m_here(calls.self()),
+      m_sender(calls.env().random()),
+      m_maintenance(calls.services().add_maintenance([this, &calls] { maintain(calls); })) {}
 
-COVEY_INLINE const std::shared_ptr<names>& names::of(call_service& calls) { return calls.part<names_of_peer>().all; }
+COVEY_INLINE const std::shared_ptr<names>& names::of(call_service& calls) { return calls.services().get<names>(); }
 
-COVEY_INLINE void names::close() noexcept {
-    std::shared_ptr<names> self;
+COVEY_INLINE void names::on_close() noexcept {
     std::unordered_map<std::string, hosted> last;
     {
         const std::lock_guard lock(m_mutex);
-        call_service* const calls = std::exchange(m_calls, nullptr);
-        // If it is firing at this moment it finds nothing to do, and lets go of itself.
-        if (calls != nullptr && m_self != nullptr && calls->env().cancel(*this)) self = std::move(m_self);
+        m_calls = nullptr;
         last.swap(m_hosted);
     }
     m_log.close();
-    if (m_actors != nullptr) m_actors->close();  // nothing runs any more, on_stop neither
+    if (m_actors != nullptr) m_actors->on_close();  // nothing runs any more, on_stop neither
 }
 
 COVEY_INLINE void names::check_open() const {
@@ -85,7 +85,7 @@ COVEY_INLINE bool names::is_open() const {
 COVEY_INLINE bool names::run(task<void> t) {
     const std::lock_guard lock(m_mutex);
     if (m_calls == nullptr) return false;
-    const at_work busy(*m_calls);
+    const service_host::shutdown_guard busy(m_calls->services());
     if (busy) m_calls->run_detached(std::move(t), m_calls->root_context());
     return static_cast<bool>(busy);
 }
@@ -212,7 +212,7 @@ COVEY_INLINE std::vector<std::pair<std::uint32_t, name_answer>> names::confirm(c
 
 inline task<name_answer> ask_keeper(peer_id who, std::string name) {
     try {
-        co_return co_await remote(on(who, {.deadline = std::chrono::seconds(1)}), fn<find_name>, name);
+        co_return co_await remote(on(who, {.deadline = std::chrono::seconds(1)}), control_fn<find_name>(), name);
     } catch (const std::exception&) {
         co_return name_answer{name_answer::state::unknown, {}, false, {}};
     }
@@ -245,7 +245,7 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
 inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keeper, std::string name, tenure wanted, tenure after) {
     if (keeper == self->self()) co_return self->claim(name, wanted, after);
     try {
-        co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), fn<claim_name>, name, wanted, after);
+        co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<claim_name>(), name, wanted, after);
     } catch (const std::exception&) {
         co_return claim_answer{};
     }
@@ -276,7 +276,7 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         if (!granted.empty()) {
             const call_options soon{.deadline = std::chrono::seconds(1)};
             const std::string why;
-            co_await on_every(soon, granted, fn<end_name>, name, wanted, why);
+            co_await on_every(soon, granted, control_fn<end_name>(), name, wanted, why);
         }
         if (refused.is == name_answer::state::held || refused.is == name_answer::state::vacant) {
             const std::string what = concat({"the name \"", name, "\" is taken by an actor on peer ", to_string(refused.held.holder)});

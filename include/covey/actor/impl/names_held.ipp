@@ -215,7 +215,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             // He has missed that the holder, whom he sees, does not have it any more.
             const bool is_behind = !each.is_granted && each.known.is == name_answer::state::held && each.known.held == last.held;
             if (is_behind && last.vacant != name_record::vacancy::none)
-                static_cast<void>(co_await remote(on(keepers[i], {.deadline = std::chrono::seconds(1)}), fn<put_name>, last));
+                static_cast<void>(co_await remote(on(keepers[i], {.deadline = std::chrono::seconds(1)}), control_fn<put_name>(), last));
             is_granted = is_granted && each.is_granted;
             if (each.known.has_ended()) self->has_ended(name, last.held, each.known.why);
             if (each.known.is == name_answer::state::held && each.known.held > last.held) {

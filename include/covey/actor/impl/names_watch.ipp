@@ -5,7 +5,6 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
-#include <covey/call/detail/at_work.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 
@@ -18,31 +17,17 @@
 namespace covey::detail {
 
 COVEY_INLINE void names::look_later() {
-    if (m_calls == nullptr || m_self != nullptr || (m_hosted.empty() && m_keeper.size() == 0 && !m_has_needs)) return;
-    m_self = shared_from_this();
-    m_calls->env().arm(*this, after(now(), look_around_every));
+    if (m_calls == nullptr || m_is_maintenance_due || (m_hosted.empty() && m_keeper.size() == 0 && !m_has_needs)) return;
+    m_is_maintenance_due = true;
+    m_maintenance.schedule(maintenance_period);
 }
 
-COVEY_INLINE void names::fired(timer& t) noexcept {
-    auto& self = static_cast<names&>(t);
-    std::optional<at_work> busy;
-    std::shared_ptr<names> alive;
+COVEY_INLINE void names::maintain(call_service& calls) {
     {
-        const std::lock_guard lock(self.m_mutex);
-        alive = std::move(self.m_self);
-        if (self.m_calls == nullptr) return;
-        if (!busy.emplace(*self.m_calls)) return busy.reset();  // while the calls are there
+        const std::lock_guard lock(m_mutex);
+        m_is_maintenance_due = false;
+        look_later();
     }
-    try {
-        alive->look_around(*alive->m_calls);
-    } catch (const std::bad_alloc&) {
-        // The next time, perhaps.
-    }
-    const std::lock_guard lock(alive->m_mutex);
-    alive->look_later();
-}
-
-COVEY_INLINE void names::look_around(call_service& calls) {
     see_members(calls);
     std::vector<hosted> all;
     {
@@ -58,7 +43,7 @@ COVEY_INLINE void names::look_around(call_service& calls) {
                 time_point& until = m_placing[last.name];
                 if (until > now()) continue;
                 until = never;
-                calls.run_detached(place_elsewhere(shared_from_this(), std::move(each)), calls.root_context());
+                calls.services().spawn_control(place_elsewhere(shared_from_this(), std::move(each)));
             } else if (!m_hosted.contains(last.name) && m_taking_over.insert(last.name).second) {
                 calls.run_detached(take_over(shared_from_this(), std::move(each), {}), calls.root_context());
             }
@@ -70,7 +55,7 @@ COVEY_INLINE void names::look_around(call_service& calls) {
         std::erase_if(m_placing, [this](const auto& each) { return after(each.second, place_again_after) < now(); });
         std::map<peer_id, std::vector<name_stamp>> doubtful;
         for (name_stamp& each : m_keeper.doubtful(now())) doubtful[each.held.holder].push_back(std::move(each));
-        for (auto& [who, some] : doubtful) calls.run_detached(ask_holder(shared_from_this(), who, std::move(some)), calls.root_context());
+        for (auto& [who, some] : doubtful) calls.services().spawn_control(ask_holder(shared_from_this(), who, std::move(some)));
         for (const auto& [name, each] : m_hosted) all.push_back(each);
     }
     tell_needs(calls);
@@ -128,11 +113,11 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
             std::vector<name_stamp>& to = stamps[who];
             to.push_back({r->name, r->held, r->version});
             if (to.size() < stamps_most) continue;
-            calls.run_detached(confirm_at(shared_from_this(), who, std::exchange(to, {})), calls.root_context());
+            calls.services().spawn_control(confirm_at(shared_from_this(), who, std::exchange(to, {})));
         }
     }
     for (auto& [who, some] : stamps) {
-        if (!some.empty()) calls.run_detached(confirm_at(shared_from_this(), who, std::move(some)), calls.root_context());
+        if (!some.empty()) calls.services().spawn_control(confirm_at(shared_from_this(), who, std::move(some)));
     }
 }
 
@@ -178,19 +163,19 @@ COVEY_INLINE void names::tell_needs(call_service& calls) {
             }
         }
     }
-    for (std::shared_ptr<named_handle>& each : lost) calls.run_detached(find_again(std::move(each)), calls.root_context());
+    for (std::shared_ptr<named_handle>& each : lost) calls.services().spawn_control(find_again(std::move(each)));
     for (auto& [who, all] : needs) {
         if (who == m_here) {
             need(all);
         } else {
-            calls.run_detached(need_at(shared_from_this(), who, std::move(all)), calls.root_context());
+            calls.services().spawn_control(need_at(shared_from_this(), who, std::move(all)));
         }
     }
 }
 
 COVEY_INLINE task<void> names::need_at(std::shared_ptr<names> self, peer_id holder, std::vector<std::string> all) {
     try {
-        all = co_await remote(on(holder, {.deadline = std::chrono::seconds(5)}), fn<need_names>, all);
+        all = co_await remote(on(holder, {.deadline = std::chrono::seconds(5)}), control_fn<need_names>(), all);
     } catch (const std::exception&) {
         // All of them have to be looked for, then.
     } catch (const stopped&) {
@@ -214,7 +199,7 @@ COVEY_INLINE task<void> names::ask_holder(std::shared_ptr<names> self, peer_id h
     for (const name_stamp& s : all) each.push_back(s.name);
     std::vector<std::uint32_t> missed;
     try {
-        missed = co_await remote(on(holder, {.deadline = std::chrono::seconds(5)}), fn<miss_names>, each);
+        missed = co_await remote(on(holder, {.deadline = std::chrono::seconds(5)}), control_fn<miss_names>(), each);
     } catch (const std::exception&) {
         // Whether he is gone the membership says.
     } catch (const stopped&) {}
@@ -229,7 +214,7 @@ COVEY_INLINE task<void> names::confirm_at(std::shared_ptr<names> self, peer_id k
     call_service& calls = calls_of(co_await get_context());
     std::vector<std::pair<std::uint32_t, name_answer>> wrong;
     try {
-        wrong = co_await remote(on(keeper, {.deadline = std::chrono::seconds(5)}), fn<confirm_names>, all);
+        wrong = co_await remote(on(keeper, {.deadline = std::chrono::seconds(5)}), control_fn<confirm_names>(), all);
     } catch (const std::exception&) {
         // The next time, perhaps.
     } catch (const stopped&) {}

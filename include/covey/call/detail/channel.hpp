@@ -69,7 +69,7 @@ public:
     /// Calls that can be sent at once.
     std::size_t free_slots() const {
         const std::lock_guard lock(m_mutex);
-        return m_line.empty() ? m_free.size() + m_credit - m_slots.size() : 0;
+        return m_line.empty() ? m_free.size() + m_credit - std::min<std::size_t>(m_slots.size(), m_credit) : 0;
     }
     /// All of them.
     std::uint32_t slots() const noexcept { return m_credit; }
@@ -126,8 +126,19 @@ private:
     /// Sends a call at once if there are a slot and room and nobody waits, else queues it. Somebody may complete it meanwhile, also
     /// with what goes wrong here.
     void begin(outgoing_call& call) noexcept;
+    /// Returns the number of slots beyond the credit that only control functions use, so that long calls cannot block them.
+    std::uint32_t control_slots(std::uint32_t credit) const noexcept {
+        constexpr std::uint32_t count = 64;
+        return m_same_table && credit <= detail::served_table::slots_max - count ? count : 0;
+    }
     // With the mutex held:
     bool has_slot() const noexcept { return !m_free.empty() || m_slots.size() < m_credit; }
+    /// Returns true if a control call can be sent although all ordinary slots are in use.
+    bool has_control_slot() const noexcept { return !m_free_control.empty() || m_slots.size() < m_credit + control_slots(m_credit); }
+    detail::waiting_line& line_of(const outgoing_call& call) noexcept {
+        return call.m_function.is_control.load(std::memory_order_relaxed) ? m_control_line : m_line;
+    }
+    bool has_waiting() const noexcept { return !m_line.empty() || !m_control_line.empty(); }
     /// There is a slot: makes it if none is free. False: there is no memory for it.
     bool make_slot() noexcept;
     std::uint32_t take_slot(outgoing_call& call) noexcept;  // after make_slot
@@ -206,7 +217,9 @@ private:
     std::string m_text;
     std::vector<slot> m_slots;  // grows up to the credit
     std::vector<std::uint32_t> m_free;
+    std::vector<std::uint32_t> m_free_control;
     detail::waiting_line m_line;
+    detail::waiting_line m_control_line;
     detail::timing_choice m_timing;  // of our calls
     bool m_draining = false;
     drain m_drain{*this};

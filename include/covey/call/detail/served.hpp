@@ -86,7 +86,8 @@ public:
         m_stage = stage::running;
         m_arguments = {};
         // What waited for something has left that thread.
-        const bool is_urgent = m_priority == priority::high && m_bytes_apart == 0 && m_place == nullptr;
+        const bool is_urgent = m_priority == priority::high && m_bytes_apart == 0 && m_place == nullptr &&
+                               !m_function.is_control.load(std::memory_order_relaxed);
         return {{.m_give_way = m_priority == priority::low}, this, is_urgent};
     }
     /// The function has returned: what goes wrong from here on is not its fault.

@@ -51,10 +51,6 @@ struct call_service::state {
     semaphore told_here;
     detail::offers offers;
 
-    std::mutex parts_mutex;
-    std::vector<std::pair<const char*, std::shared_ptr<void>>> parts;  // one for each room that has some
-    std::vector<unique_function<task<void>()>> before_leaving;         // the same
-
     std::mutex mutex;
     std::atomic<bool> closed{false};                            // written with the mutex held
     std::vector<std::shared_ptr<call_channel>> channels;        // oldest first; bounded by the link table's links_max

@@ -39,16 +39,16 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
         if (call.m_times != 0 || m_records->keeps(call.m_trace)) call.m_begun = m_env.now();  // before others can see it
         if (m_closed) {
             met = obstacle::closed;
-        } else if (m_line.empty() && has_slot() && !m_link.congested()) {
+        } else if (line_of(call).empty() && has_slot() && !m_link.congested()) {
             if (make_slot()) {
                 index = take_slot(call);
                 generation = m_slots[index].generation;
             } else {
                 met = obstacle::no_memory;
             }
-        } else if (m_line.size() < waiting_max) {
+        } else if (line_of(call).size() < waiting_max) {
             call.m_phase = outgoing_call::phase::waiting;
-            m_line.add(call);
+            line_of(call).add(call);
         } else {
             met = obstacle::too_many;
         }
@@ -71,21 +71,23 @@ COVEY_INLINE void call_channel::throw_obstacle(obstacle why) const {
 }
 
 COVEY_INLINE bool call_channel::make_slot() noexcept {
-    if (!m_free.empty()) return true;
+    if (!m_free.empty() || !m_free_control.empty()) return true;
+    std::vector<std::uint32_t>& free = m_slots.size() < m_credit ? m_free : m_free_control;
     try {
         if (m_slots.size() == m_slots.capacity()) m_slots.reserve(std::max<std::size_t>(16, 2 * m_slots.size()));
-        m_free.reserve(m_slots.capacity());  // so that release never allocates
+        free.reserve(m_slots.capacity());  // so that release never allocates
     } catch (const std::bad_alloc&) {
         return false;
     }
     m_slots.emplace_back();
-    m_free.push_back(static_cast<std::uint32_t>(m_slots.size() - 1));
+    free.push_back(static_cast<std::uint32_t>(m_slots.size() - 1));
     return true;
 }
 
 COVEY_INLINE std::uint32_t call_channel::take_slot(outgoing_call& call) noexcept {
-    const std::uint32_t index = m_free.back();
-    m_free.pop_back();
+    std::vector<std::uint32_t>& free = m_free.empty() ? m_free_control : m_free;
+    const std::uint32_t index = free.back();
+    free.pop_back();
     slot& s = m_slots[index];
     s.taken = true;
     s.call = &call;
@@ -118,7 +120,7 @@ COVEY_INLINE bool call_channel::claim(outgoing_call& call) {
         const std::lock_guard lock(m_mutex);
         const auto before = call.m_phase.exchange(outgoing_call::phase::done, std::memory_order_relaxed);
         if (before == outgoing_call::phase::done) return false;
-        if (before == outgoing_call::phase::waiting) m_line.remove(call);
+        if (before == outgoing_call::phase::waiting) line_of(call).remove(call);
         if (before != outgoing_call::phase::sending && before != outgoing_call::phase::sent) return true;
         // The slot stays taken until the other side has answered.
         m_slots[call.m_slot].call = nullptr;
@@ -152,14 +154,14 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
 COVEY_INLINE void call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
     m_slots[index].call = nullptr;
-    m_free.push_back(index);
+    (index < m_credit ? m_free : m_free_control).push_back(index);
 }
 
 COVEY_INLINE bool call_channel::watch_for_room() noexcept {
     if (std::exchange(m_draining, true)) return true;
     m_drain_self = {m_link.shared_from_this(), m_records};
     try {
-        if (m_link.wait_writable(m_drain.handle())) return true;
+        if (m_link.wait_writable(m_drain.handle(), m_link.control())) return true;
     } catch (const std::bad_alloc&) {
         // Nobody would say that there is room again. So the next call is sent now, or ends for want of memory.
     }
@@ -175,9 +177,10 @@ COVEY_INLINE void call_channel::pump() noexcept {
         std::uint32_t generation = 0;
         {
             const std::lock_guard lock(m_mutex);
-            if (m_closed || m_line.empty() || !has_slot()) return;
+            const bool is_control = !m_control_line.empty() && (has_slot() || has_control_slot());
+            if (m_closed || (!is_control && (m_line.empty() || !has_slot()))) return;
             if (m_link.congested() && watch_for_room()) return;
-            call = &static_cast<outgoing_call&>(m_line.take());
+            call = &static_cast<outgoing_call&>((is_control ? m_control_line : m_line).take());
             call->m_gate.fetch_add(1, std::memory_order_relaxed);  // we hold it while we encode, whatever becomes of it
             if (make_slot()) {
                 index = take_slot(*call);
@@ -311,7 +314,7 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
             }
         }
         release(h.slot);
-        others_wait = !m_line.empty();
+        others_wait = has_waiting();
     }
     if (call != nullptr && call->m_is_told) {
         call->complete();  // who sends it has not come to say so
@@ -356,8 +359,8 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
         const std::lock_guard lock(m_mutex);
         if (m_closed.exchange(true)) return;
         static_cast<void>(detail::caught([&] { m_text = text; }));  // without memory there is no text
-        while (!m_line.empty()) {
-            detail::in_line& call = m_line.take();
+        while (has_waiting()) {
+            detail::in_line& call = (m_line.empty() ? m_control_line : m_line).take();
             static_cast<outgoing_call&>(call).m_phase = outgoing_call::phase::done;
             waiting.add(call);
         }

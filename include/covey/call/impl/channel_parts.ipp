@@ -86,7 +86,7 @@ COVEY_INLINE void call_channel::end_parts(std::vector<incoming>::iterator at) {
         call = m_slots[done.slot].call;
         if (call != nullptr) call->m_phase = outgoing_call::phase::done;
         release(done.slot);
-        others_wait = !m_line.empty();
+        others_wait = has_waiting();
     }
     if (call != nullptr) {
         call->m_answered = m_link.last_heard();

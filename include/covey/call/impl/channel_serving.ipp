@@ -17,9 +17,10 @@ COVEY_INLINE void call_channel::reject(call_rejection why, const std::string& te
 }
 
 COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view body) {
-    if (h.slot >= m_credit_given) {
+    const auto reject_slot = [&] {
         reject(call_rejection::bad_slot, detail::concat({"a call in slot ", h.slot, ", which is beyond the ", m_credit_given, " granted"}));
-    }
+    };
+    if (h.slot >= m_credit_given + control_slots(m_credit_given)) reject_slot();
     std::uint64_t bytes_apart = 0;
     if ((h.flags & wire::in_parts) != 0) {
         if ((h.flags & (wire::call_once | wire::call_told)) != 0)
@@ -90,7 +91,10 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                             "certificate for covey:peer/..."});
         function = nullptr;
     }
+    const bool is_control = function != nullptr && function->is_control.load(std::memory_order_relaxed);
+    if (h.slot >= m_credit_given && !is_control) reject_slot();
     if (function == nullptr) return refuse(h, code, refusal);
+    if (is_control) context.scheduler = &m_link.control();
     if (m_records->refuses.load(std::memory_order_relaxed))
         return refuse(h, errc::unreachable, detail::concat({function->readable_name(), " did not run: this peer is about to exit"}));
     if (!m_serving.is_free(h.slot)) reject(call_rejection::bad_slot, detail::concat({"a call in slot ", h.slot, ", which is in use"}));

@@ -16,6 +16,7 @@ namespace covey {
 struct function_table::state {
     std::mutex mutex;
     std::vector<const function_entry*> entries;
+    std::vector<const function_entry*> control;  // may not be initialized before freeze()
     std::vector<const function_entry*> by_name;  // sorted by general_name
     std::uint64_t digest = 0;
     std::atomic<bool> frozen{false};
@@ -42,6 +43,12 @@ COVEY_INLINE void function_table::add(const function_entry& entry) noexcept {
     s.entries.push_back(&entry);
 }
 
+COVEY_INLINE void function_table::add_control(const function_entry& entry) noexcept {
+    state& s = data();
+    const std::lock_guard lock(s.mutex);
+    s.control.push_back(&entry);
+}
+
 namespace detail {
 
 /// "ns::f(int, std::vector<int>)" without what stands in the last parentheses, and these.
@@ -65,6 +72,7 @@ COVEY_INLINE void function_table::freeze() {
     state& s = data();
     const std::lock_guard lock(s.mutex);
     if (s.frozen.load(std::memory_order_relaxed)) return;
+    for (const function_entry* each : s.control) each->is_control.store(true, std::memory_order_relaxed);
     // Equal names are told apart by the place of their code: the same order in every process of one build.
     std::sort(s.entries.begin(), s.entries.end(), [](const function_entry* a, const function_entry* b) {
         const int order = std::strcmp(a->name, b->name);

@@ -13,7 +13,7 @@ COVEY_INLINE bool link_room::watch() {
     }
     try {
         m_self = {m_link.shared_from_this(), m_records};
-        if (m_link.wait_writable(handle())) return true;
+        if (m_link.wait_writable(handle(), m_link.control())) return true;
     } catch (...) {
         there_is_room();
         throw;

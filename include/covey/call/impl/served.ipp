@@ -189,12 +189,16 @@ COVEY_INLINE void served_call::has_begun(const detail::schedule_awaiter& after) 
 
 COVEY_INLINE bool served_call::has_room() const noexcept { return !m_channel->link().congested(); }
 
-COVEY_INLINE bool served_call::wait_writable(std::coroutine_handle<> self) const { return m_channel->link().wait_writable(self); }
+COVEY_INLINE bool served_call::wait_writable(std::coroutine_handle<> self) const {
+    // A finished reply must not wait for a worker; a stream continues with user code.
+    const bool is_finished = m_stage == stage::answering && m_credit == nullptr;
+    return m_channel->link().wait_writable(self, is_finished ? m_task.scheduler->control() : *m_task.scheduler);
+}
 
 COVEY_INLINE bool served_call::is_sent(const net::lent_parts& parts) noexcept { return parts.values.bytes() == 0; }
 
 COVEY_INLINE bool served_call::wait_sent(net::lent_parts& parts, std::coroutine_handle<> self) const {
-    return m_channel->link().wait_sent(parts, self);
+    return m_channel->link().wait_sent(parts, self, m_task.scheduler->control());
 }
 
 COVEY_INLINE void served_call::reply(const detail::function_run* run, net::lent_parts* parts) {

@@ -270,44 +270,12 @@ COVEY_INLINE void call_service::told_room::give_back() noexcept {
     if (m_all != nullptr) std::exchange(m_all, nullptr)->release();
 }
 
-COVEY_INLINE void* call_service::find_part(const char* key, std::shared_ptr<void> (*make)(call_service&),
-                                           task<void> (*before_leaving)(void*)) {
-    const std::lock_guard lock(m_state->parts_mutex);
-    for (const auto& [known, part] : m_state->parts) {
-        if (known == key) return part.get();
-    }
-    const std::shared_ptr<void> made = make(*this);
-    m_state->parts.emplace_back(key, made);
-    if (before_leaving != nullptr) m_state->before_leaving.push_back([made, before_leaving] { return before_leaving(made.get()); });
-    return made.get();
-}
-
 COVEY_INLINE task<void> call_service::hand_over() {
     m_state->records->leaves.store(true, std::memory_order_relaxed);
-    std::vector<unique_function<task<void>()>> all;
-    {
-        const std::lock_guard lock(m_state->parts_mutex);
-        all.swap(m_state->before_leaving);
-    }
-    for (unique_function<task<void>()>& each : all) {
-        try {
-            co_await timeout(each(), hand_over_limit);
-        } catch (const std::exception& e) {
-            m_env.log(log_level::warning, detail::concat({"handoff failed while leaving the mesh: ", e.what()}));
-        } catch (const stopped&) {
-            co_return;
-        }
-    }
+    co_await m_services.drain();
 }
 
-COVEY_INLINE void call_service::end_parts() noexcept {
-    std::vector<std::pair<const char*, std::shared_ptr<void>>> ended;
-    std::vector<unique_function<task<void>()>> never_run;
-    const std::lock_guard lock(m_state->parts_mutex);
-    ended.swap(m_state->parts);
-    for (std::atomic<void*>& each : m_known_parts) each.store(nullptr, std::memory_order_release);
-    never_run.swap(m_state->before_leaving);
-}
+COVEY_INLINE void call_service::end_parts() noexcept { m_services.close(); }
 
 COVEY_INLINE void call_service::run_detached(task<void> t, const task_context& context) {
     context.scheduler->post(detail::run_detached(m_state->records, context, std::move(t)).handle);

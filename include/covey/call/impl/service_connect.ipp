@@ -181,9 +181,9 @@ COVEY_INLINE void call_service::connect_awaiter::fired(timer& t) noexcept {
 }
 
 COVEY_INLINE void call_service::connect_awaiter::arrive(int n) noexcept {
-    environment& env = m_service.m_env;
+    scheduler& on = m_context->scheduler != nullptr ? *m_context->scheduler : m_service.m_env;
     const std::coroutine_handle<> self = m_self;
-    if (m_gate.fetch_sub(n, std::memory_order_acq_rel) == n) env.post(self);
+    if (m_gate.fetch_sub(n, std::memory_order_acq_rel) == n) on.post(self);
 }
 
 }  // namespace covey

@@ -159,7 +159,7 @@ inline task<void> tell_ranks(std::shared_ptr<const group_state> group, bool is_b
     std::vector<peer_id> others = group->who().members;
     std::erase_if(others, [&](peer_id each) { return each == group->who().members[group->rank()]; });
     try {
-        static_cast<void>(co_await on_every({.deadline = std::chrono::seconds(10), .idempotent = true}, others, fn<group_changed>,
+        static_cast<void>(co_await on_every({.deadline = std::chrono::seconds(10), .idempotent = true}, others, control_fn<group_changed>(),
                                             group->who().token, is_broken, who, why));
     } catch (const stopped&) {}
 }
@@ -194,7 +194,7 @@ COVEY_INLINE task<void> group_state::send(std::uint32_t to, std::uint64_t number
         call_options options = on(there);
         options.retry_on = {errc::unknown_peer};
         options.retries = m_has_formed ? 0 : 7;
-        const group_answer answer = co_await remote(options, fn<group_deliver>, m_who.token, of, number, part, bytes);
+        const group_answer answer = co_await remote(options, control_fn<group_deliver>(), m_who.token, of, number, part, bytes);
         if (answer.how == delivered::read) co_return;
         if (answer.how == delivered::refused) throw error(errc::group_broken, answer.why, answer.who ? answer.who : there);
         if (m_has_formed) throw error(errc::group_broken, concat({describe(to), " has left it"}), there);
@@ -268,8 +268,7 @@ COVEY_INLINE std::vector<peer_id> group_state::still_in_it() const {
 }
 
 COVEY_INLINE void group_state::break_up(call_service& service, const std::string& why, peer_id who) {
-    if (fail(why, who) && !service.is_closed())
-        service.run_detached(tell_ranks(shared_from_this(), true, who, why), service.root_context());
+    if (fail(why, who) && !service.is_closed()) service.services().spawn_control(tell_ranks(shared_from_this(), true, who, why));
 }
 
 COVEY_INLINE void group_state::leave() noexcept {
@@ -279,7 +278,7 @@ COVEY_INLINE void group_state::leave() noexcept {
 
 COVEY_INLINE void group_state::has_formed(call_service& service) {
     m_has_formed = true;
-    task_context context = service.root_context();
+    task_context context = service.services().control_context();
     context.stop = m_stop.get_token();
     if (ranks() > 1) service.run_detached(watch(shared_from_this(), service), context);
 }
@@ -292,7 +291,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
         std::optional<failure> broken;
         try {
             // A link that is replaced says nothing about the rank.
-            broken = co_await remote(on(there, {.idempotent = true}), fn<group_watch>, group->m_who.token);
+            broken = co_await remote(on(there, {.idempotent = true}), control_fn<group_watch>(), group->m_who.token);
         } catch (const stopped&) {
             co_return;
         } catch (const std::exception& e) {
@@ -302,7 +301,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
         }
         if (broken) group->break_up(service, broken->why, broken->who);
         group->lose(next, why);
-        service.run_detached(tell_ranks(group, false, there, why), service.root_context());
+        service.services().spawn_control(tell_ranks(group, false, there, why));
     }
 }
 
@@ -358,7 +357,7 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
             const peer_id asked = coordinator_of(name, service.in_reach());
             if (before != nullptr) me.previous = before->still_in_it();
             const duration wait = std::min(left, (service.env().now() - begin) / 4);
-            answer = co_await remote(on(asked, {.deadline = left}), fn<group_enlist>, name, me, wait);
+            answer = co_await remote(on(asked, {.deadline = left}), control_fn<group_enlist>(), name, me, wait);
         } catch (const error& e) {
             trouble = e.what();
             has_failed = true;

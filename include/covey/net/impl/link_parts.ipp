@@ -79,7 +79,7 @@ COVEY_INLINE void link::give_back(lent_parts& parts) noexcept {
     if (m_last_parts == &parts) m_last_parts = before;
     parts.m_next = nullptr;
     parts.m_is_lent = false;
-    if (parts.m_waiter) m_env.post(std::exchange(parts.m_waiter, nullptr));
+    if (parts.m_waiter) parts.m_resume_on->post(std::exchange(parts.m_waiter, nullptr));
 }
 
 /// The socket is closed, and nobody writes.
@@ -92,10 +92,11 @@ COVEY_INLINE void link::drop_output() noexcept {
     while (m_first_parts != nullptr) give_back(*m_first_parts);
 }
 
-COVEY_INLINE bool link::wait_sent(lent_parts& parts, std::coroutine_handle<> waiter) {
+COVEY_INLINE bool link::wait_sent(lent_parts& parts, std::coroutine_handle<> waiter, scheduler& on) {
     const std::lock_guard lock(m_mutex);
     if (!parts.m_is_lent) return false;
     parts.m_waiter = waiter;
+    parts.m_resume_on = &on;
     return true;
 }
 

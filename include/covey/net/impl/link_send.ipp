@@ -172,7 +172,7 @@ COVEY_INLINE void link::release_waiters() noexcept {
     m_waiting.store(waiting_bytes(), std::memory_order_relaxed);
     if (m_waiters.empty()) return;
     if (m_state.load(std::memory_order_relaxed) == state::up && waiting_bytes() > m_setup.config.send_low) return;
-    for (const std::coroutine_handle<> waiter : m_waiters) m_env.post(waiter);
+    for (const auto& [waiter, on] : m_waiters) on->post(waiter);
     m_waiters.clear();
 }
 
@@ -220,10 +220,10 @@ COVEY_INLINE void link::flush_now() {
     flush(std::move(lock));
 }
 
-COVEY_INLINE bool link::wait_writable(std::coroutine_handle<> waiter) {
+COVEY_INLINE bool link::wait_writable(std::coroutine_handle<> waiter, scheduler& on) {
     const std::lock_guard lock(m_mutex);
     if (m_state.load(std::memory_order_relaxed) != state::up || waiting_bytes() <= m_setup.config.send_high) return false;
-    m_waiters.push_back(waiter);
+    m_waiters.emplace_back(waiter, &on);
     return true;
 }
 

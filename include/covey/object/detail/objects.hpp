@@ -24,7 +24,7 @@
 namespace covey::detail {
 
 /// Handles may outlive their peer: then they still show what is here, and nobody is told anything any more. Thread-safe.
-class objects final : public std::enable_shared_from_this<objects>, timer {
+class objects final : public std::enable_shared_from_this<objects> {
 public:
     explicit objects(call_service& calls);
     objects(const objects&) = delete;
@@ -35,7 +35,8 @@ public:
     /// The peer whose they are.
     peer_id self() const noexcept { return m_here; }
     /// The peer has gone.
-    void close() noexcept;
+    void on_close() noexcept;
+    task<void> on_drain() { return detail::hand_over(shared_from_this()); }
 
     /// A new object of this peer.
     std::shared_ptr<object_state> add(std::shared_ptr<const content> all);
@@ -83,7 +84,7 @@ public:
     bool let_go(const object_id& id) const;
 
 private:
-    static constexpr duration look_around_every = std::chrono::seconds(1);
+    static constexpr duration maintenance_period = std::chrono::seconds(1);
 
     /// Each object has one state for all its handles here, and one as a copy.
     class table {
@@ -123,8 +124,7 @@ private:
     static task<void> tell(std::shared_ptr<objects> self, peer_id to);
     /// With the mutex held: there may be news for others, or something to look after.
     void has_news();
-    static void fired(timer& t) noexcept;
-    void look_around();
+    void maintain();
     void lose(peer_id who);
 
     mutable std::mutex m_mutex;
@@ -140,21 +140,11 @@ private:
     std::set<object_id> m_handed_over;
     successors m_heirs;
     std::map<std::uint64_t, loan> m_lent;
-    std::set<peer_id> m_buried;       // just now
-    std::set<peer_id> m_told;         // who is being told something
-    bool m_tells = false;             // somebody is about to look whom there is news for
-    std::shared_ptr<objects> m_self;  // while the timer is armed
-};
-
-/// As a part of a peer's calls.
-struct objects_of_peer {
-    explicit objects_of_peer(call_service& calls) : all(std::make_shared<objects>(calls)) {}
-    objects_of_peer(const objects_of_peer&) = delete;
-    objects_of_peer& operator=(const objects_of_peer&) = delete;
-    ~objects_of_peer() { all->close(); }
-    task<void> hand_over() { return detail::hand_over(all); }
-
-    const std::shared_ptr<objects> all;
+    std::set<peer_id> m_buried;  // just now
+    std::set<peer_id> m_told;    // who is being told something
+    bool m_tells = false;        // somebody is about to look whom there is news for
+    bool m_is_maintenance_due = false;
+    maintenance_timer& m_maintenance;  // valid while m_calls is set
 };
 
 }  // namespace covey::detail

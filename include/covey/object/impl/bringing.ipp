@@ -214,7 +214,7 @@ private:
         constexpr int tries = 12;  // some seconds, by which the membership knows whether it is gone
         for (int failures = 0;;) {
             try {
-                co_return co_await remote(on(keeper), fn<find_object>, q);
+                co_return co_await remote(on(keeper), control_fn<find_object>(), q);
             } catch (const error& e) {
                 if (!waits || !is_out_of_reach(e) || has_gone(e, keeper) || ++failures == tries) throw;
             }
@@ -276,7 +276,7 @@ private:
         } catch (const error&) {
             is_read = false;
         }
-        co_return co_await remote(on(m_keeper), fn<end_loan>, a.loan) && is_read;
+        co_return co_await remote(on(m_keeper), control_fn<end_loan>(), a.loan) && is_read;
     }
 
     task<void> bring_parts(peer_id source, part_taker& to) {
@@ -293,7 +293,7 @@ private:
                     const std::shared_ptr<landing>& place;
                     part_taker& to;
                 } const guard{place, to};
-                const landed part = co_await remote(on(source), fn<read_object>, m_what.id(), std::uint64_t{i}, place->number());
+                const landed part = co_await remote(on(source), control_fn<read_object>(), m_what.id(), std::uint64_t{i}, place->number());
                 if (part.size() != where.bytes) throw m_what.lost("a replica has no copy");
             }
             co_await to.take(i, std::move(room));

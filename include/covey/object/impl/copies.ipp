@@ -62,7 +62,7 @@ inline task<std::string> ask_to_keep(peer_id who, std::shared_ptr<object_state> 
         std::vector<any_object> inner;
         for (const std::shared_ptr<object_state>& each : object->inner()) inner.push_back({each});
         const any_object what{std::move(object)};
-        co_await remote(on(who), fn<keep_copy>, what, inner);
+        co_await remote(on(who), control_fn<keep_copy>(), what, inner);
     } catch (const std::exception& e) {
         co_return std::string(e.what());
     }
@@ -156,7 +156,7 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
         for (std::size_t i = 0; i < std::min(at_once, needed.size()); ++i) beside.push_back(give_some(needed, heirs, next));
         co_await when_all(std::move(beside));
     }
-    if (!heirs.empty()) co_await on_every({.deadline = std::chrono::seconds(5)}, calls.in_reach(), fn<tell_heirs>, heirs);
+    if (!heirs.empty()) co_await on_every({.deadline = std::chrono::seconds(5)}, calls.in_reach(), control_fn<tell_heirs>(), heirs);
 }
 
 COVEY_INLINE task<std::vector<peer_id>> find_heirs(std::shared_ptr<objects> all, peer_id of) {
@@ -167,7 +167,7 @@ COVEY_INLINE task<std::vector<peer_id>> find_heirs(std::shared_ptr<objects> all,
     others.resize(std::min(others.size(), asked_most));
     for (const peer_id each : others) {
         try {
-            heirs = co_await remote(on(each, {.deadline = std::chrono::seconds(5)}), fn<ask_heirs>, of);
+            heirs = co_await remote(on(each, {.deadline = std::chrono::seconds(5)}), control_fn<ask_heirs>(), of);
         } catch (const std::exception&) {
             continue;  // the next one
         }

@@ -94,7 +94,7 @@ COVEY_INLINE task<std::vector<peer_id>> find_readers(std::shared_ptr<object_stat
         const peer_id keeper = object->home()->heirs().find(each, object->id());
         if (keeper == self) co_return object->readers();
         try {
-            co_return co_await remote(on(keeper), fn<readers_of>, object->id());
+            co_return co_await remote(on(keeper), control_fn<readers_of>(), object->id());
         } catch (const error& e) {
             if (!is_out_of_reach(e)) throw;
             why = std::current_exception();

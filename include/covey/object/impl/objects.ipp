@@ -1,6 +1,5 @@
 #pragma once
 
-#include <covey/call/detail/at_work.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/mesh/view.hpp>
@@ -25,9 +24,10 @@ inline task<std::vector<object_id>> tell_references(context& ctx, reference_news
 
 // ---- handles
 
-COVEY_INLINE objects::objects(call_service& calls) : timer(&fired), m_calls(&calls), m_here(calls.self()) {}
+COVEY_INLINE objects::objects(call_service& calls)
+    : m_calls(&calls), m_here(calls.self()), m_maintenance(calls.services().add_maintenance([this] { maintain(); })) {}
 
-COVEY_INLINE const std::shared_ptr<objects>& objects::of(call_service& calls) { return calls.part<objects_of_peer>().all; }
+COVEY_INLINE const std::shared_ptr<objects>& objects::of(call_service& calls) { return calls.services().get<objects>(); }
 
 /// What is left of a peer that has closed in a process that goes on: others may still read its memory.
 struct left_mapped {
@@ -52,8 +52,7 @@ struct left_mapped {
     }
 };
 
-COVEY_INLINE void objects::close() noexcept {
-    std::shared_ptr<objects> self;
+COVEY_INLINE void objects::on_close() noexcept {
     left_mapped left;
     struct keep_left {
         ~keep_left() { left_mapped::keep(std::move(left)); }
@@ -61,9 +60,7 @@ COVEY_INLINE void objects::close() noexcept {
     } const at_end{left};
     std::map<std::uint64_t, loan> lent;
     const std::lock_guard lock(m_mutex);
-    call_service* const calls = std::exchange(m_calls, nullptr);
-    // If it is firing at this moment it finds nothing to do, and lets go of itself.
-    if (calls != nullptr && m_self != nullptr && calls->env().cancel(*this)) self = std::move(m_self);
+    m_calls = nullptr;
     std::erase_if(m_mapping, [](const auto& each) { return each.second.has_ended(); });
     left = {std::exchange(m_mapping, {}), std::exchange(m_holders, {})};
     lent.swap(m_lent);
@@ -230,15 +227,15 @@ COVEY_INLINE std::vector<object_id> objects::read(peer_id from, const reference_
 
 COVEY_INLINE void objects::has_news() {
     if (m_calls == nullptr) return;
-    if (m_self == nullptr && !(m_holders.empty() && m_borrowings.empty())) {
-        m_self = shared_from_this();
-        m_calls->env().arm(*this, after(m_calls->env().now(), look_around_every));
+    if (!m_is_maintenance_due && !(m_holders.empty() && m_borrowings.empty())) {
+        m_is_maintenance_due = true;
+        m_maintenance.schedule(maintenance_period);
     }
     if (m_tells || !m_borrowings.has_news()) return;
-    const at_work busy(*m_calls);  // a handle may go on any thread, also while the peer ends
+    const service_host::shutdown_guard busy(m_calls->services());  // a handle may go on any thread, also while the peer ends
     if (!busy) return;
     m_tells = true;
-    m_calls->run_detached(tell_news(shared_from_this()), m_calls->root_context());
+    m_calls->services().spawn_control(tell_news(shared_from_this()));
 }
 
 COVEY_INLINE task<void> objects::tell_news(std::shared_ptr<objects> self) {
@@ -249,7 +246,7 @@ COVEY_INLINE task<void> objects::tell_news(std::shared_ptr<objects> self) {
     const std::lock_guard lock(self->m_mutex);
     self->m_tells = false;
     for (const peer_id to : self->m_borrowings.waiting()) {
-        if (self->m_told.insert(to).second) calls.run_detached(tell(self, to), calls.root_context());
+        if (self->m_told.insert(to).second) calls.services().spawn_control(tell(self, to));
     }
 }
 
@@ -268,7 +265,8 @@ COVEY_INLINE task<void> objects::tell(std::shared_ptr<objects> self, peer_id to)
         std::vector<object_id> missing;
         bool is_told = false, is_stopped = false;
         try {
-            missing = co_await remote(on(to, {.deadline = std::chrono::seconds(10), .idempotent = true}), fn<tell_references>, *news);
+            missing =
+                co_await remote(on(to, {.deadline = std::chrono::seconds(10), .idempotent = true}), control_fn<tell_references>(), *news);
             is_told = true;
             failures = 0;
         } catch (const std::exception&) {
@@ -322,24 +320,12 @@ COVEY_INLINE std::vector<std::shared_ptr<object_state>> objects::find_needed(con
 
 // ---- who is gone
 
-COVEY_INLINE void objects::fired(timer& t) noexcept {
-    auto& self = static_cast<objects&>(t);
-    std::optional<at_work> busy;
-    std::shared_ptr<objects> alive;
-    {
-        const std::lock_guard lock(self.m_mutex);
-        alive = std::move(self.m_self);
-        if (self.m_calls == nullptr) return;
-        if (!busy.emplace(*self.m_calls)) return busy.reset();  // while the calls are there
-    }
-    alive->look_around();
-}
-
-COVEY_INLINE void objects::look_around() {
+COVEY_INLINE void objects::maintain() {
     memory_place::forget_maps();
     holders::references released;
     const std::shared_ptr<const mesh::view> members = m_calls->members();  // the membership has a lock of its own
     const std::lock_guard lock(m_mutex);
+    m_is_maintenance_due = false;
     // Who is no member may be one that this peer has not heard of yet, so it is looked for twice.
     std::vector<peer_id> known = m_holders.peers();
     const std::vector<peer_id> keepers = m_borrowings.peers();
@@ -367,8 +353,7 @@ COVEY_INLINE void objects::look_around() {
 }
 
 COVEY_INLINE void objects::lose(peer_id who) {
-    if (m_borrowings.has_to_do_with(who) && m_buried.insert(who).second)
-        m_calls->run_detached(bury(shared_from_this(), who), m_calls->root_context());
+    if (m_borrowings.has_to_do_with(who) && m_buried.insert(who).second) m_calls->services().spawn_control(bury(shared_from_this(), who));
     const auto mapping = m_mapping.find(who);
     if (mapping != m_mapping.end() && !mapping->second.has_ended()) return;  // it lives, and may be reading
     if (mapping != m_mapping.end()) m_mapping.erase(mapping);

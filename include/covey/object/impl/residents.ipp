@@ -102,7 +102,7 @@ inline task<std::size_t> ask_to_let_go(peer_id who, std::vector<asked_mapping> a
     std::vector<object_id> ids, kept;
     for (const asked_mapping& each : all) ids.push_back(each.object->id());
     try {
-        kept = co_await remote(on(who, {.deadline = std::chrono::seconds(5)}), fn<let_go>, ids);
+        kept = co_await remote(on(who, {.deadline = std::chrono::seconds(5)}), control_fn<let_go>(), ids);
     } catch (const std::exception&) {
         if (all.front().object->home()->may_be_mapping(who)) co_return 0;  // whatever it says, or does not say
     }

@@ -97,7 +97,7 @@ inline task<bool> tell_of_work(work_finder::message what) {
     try {
         // Without a deadline: it would hold there as well, and who stands still for a second would never hear of it.
         const call_options how = on(what.to, {.priority = priority::high});
-        co_await covey::tell(how, fn<&place::hear_of_work>, what.what.where, what.what.threads, what.what.job);
+        co_await covey::tell(how, control_fn<&place::hear_of_work>(), what.what.where, what.what.threads, what.what.job);
         co_return true;
     } catch (const std::exception&) {
         // Gone, or busy.
@@ -204,7 +204,7 @@ COVEY_INLINE task<void> placement::ask(placement& self, question what, open_ques
     std::optional<answer> said;
     try {
         const call_options how = on(whom, {.priority = priority::high});
-        if (self.m_calls.slots_to(whom) != 0) said = co_await remote(how, fn<&place::give_work>, what.most, what.job);
+        if (self.m_calls.slots_to(whom) != 0) said = co_await remote(how, control_fn<&place::give_work>(), what.most, what.job);
     } catch (const std::exception&) {
         // Gone, or going.
     } catch (const stopped&) {

@@ -119,12 +119,12 @@ COVEY_INLINE task<put_options> copies_for(const team_epoch& epoch, peer_id leade
 }
 
 COVEY_INLINE task<team_state> last_state(peer_id leader, const team_epoch& epoch) {
-    co_return co_await remote(on(leader, {.idempotent = true}), fn<tell_state>, epoch.team, epoch.number);
+    co_return co_await remote(on(leader, {.idempotent = true}), control_fn<tell_state>(), epoch.team, epoch.number);
 }
 
 COVEY_INLINE task<team_answer> commit_to(peer_id leader, team_commit what) {
     // It is numbered, so it may come twice.
-    co_return co_await remote(on(leader, {.idempotent = true}), fn<take_commit>, covey::moved(what));
+    co_return co_await remote(on(leader, {.idempotent = true}), control_fn<take_commit>(), covey::moved(what));
 }
 
 COVEY_INLINE void check(team_answer answer) {

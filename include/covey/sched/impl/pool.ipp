@@ -29,7 +29,7 @@ inline void pin(std::thread& thread, unsigned cpu) {
 
 COVEY_INLINE void pool::state::post(std::coroutine_handle<> work) noexcept {
     worker* const self = this_worker();
-    if (self == nullptr || (self->looks_in && hungry.load(std::memory_order_relaxed) != 0)) {
+    if (self == nullptr || self == &standby || (self->looks_in && hungry.load(std::memory_order_relaxed) != 0)) {
         post_last(work);
     } else if (self->looks_in) {
         self->brought.push_back(work);  // nobody would take it before it is shared
@@ -75,9 +75,12 @@ COVEY_INLINE void pool::state::share_brought(worker& self) noexcept {
 COVEY_INLINE bool pool::state::post_after(std::coroutine_handle<> work) noexcept {
     worker* const self = this_worker();
     if (self == nullptr || self->after_count == after_max) return false;
-    if (!self->next && self->deque.empty() && injected.load(std::memory_order_relaxed) == 0) return false;
+    // Control work often sends several messages, and is always followed by take_after().
+    const bool has_more =
+        self->runs_control || has_control_work() || self->next || !self->deque.empty() || injected.load(std::memory_order_relaxed) != 0;
+    if (!has_more) return false;
     const std::uint64_t now = detail::cycle_count();
-    if (now - self->resumed_at >= patience_cycles) return false;  // what runs here takes long, and so may the next
+    if (!self->runs_control && now - self->resumed_at >= patience_cycles) return false;  // what runs here takes long, and so may the next
     self->after[self->after_count++].store(work.address(), std::memory_order_release);
     if (self->after_since.load(std::memory_order_relaxed) == 0) self->after_since.store(now, std::memory_order_relaxed);
     return true;
@@ -153,7 +156,7 @@ COVEY_INLINE std::coroutine_handle<> pool::state::take_by_force(worker& self, wo
 }
 
 COVEY_INLINE bool pool::state::has_work() const noexcept {
-    if (injected.load(std::memory_order_relaxed) != 0) return true;
+    if (injected.load(std::memory_order_relaxed) != 0 || has_control_work()) return true;
     for (const auto& w : workers) {
         if (!w->deque.empty()) return true;
     }
@@ -161,7 +164,7 @@ COVEY_INLINE bool pool::state::has_work() const noexcept {
 }
 
 COVEY_INLINE bool pool::state::has_offers() const noexcept {
-    if (injected.load(std::memory_order_relaxed) != 0) return true;
+    if (injected.load(std::memory_order_relaxed) != 0 || has_control_work()) return true;
     for (const auto& w : workers) {
         if (w->deque.has_public()) return true;
     }
@@ -175,6 +178,8 @@ COVEY_INLINE void pool::state::run(worker& self) noexcept {
     while (!stopping.load(std::memory_order_relaxed)) {
         if (const std::coroutine_handle<> work = find(self)) {
             self.starved_at = 0;
+            if (standby_state.load(std::memory_order_seq_cst) != standby_mode::watching && !self.runs_control) [[unlikely]]
+                wake_standby();
             resume_work(work);
         } else {
             ++detail::this_thread_state().pauses;
@@ -187,11 +192,23 @@ COVEY_INLINE void pool::state::run(worker& self) noexcept {
 }
 
 COVEY_INLINE bool pool::state::is_wanted_elsewhere(worker& self) noexcept {
-    if (injected.load(std::memory_order_relaxed) != 0) return true;
+    if (injected.load(std::memory_order_relaxed) != 0 || has_control_work()) return true;
     const std::uint64_t now = detail::cycle_count();
     if (now - self.looked_at < poll_cycles) return false;
     // Chains of joins may never end, and what was queued before them must run meanwhile.
     return io_users.load(std::memory_order_relaxed) != 0 || self.after_count != 0 || now - self.aged_at >= age_cycles;
+}
+
+COVEY_INLINE bool pool::state::should_yield(worker& self) noexcept {
+    if (std::exchange(self.was_held, false) && injected.load(std::memory_order_relaxed) != 0) return true;
+    if (self.deque.empty()) {
+        self.yields_left = max_yields;
+    } else if (self.yields_left != 0) {
+        --self.yields_left;
+        return true;
+    }
+    while (const std::coroutine_handle<> work = take_after(self)) resume_work(work);
+    return false;
 }
 
 COVEY_INLINE std::coroutine_handle<> pool::state::look_in(worker& self, bool was_long, bool is_time) noexcept {
@@ -213,9 +230,22 @@ COVEY_INLINE std::coroutine_handle<> pool::state::look_in(worker& self, bool was
 COVEY_INLINE std::coroutine_handle<> pool::state::find(worker& self) noexcept {
     const std::uint64_t now = detail::cycle_count();
     const bool was_long = now - self.resumed_at >= patience_cycles;
+    if (now - self.resumed_at >= poll_cycles) {
+        self.heartbeat.fetch_add(1, std::memory_order_seq_cst);
+        self.was_held = true;
+        if (self.runs_common) self.yields_left = max_yields;
+    }
     if (std::exchange(self.runs_common, false))
         self.common_long = was_long ? common_long_max : self.common_long - (self.common_long != 0 ? 1 : 0);
     self.resumed_at = now;
+    if (self.runs_control || has_control_work()) [[unlikely]] {
+        // Control work goes first, and its messages are sent before user code can hold this worker.
+        std::coroutine_handle<> work = ++self.control_streak <= max_control_streak ? take_control() : nullptr;
+        if (!work) work = take_after(self);
+        self.runs_control = static_cast<bool>(work);
+        if (work) return work;
+        self.control_streak = 0;
+    }
     if (const auto work = std::exchange(self.next, nullptr)) return work;  // which nobody can steal
     if (self.after_count != 0 && now - self.after_since.load(std::memory_order_relaxed) >= patience_cycles) {
         if (const auto work = take_after(self)) return work;
@@ -224,11 +254,20 @@ COVEY_INLINE std::coroutine_handle<> pool::state::find(worker& self) noexcept {
     // for few long ones.
     const bool often = ++self.tick % fairness_interval == 0;
     const bool is_time = often || now - self.looked_at >= poll_cycles;
+    const bool had_control_work = has_control_work();
     if (const auto work = look_in(self, was_long, is_time)) {
         --self.tick;
         return work;
     }
+    if (!had_control_work && has_control_work() && !std::exchange(self.was_interrupted, true)) [[unlikely]] {
+        // The events brought control work. A stream of such events interrupts only every other search for user work.
+        --self.tick;
+        self.runs_control = true;
+        return std::noop_coroutine();
+    }
+    self.was_interrupted = false;
     if (is_time) {
+        self.heartbeat.fetch_add(1, std::memory_order_seq_cst);
         self.looked_at = now;
         // What has waited longest here is far from what this worker computes, and its data are in no cache: after many short
         // resumptions, or a long time.
@@ -309,6 +348,7 @@ COVEY_INLINE pool::pool(pool_options options)
         thread = std::thread(run);
         pthread_setname_np(thread.native_handle(), (name + std::string(suffix)).substr(0, 15).c_str());
     };
+    m_state->has_standby = options.standby_thread;
     try {
         if (options.io_thread) {
             m_state->baton.store(true, std::memory_order_relaxed);
@@ -318,6 +358,7 @@ COVEY_INLINE pool::pool(pool_options options)
             start(worker->thread, std::to_string(worker->index), [w = worker.get()] { w->home.run(*w); });
             if (!options.cpus.empty()) detail::pin(worker->thread, options.cpus[worker->index % options.cpus.size()]);
         }
+        if (options.standby_thread) start(m_state->standby.thread, "standby", [s = m_state.get()] { s->run_standby(); });
     } catch (const std::system_error& e) {
         stop();
         throw error(errc::overloaded, "cannot start " + std::to_string(concurrency()) + " worker threads: " + e.what());
@@ -343,6 +384,8 @@ COVEY_INLINE void pool::stop() noexcept {
         if (worker->thread.joinable()) worker->thread.join();
     }
     if (m_state->io_thread.joinable()) m_state->io_thread.join();
+    m_state->standby.sleep.unpark();
+    if (m_state->standby.thread.joinable()) m_state->standby.thread.join();
 }
 
 COVEY_INLINE void pool::post(std::coroutine_handle<> work) noexcept { m_state->post(work); }

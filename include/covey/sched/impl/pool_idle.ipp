@@ -51,6 +51,7 @@ COVEY_INLINE void pool::state::idle(worker& self) noexcept {
     // Where events are the work, there is another one as a rule.
     if (io_users.load(std::memory_order_relaxed) != 0 && take_baton(self) && run_events(self, true)) return;
     hungry.fetch_add(1, std::memory_order_seq_cst);
+    interrupt_standby();  // this worker takes the reactor back
     for (const auto& w : workers) {
         if (w.get() != &self) w->deque.want();
     }
@@ -131,7 +132,7 @@ COVEY_INLINE void pool::state::park(worker& self) noexcept {
 }
 
 COVEY_INLINE bool pool::state::nap(worker& self) noexcept {
-    if (standby.exchange(true, std::memory_order_seq_cst)) return false;
+    if (napping.exchange(true, std::memory_order_seq_cst)) return false;
     bool woken = false;
     bool needed = false;
     std::uint64_t seen = events.load(std::memory_order_relaxed);
@@ -142,7 +143,7 @@ COVEY_INLINE bool pool::state::nap(worker& self) noexcept {
         // The last watcher of the reactor may have been away for long with what an event brought; where events come, it has not.
         needed = has_work() || has_overdue() || (!events_came && !baton.load(std::memory_order_relaxed));
     }
-    standby.store(false, std::memory_order_seq_cst);
+    napping.store(false, std::memory_order_seq_cst);
     full_fence();
     // Look again at what somebody who relied on this worker may have left.
     if (!woken && !needed && !has_work() && baton.load(std::memory_order_seq_cst)) return false;
@@ -174,7 +175,7 @@ COVEY_INLINE void pool::state::release_baton(worker& self) noexcept {
     baton.store(false, std::memory_order_release);
     full_fence();
     // Whoever found the baton taken and went to sleep must not be left without anybody to watch the reactor.
-    if (sleepers.load(std::memory_order_relaxed) != 0 && !standby.load(std::memory_order_seq_cst)) wake_one();
+    if (sleepers.load(std::memory_order_relaxed) != 0 && !napping.load(std::memory_order_seq_cst)) wake_one();
 }
 
 COVEY_INLINE bool pool::state::run_events(worker& self, bool here) noexcept {
@@ -247,6 +248,7 @@ COVEY_INLINE void pool::state::wait_in_reactor(worker& self) noexcept {
 COVEY_INLINE void pool::state::on_event() noexcept {
     worker* const self = this_worker();
     if (self == nullptr || !self->has_baton) return;
+    if (self == &standby) standby_state.store(standby_mode::watching, std::memory_order_relaxed);
     // io_context::run_one is still to return, but from here on this worker may push.
     wake_up(*self);
     events.store(events.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);

@@ -80,6 +80,7 @@ COVEY_INLINE void pool::state::release_memory(memory_watch& place) noexcept {
 
 COVEY_INLINE void pool::state::call_watcher() noexcept {
     if (end_wait()) asio::post(io, [] {});
+    interrupt_standby();
 }
 
 COVEY_INLINE memory_watch* pool::reserve_memory() noexcept {
@@ -112,6 +113,7 @@ COVEY_INLINE void pool::call_memory(memory_watch& place) noexcept {
     if (self != nullptr && self->has_baton) return;  // an event's handler: this worker looks at memory next
     full_fence();
     if (m_state->waiting.load(std::memory_order_relaxed)) m_state->call_watcher();
+    m_state->interrupt_standby();
 }
 
 COVEY_INLINE void pool::free_memory(memory_watch& place) noexcept {

@@ -1,6 +1,7 @@
 // What a pool is made of.
 #pragma once
 
+#include <covey/core/detail/control_scheduler.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/core/random.hpp>
 #include <covey/sched/concurrency.hpp>
@@ -29,6 +30,8 @@ namespace covey {
 
 struct pool::state {
     static constexpr unsigned after_max = 16;
+    static constexpr unsigned max_yields = 256;
+    static constexpr unsigned max_control_streak = 64;
 
     struct worker final : detail::local_queue {
         worker(state& s, covey::pool& p, unsigned i) : home(s), index(i), random(detail::entropy()) {
@@ -41,6 +44,7 @@ struct pool::state {
         }
         bool wanted_elsewhere() noexcept override { return home.is_wanted_elsewhere(*this); }
         bool take_back(std::coroutine_handle<> parent) noexcept override { return own_hand.put(parent); }
+        bool should_yield() noexcept override { return home.should_yield(*this); }
 
         state& home;
         const unsigned index;
@@ -72,10 +76,35 @@ struct pool::state {
         std::atomic<std::uint64_t> after_since{0};          // cycles; 0: nothing is in `after`
         std::array<std::atomic<void*>, after_max> after{};  // what was given to post_after; whoever takes it leaves null
         detail::open_hand own_hand;                         // while it searches, for parents that awaited here
+
+        std::atomic<std::uint32_t> heartbeat{0};  // changes at least once a millisecond unless user code holds the worker
+        bool runs_control = false;                // the current work is from the control queue
+        bool was_interrupted = false;             // the last find() stopped early for control work
+        unsigned control_streak = 0;              // control work items in a row
+        unsigned yields_left = max_yields;        // see should_yield()
+        bool was_held = false;                    // by long work, since the last should_yield()
         std::thread thread;
     };
 
-    state(pool& p, unsigned threads, bool polls) : can_fence_others(detail::register_fence_of_others()), busy_poll(polls), tick(io) {
+    struct control_queue final : detail::control_scheduler {
+        control_queue(state& s, covey::pool& p) noexcept : control_scheduler(p), home(s) {}
+        void post(std::coroutine_handle<> work) noexcept override { home.post_control(work); }
+
+        state& home;
+        detail::spin_lock lock;
+        detail::work_queue items;
+        std::atomic<std::size_t> size{0};
+    };
+
+    enum class standby_mode : unsigned char {
+        watching,  // checks the heartbeats every millisecond; also the state of a pool without a standby thread
+        parked,    // a worker is idle and waits for events
+        in_reactor
+    };
+
+    state(pool& p, unsigned threads, bool polls)
+        : can_fence_others(detail::register_fence_of_others()), busy_poll(polls), tick(io), control(*this, p), standby(*this, p, threads) {
+        standby.owner = nullptr;
         for (unsigned i = 0; i < threads; ++i) workers.push_back(std::make_unique<worker>(*this, p, i));
         busy.store(threads, std::memory_order_relaxed);
         asleep.reserve(threads);
@@ -191,6 +220,23 @@ struct pool::state {
     /// Runs events though there is other work: `is_time` for that, or memory has changed. Gives what is urgent of what they bring.
     std::coroutine_handle<> look_in(worker& self, bool was_long, bool is_time) noexcept;
 
+    bool should_yield(worker& self) noexcept;
+
+    // ---- control work and the standby thread
+
+    void post_control(std::coroutine_handle<> work) noexcept;
+    bool has_control_work() const noexcept { return control.size.load(std::memory_order_relaxed) != 0; }
+    std::coroutine_handle<> take_control() noexcept;
+    std::uint32_t heartbeats() const noexcept;
+    void run_standby() noexcept;
+    /// Runs events and control work until a worker is back. `seen`: the heartbeats when the workers were found to be held.
+    void cover_for_workers(std::uint32_t seen) noexcept;
+    /// Makes the standby thread watch the heartbeats again.
+    void wake_standby() noexcept;
+    void interrupt_standby() noexcept {
+        if (standby_state.load(std::memory_order_seq_cst) == standby_mode::in_reactor) wake_standby();
+    }
+
     // ---- timers
 
     void arm(timer& t, time_point when);
@@ -241,7 +287,7 @@ struct pool::state {
 
     std::atomic<bool> baton{false};    // held by the worker that watches the reactor
     std::atomic<bool> waiting{false};  // it is asleep there
-    std::atomic<bool> standby{false};  // one of those asleep wakes up by itself and looks around
+    std::atomic<bool> napping{false};  // one of those asleep wakes up by itself and looks around
     std::atomic<std::uint64_t> events{0};
     std::atomic<bool> stopping{false};
     std::atomic<std::size_t> io_users{0};
@@ -255,6 +301,11 @@ struct pool::state {
 
     std::mutex random_mutex;
     random_source random{detail::entropy()};
+
+    control_queue control;
+    worker standby;  // not one of `workers`: its deque stays empty
+    bool has_standby = false;
+    alignas(64) std::atomic<standby_mode> standby_state{standby_mode::watching};
 };
 
 }  // namespace covey

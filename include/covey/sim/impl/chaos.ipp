@@ -123,6 +123,9 @@ COVEY_INLINE void fault_player::begin_fault(std::size_t i) {
         case fault_kind::pause:
             for (const host_index h : f.a) m_world.pause(h, f.lasts);
             break;
+        case fault_kind::busy:
+            for (const host_index h : f.a) m_world.hold_worker(h, f.lasts);
+            break;
         case fault_kind::slow:
             for (const host_index h : f.a) m_world.slow(h, std::chrono::microseconds(static_cast<std::int64_t>(f.amount * 1e6)));
             break;

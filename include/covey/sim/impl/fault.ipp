@@ -36,6 +36,7 @@ inline constexpr std::array<fault_form, static_cast<std::size_t>(fault_kind::cou
     {"crash_epoch", true, true, false, false}, {"crash_new", true, true, false, false},
     {"leave", true, true, false, false},       {"join", false, true, false, false},
     {"hostile", true, true, false, true},      {"mixed_digest", false, true, false, false},
+    {"busy", true, true, false, false},
 }};
 
 inline const fault_form& form_of(fault_kind kind) noexcept { return fault_forms[static_cast<std::size_t>(kind)]; }
@@ -167,7 +168,7 @@ public:
 
     fault_schedule draw() {
         std::vector<fault_kind> kinds;
-        for (unsigned k = 0; k < static_cast<unsigned>(fault_kind::count_); ++k) {
+        for (unsigned k = 0; k < static_cast<unsigned>(fault_kind::busy); ++k) {
             const auto kind = static_cast<fault_kind>(k);
             const bool on = m_random.chance(0.5);
             if (on && possible(kind)) kinds.push_back(kind);
@@ -177,6 +178,11 @@ public:
         const std::size_t most = std::max<std::size_t>(1, m_shape.faults_max);
         const std::size_t count = 1 + static_cast<std::size_t>(m_random.below(most));
         for (std::size_t i = 0; i < count; ++i) faults.push_back(one(kinds[static_cast<std::size_t>(m_random.below(kinds.size()))]));
+        // Drawn last, so that a seed gives the same other faults with and without them.
+        if (m_shape.max_busy_faults != 0 && possible(fault_kind::busy) && m_random.chance(0.5)) {
+            const std::uint64_t busy = 1 + m_random.below(m_shape.max_busy_faults);
+            for (std::uint64_t i = 0; i < busy && faults.size() < most; ++i) faults.push_back(one(fault_kind::busy));
+        }
         sort_by_time(faults);
         return faults;
     }
@@ -266,6 +272,7 @@ private:
                 break;
             case fault_kind::isolate:
             case fault_kind::pause:
+            case fault_kind::busy:
             case fault_kind::count_: f.a = {any()}; break;
         }
         return f;

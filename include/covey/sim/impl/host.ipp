@@ -198,14 +198,25 @@ COVEY_INLINE void host::set_drift(std::int64_t drift_ppm) { m_clock.set_drift(m_
 
 COVEY_INLINE time_point host::now() const noexcept { return m_clock.local(m_sim.now()); }
 
-COVEY_INLINE void host::post(std::coroutine_handle<> work) noexcept {
+COVEY_INLINE void host::post(std::coroutine_handle<> work) noexcept { post_at(m_sim.now() + post_step, work, true); }
+
+COVEY_INLINE void host::control_queue::post(std::coroutine_handle<> work) noexcept {
+    home.post_at(home.m_sim.now() + post_step, work, false);
+}
+
+COVEY_INLINE void host::hold_worker(duration span) noexcept {
+    if (m_on) m_held_until = std::max(m_held_until, after(m_sim.now(), span));
+}
+
+COVEY_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept {
     assert(m_sim.on_this_thread() && work);
     if (!m_on) return;
     event e;
     e.kind = event_kind::work;
     e.host = m_index;
     e.target = work.address();
-    m_sim.schedule(m_sim.now() + post_step, std::move(e));
+    e.needs_worker = needs_worker;
+    m_sim.schedule(when, std::move(e));
 }
 
 COVEY_INLINE void host::arm(timer& t, time_point when) {
@@ -344,7 +355,7 @@ COVEY_INLINE void host::switch_off() {
     if (!m_on) return;
     m_on = false;
     ++m_lives_lost;
-    m_paused_until = m_free_at = {};
+    m_paused_until = m_held_until = m_free_at = {};
     m_put_off_bytes = 0;
     // Everything that the process held is only collected here and destroyed at the end of the scope, when this host is
     // whole again: destructors of handlers and callbacks may come back.

@@ -76,6 +76,7 @@ COVEY_INLINE bool simulation::step() {
 /// When the next event, which is this host's, can be taken: after its pause, and in a slow process after those before it.
 COVEY_INLINE time_point simulation::admit(host& h) noexcept {
     time_point begin = std::max(m_now, h.m_paused_until);
+    if (m_queue.next().needs_worker && h.m_held_until > begin) return h.m_held_until;
     if (m_queue.next().put_off) return begin;
     begin = std::max(begin, h.m_free_at);
     if (h.m_service != duration{}) h.m_free_at = begin + h.m_service;
