@@ -152,6 +152,7 @@ private:
         context.deadline = outer.deadline;
         context.trace = outer.trace;
         context.turn = outer.turn;
+        context.ancestry = outer.ancestry;
         if (outer.job != 0) context.job = outer.job;
         co_return co_await detail::with_context(t, context);
     }

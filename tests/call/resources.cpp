@@ -1,8 +1,8 @@
 // What calls take of their peers.
 #include <call/support.hpp>
 
-#include <covey/call/detail/demands.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/covey.hpp>
 
 #include <catch2/catch.hpp>
@@ -67,8 +67,8 @@ mesh::member_info info_of(std::uint64_t id, std::uint16_t gpus) {
 }
 
 TEST_CASE("what a call asks of a peer is read once, and said in words", "[call][resources]") {
-    CHECK(covey::detail::demands_of({}) == nullptr);
-    const auto all = covey::detail::demands_of(
+    CHECK(covey::detail::request_of({}) == nullptr);
+    const auto all = covey::detail::request_of(
         {.gpus = 0.5, .cores = 2, .memory_mib = 100, .resources = "licences=2, seats", .where = "zone=a,disk!=slow"});
     REQUIRE(all != nullptr);
     CHECK(all->needs.text() == "0.5 gpus, 2 cores, 100 MiB of memory, 2 licences and 1 seats");
@@ -91,7 +91,7 @@ TEST_CASE("what a call asks of a peer is read once, and said in words", "[call][
 
     const auto refused = [](const call_options& options) {
         try {
-            static_cast<void>(covey::detail::demands_of(options));
+            static_cast<void>(covey::detail::request_of(options));
         } catch (const error& e) {
             return e.code() == errc::bad_argument;
         }
@@ -220,7 +220,7 @@ TEST_CASE("a call waits for a GPU whose process is about to come", "[call][resou
         std::vector<member> members(infos.begin(), infos.end());
         std::vector<const member*> all;
         for (const member& m : members) all.push_back(&m);
-        return detail::demands_of(options)->may_come(all);
+        return detail::request_of(options)->may_come(all);
     };
     mesh::member_info with_processes = info_of(1, 0);
     with_processes.memory_mib = 100;

@@ -1,7 +1,7 @@
 // Trees of calls over whole peers, some of which die: the root gets one completion of each call.
 //
 // COVEY_SIM_SEED=17 runs one seed, COVEY_SIM_SEEDS=500 so many.
-#include <covey/call/detail/demands.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/peer.hpp>

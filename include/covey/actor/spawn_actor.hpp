@@ -5,7 +5,7 @@
 #include <covey/actor/actor_options.hpp>
 #include <covey/actor/detail/actor_maker.hpp>
 #include <covey/actor/detail/tenure.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
 
@@ -107,7 +107,8 @@ task<actor<T>> spawn_any(const actor_options& options, std::tuple<Args...> args)
     if (ends_with_its_peer(options) && asks_for_something(where)) {
         // Now, for what the options show may be gone when this is awaited.
         const auto call = [&](auto&... each) {
-            return start_remote<awaited_call>(where, fn<make_actor_there<T, Args...>>, options.mailbox, std::move(each)...);
+            return start_fitting<awaited_call>(where, spread_request_of(where), fn<make_actor_there<T, Args...>>, options.mailbox,
+                                               std::move(each)...);
         };
         return std::apply(call, args);
     }

@@ -1,13 +1,14 @@
 // map(inputs, f): the same function for many inputs, on all peers.
 #pragma once
 
-#include <covey/call/detail/demands_ptr.hpp>
 #include <covey/call/detail/input_queue.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
+#include <covey/task/on.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
 
@@ -43,8 +44,8 @@ private:
 
 /// Options of a map: `map(files, f, {.in_flight = 64, .retries = 2})`.
 struct map_options {
-    /// Calls at the same time, most of which wait here for a peer that has a thread for them; 0: 16 for each thread of the members, at least 64 and at
-    /// most 1024; one for each if there is a deadline; if they take resources, as many as can run at a time.
+    /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
+    /// and 1024, but at least two each; with a deadline, one each.
     std::size_t in_flight = 0;
     /// How often an input is tried again when a peer or a link was lost, or after another error of `retry_on`. A map is for many inputs on
     /// many peers, one of which may well be lost; the function may then run more than once for an input. 0: such a loss ends the map.
@@ -111,11 +112,12 @@ public:
         if (options.show_progress) m_bar.emplace(progress_options{.label = options.progress_label, .total = known_size(inputs)});
     }
 
-    void count(bool succeeded) {
+    void show(bool succeeded) {
         if (m_bar && succeeded) m_bar->add();
         if (m_bar && !succeeded) m_bar->add_failed();
-        m_options.finished(m_done);
     }
+    /// Runs user code.
+    void report() { m_options.finished(m_done); }
 
 private:
     const map_options& m_options;
@@ -123,51 +125,105 @@ private:
     std::optional<progress_bar> m_bar;
 };
 
-/// One of the coroutines that share the inputs: takes the next one until there is none. `keeps_errors`: what a call throws is its outcome.
-/// `take(place, result<R>)` is called by several at a time.
-template <bool keeps_errors, class R, class Range, class F, class Take>
-task<void> map_lane(input_queue<Range>& inputs, const F& f, const map_options& options, map_progress& progress, Take& take) {
-    const task_context& here = co_await get_context();
-    const call_options call = options.for_each();
-    while (auto one = inputs.next()) {
-        result<R> ended;
-        try {
-            if constexpr (std::is_void_v<R>) {
-                co_await start_remote<awaited_call, F>(call, f, std::move(one->second));
-                ended = std::monostate{};
-            } else {
-                ended = co_await start_remote<awaited_call, F>(call, f, std::move(one->second));
-            }
-        } catch (...) {
-            // Asked to stop are all of them, so that is no outcome of this input.
-            if (!keeps_errors || here.stop.stop_requested()) throw;
-            ended = std::current_exception();
-        }
-        const bool succeeded = ended.has_value();
-        take(one->first, std::move(ended));
-        progress.count(succeeded);
-    }
-}
+/// A range whose elements can be read and passed to calls as control work, because that runs no user code: an array or a range of integers.
+template <class Range>
+concept plain_inputs = !is_stream<input_of<Range>> && requires(Range& r) { std::size(r); } && (requires(Range& r) {
+    std::data(r);
+} || (std::ranges::borrowed_range<Range> && std::is_integral_v<std::ranges::range_reference_t<Range>>));
 
-/// `inputs_known`: how many there are, if that is known.
+/// What a map does with each result.
+enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
+
+/// One running map. Its lanes are coroutines that each make one call after another. With plain inputs they are control work, so they keep
+/// the mesh busy while calls hold this peer's workers; results for which user code must run then wait in a buffer.
+/// `keeps_errors`: what a call throws is its result. `take(index, result<R>)` may be called concurrently.
 template <bool keeps_errors, class R, class Range, class F, class Take>
-task<void> map_each(Range all, std::size_t inputs_known, F f, map_options options, Take take) {
-    const call_service& service = calls_of(co_await get_context());
-    map_progress progress(options, all);
-    input_queue<Range> inputs(std::move(all));
-    std::vector<task<void>> lanes;
-    for (std::size_t i = options.lanes(service, inputs_known); i > 0; --i) {
-        lanes.push_back(map_lane<keeps_errors, R>(inputs, f, options, progress, take));
+class map_run {
+public:
+    map_run(Range& inputs, const F& f, const map_options& options, Take& take)
+        : m_progress(options, inputs), m_inputs(std::move(inputs)), m_f(f), m_options(options.for_each()), m_take(take) {}
+
+    task<void> run_lanes(std::size_t count) {
+        std::vector<task<void>> lanes;
+        for (; count > 0; --count) lanes.push_back(run_lane());
+        co_await when_all(std::move(lanes));
+        if (m_buffer) m_buffer->close();
     }
-    co_await when_all(std::move(lanes));
+
+    /// Makes the lanes buffer their results, and returns the task that delivers them.
+    task<void> buffer_results(std::size_t capacity) {
+        m_buffer.emplace(capacity);
+        return deliver_buffered();
+    }
+
+private:
+    using indexed_result = std::pair<std::size_t, result<R>>;
+
+    task<void> run_lane() {
+        const task_context& here = co_await get_context();
+        while (auto one = m_inputs.next()) {
+            result<R> ended;
+            try {
+                if constexpr (std::is_void_v<R>) {
+                    co_await start_remote<awaited_call, F>(m_options, m_f, std::move(one->second));
+                    ended = std::monostate{};
+                } else {
+                    ended = co_await start_remote<awaited_call, F>(m_options, m_f, std::move(one->second));
+                }
+            } catch (...) {
+                // A stop request is for the whole map, not a result of this input.
+                if (!keeps_errors || here.stop.stop_requested()) throw;
+                ended = std::current_exception();
+            }
+            m_progress.show(ended.has_value());
+            if (m_buffer) {
+                auto buffered = std::make_unique<indexed_result>(one->first, std::move(ended));
+                co_await m_buffer->send(std::move(buffered));
+            } else {
+                deliver(one->first, ended);
+            }
+        }
+    }
+    task<void> deliver_buffered() {
+        while (const auto one = co_await m_buffer->receive()) deliver((*one)->first, (*one)->second);
+    }
+    void deliver(std::size_t index, result<R>& ended) {
+        m_take(index, std::move(ended));
+        m_progress.report();
+    }
+
+    map_progress m_progress;
+    input_queue<Range> m_inputs;
+    const F& m_f;
+    const call_options m_options;
+    Take& m_take;
+    std::optional<channel<std::unique_ptr<indexed_result>>> m_buffer;
+};
+
+template <bool keeps_errors, class R, class Range, class F, class Take>
+task<void> map_each(Range all, map_sink sink, F f, map_options options, Take take) {
+    call_service& service = calls_of(co_await get_context());
+    std::size_t inputs = SIZE_MAX;
+    if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
+    const std::size_t lanes = options.lanes(service, inputs);
+    map_run<keeps_errors, R, Range, F, Take> run(all, f, options, take);
+    task<void> calling = run.run_lanes(lanes);
+    if (plain_inputs<Range>) calling = starts_on(*service.services().control_context().scheduler, std::move(calling));
+    if (!plain_inputs<Range> || (sink != map_sink::runs_user_code && !options.progress)) {
+        co_await std::move(calling);
+        co_return;
+    }
+    constexpr std::size_t max_buffered = 65536;
+    constexpr bool is_small = std::is_trivially_copyable_v<value_or_monostate<R>> && sizeof(value_or_monostate<R>) <= 64;
+    task<void> delivering = run.buffer_results(is_small || sink == map_sink::stores ? std::min(inputs, max_buffered) : 0);
+    co_await when_all(std::move(calling), std::move(delivering));
 }
 
 template <bool keeps_errors, class R, class Input, class F>
 task<std::vector<result<R>>> map_all(std::vector<Input> inputs, F f, map_options options) {
     std::vector<result<R>> results(inputs.size());
-    const std::size_t n = inputs.size();
     const auto keep = [&results](std::size_t i, result<R> ended) { results[i] = std::move(ended); };
-    co_await map_each<keeps_errors, R>(std::move(inputs), n, std::move(f), options, keep);
+    co_await map_each<keeps_errors, R>(std::move(inputs), map_sink::stores, std::move(f), options, keep);
     co_return results;
 }
 
@@ -189,6 +245,8 @@ struct lasting_options {
     lasting_options& operator=(const lasting_options&) = delete;
 
     const std::vector<peer_id> any_of;
+    const std::string resources;
+    const std::string where;
     const call_options call;
 };
 
@@ -271,10 +329,12 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
     detail::map_progress progress(options, inputs);
     const auto all = std::make_shared<shared>(std::move(inputs), std::move(f), options, lanes);
     std::vector<future<void>> workers;
-    for (std::size_t i = 0; i < lanes; ++i) workers.push_back(detail::begin_beside(service, context, shared::work(all)));
+    for (std::size_t i = 0; i < lanes; ++i)
+        workers.push_back(detail::begin_beside(service, context, shared::work(all), detail::plain_inputs<Range>));
     while (std::optional<typename shared::item> one = co_await all->out.receive()) {
         std::pair<std::size_t, detail::value_or_monostate<value>> each(one->first, std::move(one->second).value());
-        progress.count(true);
+        progress.show(true);
+        progress.report();
         co_yield covey::moved(each);
     }
     if (all->is_stopped.load(std::memory_order_acquire)) throw stopped{};

@@ -45,7 +45,7 @@ std::vector<peer_id> ids_of(const Range& peers) {
 
 /// One of the coroutines that share the peers: takes the next one until there is none.
 template <class Way, class F, class Values>
-task<void> fan_out_worker(call_options options, const demands* what, const function_entry& entry, const boxed<F>& f,
+task<void> fan_out_worker(call_options options, const resource_request* what, const function_entry& entry, const boxed<F>& f,
                           const Values& arguments, std::vector<peer_result<typename Way::result>>& results,
                           std::atomic<std::size_t>& next) {
     const task_context& here = co_await get_context();
@@ -73,7 +73,7 @@ task<void> fan_out_worker(call_options options, const demands* what, const funct
 
 /// `peers`: none given means all members of this program.
 template <class Way, class F, class Values>
-task<std::vector<peer_result<typename Way::result>>> fan_out(call_options options, demands_ptr what,
+task<std::vector<peer_result<typename Way::result>>> fan_out(call_options options, request_ptr what,
                                                              std::optional<std::vector<peer_id>> peers, const function_entry& entry,
                                                              boxed<F> f, Values arguments) {
     const task_context& context = co_await get_context();
@@ -101,7 +101,7 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
     static_assert(!signature::gives_stream, "covey: a function that returns a stream is called on one peer at a time: use remote()");
     using values = typename signature::values;
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
-    demands_ptr what = demands_of(options);
+    request_ptr what = request_of(options);
     options.any_of = {};  // what these show may be gone when the calls begin
     options.resources = options.where = {};
     return fan_out<Way<signature>, typename target::kept, values>(options, std::move(what), std::move(peers), target::entry(f),

@@ -5,9 +5,9 @@
 #include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/call_target.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/remote_stream.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/detail/typed_call.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/service.hpp>
@@ -33,9 +33,9 @@ struct awaited_call {
     static constexpr bool outlives_arguments = false;
 };
 
-/// A call that may be made again. `what`: see demands_of. `Arguments`: see call_of.
+/// A call that may be made again. `what`: see request_of. `Arguments`: see call_of.
 template <class Way, class F, class Arguments>
-task<typename Way::result> remote_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
+task<typename Way::result> remote_call(call_options options, request_ptr what, const function_entry& entry, boxed<F> f,
                                        Arguments arguments) {
     call_of<typename Way::signature, F, Arguments> call(f.value, arguments, Way::gives_result);
     co_await make_attempts(options, what.get(), entry, call);
@@ -44,7 +44,7 @@ task<typename Way::result> remote_call(call_options options, demands_ptr what, c
 
 /// The stream is written beside the call: whichever ends first, or fails, ends the other.
 template <class Signature, class F>
-task<typename Signature::result> argument_stream_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
+task<typename Signature::result> argument_stream_call(call_options options, request_ptr what, const function_entry& entry, boxed<F> f,
                                                       typename Signature::values arguments) {
     single_start call(co_await get_context(), options, what.get(), entry, locality_of(arguments));
     auto& written = std::get<Signature::stream_place()>(arguments);
@@ -78,11 +78,10 @@ task<typename Signature::result> argument_stream_call(call_options options, dema
 }
 
 template <template <class> class Way, class F, class... Args>
-auto start_fitting(call_options options, const F& f, Args&&... args) {
+auto start_fitting(call_options options, request_ptr what, const F& f, Args&&... args) {
     using target = call_target<F, Args...>;
     using signature = typename target::signature;
     using values = typename signature::values;
-    demands_ptr what = demands_of(options);
     options.any_of = {};  // what these show may be gone when the call begins
     options.resources = options.where = {};
     const auto kept = [&]() -> values {
@@ -114,7 +113,7 @@ auto start_remote(call_options options, const F& f, Args&&... args) {
     static_assert(signature::arity != sizeof...(Args) || signature::template accepts<Args&&...>,
                   "covey: an argument of remote() does not convert to the parameter type of the function");
     if constexpr (signature::template accepts<Args&&...>) {
-        return start_fitting<Way, F>(options, f, std::forward<Args>(args)...);
+        return start_fitting<Way, F>(options, request_of(options), f, std::forward<Args>(args)...);
     } else {
         return task<typename signature::result>();  // so that the compiler says no more than that
     }
@@ -179,6 +178,5 @@ auto remote_stream(F&& f, Args&&... args) {
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
-#include <covey/call/impl/place_search.ipp>
 #include <covey/call/impl/remote.ipp>
 #endif

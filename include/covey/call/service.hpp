@@ -29,14 +29,18 @@ struct function_entry;
 struct span_list;
 namespace detail {
 struct call_records;
-struct demands;
-class offers;
+struct resource_request;
+class call_scheduler;
 class once_numbers;
 }  // namespace detail
 namespace mesh {
 class member;
 struct view;
 }  // namespace mesh
+namespace detail {
+/// Returns the address of the host whose members store most of these bytes; null if none of them is a member.
+const endpoint* most_of(const locality& near, const mesh::view& members);
+}  // namespace detail
 namespace net {
 class link;
 class link_table;
@@ -151,8 +155,8 @@ public:
     /// Another task that nobody awaits, and that throws nothing. It too counts as one that is served.
     void run_detached(task<void> t, const task_context& context);
 
-    /// Where calls without a target wait for a peer that has time for them.
-    detail::offers& offers() noexcept;
+    /// Returns the scheduler of calls without a target, which a peer installs when it starts.
+    detail::call_scheduler& call_scheduler() noexcept;
     /// What the calls of this peer, and of others here, wait for; the longest wait first.
     std::vector<waiting_calls> waiting() const;
     /// What other rooms wait for, so that `waiting()` has it too: said as long as this lives.
@@ -180,21 +184,23 @@ public:
     /// `what`: only those that suit (null: all); of peers that it names, whatever program they run, the first if none is a member, which connect()
     /// refuses. Throws errc::no_such_resources if there are some, and none suits.
     /// `near`: what the call will read. It goes to the machine that has most of that, unless only others have a thread that is free.
-    peer_id choose(std::span<const peer_id> failed, const detail::demands* what = nullptr, const detail::locality& near = {}) {
+    peer_id choose(std::span<const peer_id> failed, const detail::resource_request* what = nullptr, const detail::locality& near = {}) {
         return choose_for(nullptr, failed, what, near);
     }
     /// `function`: for what it throws; null: something that is called.
-    peer_id choose_for(const function_entry* function, std::span<const peer_id> failed, const detail::demands* what,
+    peer_id choose_for(const function_entry* function, std::span<const peer_id> failed, const detail::resource_request* what,
                        const detail::locality& near);
+    /// Returns true if the member is one of `among` or, if that is empty, serves this program.
+    static bool is_in_reach(const mesh::member& m, std::span<const peer_id> among);
     /// All that run this program.
     std::vector<peer_id> in_reach() const;
     /// Those of them that are there for everything, and not for their GPUs only; if there are none, all.
     std::vector<peer_id> for_everything() const;
-    /// Whether a call should wait although nobody suits it now; see demands::may_come.
-    bool should_wait_for(const detail::demands& what) const;
+    /// Whether a call should wait although nobody suits it now; see resource_request::may_come.
+    bool should_wait_for(const detail::resource_request& what) const;
     /// How many calls that take so much can run at a time, at least 1; 0: they take nothing. @{
     std::size_t places_for(const call_options& options) const;
-    std::size_t places_for(const detail::demands& what) const;
+    std::size_t places_for(const detail::resource_request& what) const;
     /// @}
     /// Threads of all members that `choose` would consider.
     std::size_t threads_in_reach(std::span<const peer_id> among = {}) const;
@@ -221,7 +227,6 @@ private:
     /// How long to wait for the news that it is there: some seconds from when it was called first. Past: it is known.
     time_point news_of(peer_id peer);
 
-    static bool is_in_reach(const mesh::member& m, std::span<const peer_id> among);
     /// In words; empty: it is a member, or was none.
     std::string how_it_went(peer_id peer) const;
     /// How many calls of ours run on a peer.

@@ -20,9 +20,11 @@ struct begun_call : awaited_call<Signature> {
 
 /// Runs `t` beside `caller`, with its deadline and trace, until it has ended or the future is destroyed. The caller may end before: nothing
 /// of its context is used, and the end of the peer waits for t.
+/// `as_control`: t runs no user code, and begins even if the caller then holds the last worker.
 template <class T>
-future<T> begin_beside(call_service& service, const task_context& caller, task<T> t) {
-    task_context context = service.root_context();
+future<T> begin_beside(call_service& service, const task_context& caller, task<T> t, bool as_control) {
+    task_context context = as_control ? service.services().control_context() : service.root_context();
+    context.ancestry = caller.ancestry;
     context.deadline = caller.deadline;
     context.job = caller.job;
     if (caller.trace != nullptr) t = traced(std::move(t), *caller.trace);
@@ -43,7 +45,8 @@ auto spawn(call_options options, F&& f, Args&&... args) {
     static_assert(!detail::is_stream<decltype(call)>, "covey: spawn() cannot call a function that returns a stream: use remote_stream()");
     const task_context* const running = detail::running_context();
     const task_context caller = running != nullptr ? *running : task_context{};
-    return detail::begin_beside(detail::calls_of(caller), caller, std::move(call));
+    constexpr bool writes_stream = detail::call_target<std::decay_t<F>, Args...>::signature::reads_stream;
+    return detail::begin_beside(detail::calls_of(caller), caller, std::move(call), !writes_stream);
 }
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>

@@ -39,7 +39,7 @@ enum class errc {
     out_of_memory,       ///< no room is left for an object of this size
     object_lost,         ///< no live peer has this object any more
     actor_lost,          ///< this actor has ended, or its peer is gone
-    deadlock_suspected,  ///< an actor is called by what it waits for itself
+    deadlock_suspected,  ///< a call waits for an actor or for resources that are waiting for it
     name_taken,          ///< another actor has this name
     no_such_resources,   ///< no member has what a call needs, or all together have too little of it
 };

@@ -1,7 +1,7 @@
 // The processes that a peer has for its GPUs: at the peer what starts and ends them, and in each of them what it was told. See gpu/README.md.
 #pragma once
 
-#include <covey/call/detail/demands.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/core/detail/child_process.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>

@@ -32,7 +32,7 @@ auto remote_object(call_options options, const F& f, Args&&... args) {
         if (options.idempotent) {
             values kept(std::forward<Args>(args)...);
             auto how = detail::call_recipe<putting, typename putting::handle::value_type, values>::of(putting(call::callable(f), false),
-                                                                                                      kept, options.priority);
+                                                                                                      kept, options);
             const putting run(call::callable(f), how != nullptr);
             const auto start = [&](auto&... each) { return detail::start_remote<detail::awaited_call>(options, run, std::move(each)...); };
             return detail::remember(std::apply(start, kept), std::move(how));

@@ -53,7 +53,7 @@ private:
         stream<std::uint64_t> held;  // as long as it is there
     };
     friend task<gang> make_gang(std::size_t n, gang_options options);
-    static task<gang> make(std::size_t n, gang_layout layout, duration limit, detail::demands_ptr what);
+    static task<gang> make(std::size_t n, gang_layout layout, duration limit, detail::request_ptr what);
 
     std::vector<seat> m_places;
 };

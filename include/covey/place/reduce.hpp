@@ -17,7 +17,7 @@ template <class Range, class F = detail::overloaded_name>
 task<void> for_each(Range inputs, F f, map_options options = {}) {
     using value = remote_result<F, detail::input_of<Range>>;
     const auto drop = [](std::size_t, const result<value>&) {};
-    return detail::map_each<false, value>(std::move(inputs), SIZE_MAX, std::move(f), options, drop);
+    return detail::map_each<false, value>(std::move(inputs), detail::map_sink::drops, std::move(f), options, drop);
 }
 
 /// `std::size_t words = co_await map_reduce(files, fn<count>, std::size_t{0}, add)`: calls f with each input, on any peer, and combines what it gives
@@ -36,7 +36,7 @@ task<T> map_reduce(Range inputs, F f, T initial, Combine combine, map_options op
             initial = combine(std::move(initial), std::move(*one));
         }
     };
-    co_await detail::map_each<false, value>(std::move(inputs), SIZE_MAX, std::move(f), options, add);
+    co_await detail::map_each<false, value>(std::move(inputs), detail::map_sink::runs_user_code, std::move(f), options, add);
     co_return initial;
 }
 

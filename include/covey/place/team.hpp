@@ -228,7 +228,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
     /// At the peer that has called run_team.
     template <auto F>
-    static task<R> lead(team_options options, demands_ptr what, arguments args) {
+    static task<R> lead(team_options options, request_ptr what, arguments args) {
         team_leader leader(calls_of(co_await get_context()), options, std::move(what));
         for (;;) {
             const team_epoch epoch = co_await leader.next_epoch();
@@ -266,7 +266,7 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
-    detail::demands_ptr what = detail::demands_of_team(options);
+    detail::request_ptr what = detail::request_of_team(options);
     return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
 }
 

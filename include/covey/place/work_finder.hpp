@@ -12,6 +12,15 @@
 
 namespace covey::place {
 
+/// The reply to a steal request.
+struct answer {
+    std::uint32_t given = 0;  ///< calls that were sent before this reply
+    bool stands = false;      ///< the thief will be notified when there are calls
+    peer_id lead{};           ///< a peer that had calls recently, if any is known
+    std::uint64_t job = 0;    ///< of the first call
+    bool has_more = false;    ///< further calls are queued
+};
+
 /// The part of one peer. See place/README.md. Lists are bounded by log n or by the constants here. Not thread-safe.
 class work_finder {
 public:
@@ -76,6 +85,13 @@ public:
     /// @}
     /// How many calls to ask for.
     std::uint32_t appetite() const noexcept { return m_appetite; }
+    /// Returns the next member in round-robin order, or none if there is no other.
+    std::optional<peer_id> next_in_turn() noexcept {
+        if (m_others.empty()) return std::nullopt;
+        return m_others[m_turn++ % m_others.size()].id;
+    }
+    /// Returns the number of peers given to set_others().
+    std::size_t other_count() const noexcept { return m_others.size(); }
     static constexpr std::uint32_t appetite_max = 256;  ///< it asks for no more at a time, unless it has more threads
     /// Whom to ask next. None: whoever has work again will say so.
     std::optional<peer_id> next(std::uint64_t random);
@@ -119,6 +135,7 @@ private:
     const peer_id m_self;
     std::uint32_t m_threads;
     std::uint32_t m_appetite;
+    std::uint64_t m_turn = m_self.value;
     std::vector<other> m_others;
     std::vector<peer_id> m_lifelines;
 

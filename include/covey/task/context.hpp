@@ -15,6 +15,25 @@ class peer;
 struct actor_turn;
 struct trace_context;
 
+namespace detail {
+
+/// Links a coroutine to the remote calls that it is part of. These are ids, not pointers, so a copy may outlive the calls. 0: none.
+struct call_ancestry {
+    static constexpr std::uint64_t max_holder = (std::uint64_t{1} << 40) - 1;
+    static constexpr std::uint32_t max_ticket = (std::uint32_t{1} << 24) - 1;
+
+    std::uint64_t bits = 0;
+
+    /// The resources of the nearest enclosing call that holds any, on whichever peer.
+    std::uint64_t holder() const noexcept { return bits & max_holder; }
+    void set_holder(std::uint64_t id) noexcept { bits = (bits & ~max_holder) | (id & max_holder); }
+    /// The admission ticket of the enclosing call on this peer.
+    std::uint32_t ticket() const noexcept { return static_cast<std::uint32_t>(bits >> 40); }
+    void set_ticket(std::uint32_t number) noexcept { bits = holder() | (std::uint64_t{number} << 40); }
+};
+
+}  // namespace detail
+
 /// The circumstances a coroutine runs under. Promises hold a pointer to one; whoever changes something for its children
 /// (when_all, timeout, scope, the root) owns a copy that outlives them.
 struct task_context {
@@ -25,6 +44,7 @@ struct task_context {
     const trace_context* trace = nullptr;   ///< opaque here: the span that calls from here are within; null: none
     const actor_turn* turn = nullptr;       ///< opaque here: the turn of an actor that this is a part of; null: none
     std::uint64_t job = 0;                  ///< opaque here: whose work this is, where several share the mesh
+    detail::call_ancestry ancestry{};       ///< opaque here: the remote calls that this is part of
 
     /// Tells this thread that it runs under this context now. Awaiters that may resume on another thread or under
     /// another context than they suspended on call it when they resume.

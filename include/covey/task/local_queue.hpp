@@ -83,6 +83,8 @@ struct local_queue {
     virtual bool take_back([[maybe_unused]] std::coroutine_handle<> parent) noexcept { return false; }
     /// See should_yield_before_long_work().
     virtual bool should_yield() noexcept { return false; }
+    /// See run_control_work_first().
+    virtual void run_control_work() noexcept {}
 
 protected:
     local_queue() = default;
@@ -94,6 +96,11 @@ protected:
 inline bool should_yield_before_long_work() noexcept {
     local_queue* const queue = this_thread_state().queue;
     return queue != nullptr && queue->should_yield();
+}
+
+/// Runs queued control work now, so that it need not wait for the standby thread if this worker is then held. Hold no lock.
+inline void run_control_work_first() noexcept {
+    if (local_queue* const queue = this_thread_state().queue) queue->run_control_work();
 }
 
 /// Returns true on a pool's standby thread.

@@ -48,6 +48,10 @@ inline constexpr std::uint8_t call_takes = 128;
 inline constexpr std::uint8_t call_was_offered = 1;
 /// The same: it is not a part of its caller's own job. The job stands behind the trace context, if there is one (8 bytes).
 inline constexpr std::uint8_t call_of_job = 2;
+/// The same: an enclosing call holds resources, whose id follows the job (8 bytes). Sent only between peers of the same program.
+inline constexpr std::uint8_t call_nested = 4;
+/// The same: the time left does not fit into `deadline_us` (71 minutes), and follows that id in nanoseconds (8 bytes).
+inline constexpr std::uint8_t call_long_deadline = 8;
 
 /// Flag of an item and of credit: of the stream that is an argument of the call, from the caller to the function. Of a part: of the
 /// call's arguments, not of the reply.
@@ -82,7 +86,8 @@ inline frame_header load_frame_header(const std::byte* from) noexcept {
 
 /// Why a header cannot be right, or nullptr. Checked before a single byte of the body is waited for.
 inline const char* fault(const frame_header& h, std::uint32_t body_bytes_max) noexcept {
-    if (h.reserved != 0 || (h.further & ~(h.kind == frame_kind::call ? call_was_offered | call_of_job : 0)) != 0)
+    if (h.reserved != 0 ||
+        (h.further & ~(h.kind == frame_kind::call ? call_was_offered | call_of_job | call_nested | call_long_deadline : 0)) != 0)
         return "reserved bits are set";
     if (h.kind < frame_kind::hello || h.kind > frame_kind::part) return "unknown kind of frame";
     if (h.size > body_bytes_max) return "body over the limit";

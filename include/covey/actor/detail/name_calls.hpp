@@ -4,7 +4,7 @@
 #include <covey/actor/detail/name_keeper.hpp>
 #include <covey/actor/detail/tenure.hpp>
 #include <covey/call/context.hpp>
-#include <covey/call/detail/place_search.hpp>
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -33,6 +33,6 @@ task<void> end_held(std::string name);
 task<std::vector<std::string>> need_names(std::vector<std::string> all);
 
 /// Room for an actor on `target`, or on any peer but one (empty: on any). `limit`: zero: none. Throws as find_place.
-task<held_place> find_place_for(const actor_needs& needs, peer_id target, peer_id but, duration limit);
+task<held_place> find_place_for(const resource_request& request, peer_id target, peer_id but, duration limit);
 
 }  // namespace covey::detail

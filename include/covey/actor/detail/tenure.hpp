@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/actor_options.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/id.hpp>
@@ -32,18 +33,6 @@ struct tenure {
     }
 };
 
-/// What an actor takes of its peer, as call_options have it.
-struct actor_needs {
-    double gpus = 0;
-    double cores = 0;
-    std::uint32_t memory_mib = 0;
-    std::string resources;
-    std::string where;
-
-    /// It must outlive them.
-    call_options as_options() const noexcept;
-};
-
 /// How an actor is made, and made again.
 struct actor_plan {
     std::string maker;      ///< see actor_maker
@@ -58,7 +47,7 @@ struct actor_plan {
     split_policy on_split = split_policy::keep_running;
     bool has_given_name = false;  ///< and so lives until it is stopped
     bool fails_on_exception = false;
-    actor_needs needs;
+    resource_request request;
 
     /// At a peer that sees so many of its program, and at least half of the mesh or not.
     bool may_run(std::size_t members, bool sees_half) const noexcept {

@@ -78,7 +78,9 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     const std::shared_ptr<named_actor> to = names::of(calls)->find_here(m_extra->name);
     if (to == nullptr) throw refusal(errc::actor_lost, concat({"the actor \"", m_extra->name, "\" is not at this peer"}), calls.self());
     task_context context = calls.root_context();
-    context.job = (co_await get_context()).job;
+    const task_context& of_caller = co_await get_context();
+    context.job = of_caller.job;
+    context.ancestry = of_caller.ancestry;
     const actor_turn outer = before();
     context.turn = &outer;
     task<method_outcome> running = to->deliver(caller, m_extra->number, type, kind, method);

@@ -4,7 +4,7 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
-#include <covey/call/detail/place_search.hpp>
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -19,17 +19,14 @@
 
 namespace covey::detail {
 
-COVEY_INLINE task<held_place> find_place_for(const actor_needs& needs, peer_id target, peer_id but, duration limit) {
+COVEY_INLINE task<held_place> find_place_for(const resource_request& request, peer_id target, peer_id but, duration limit) {
     call_service& calls = calls_of(co_await get_context());
-    call_options options = needs.as_options();
-    std::vector<peer_id> among;
-    if (target) among.push_back(target);
-    if (but) among = needs.gpus != 0 ? calls.in_reach() : calls.for_everything();
-    std::erase(among, but);
-    options.any_of = among;
-    const demands_ptr what = demands_of(options);
+    resource_request what = request;
+    if (target) what.among.assign(1, target);
+    if (but) what.among = what.needs.gpus != 0 ? calls.in_reach() : calls.for_everything();
+    std::erase(what.among, but);
     const call_terms terms{.deadline = limit != duration::zero() ? after(calls.env().now(), limit) : never, .priority = priority::high};
-    co_return co_await find_place(calls, *what, expose<hold_name>::entry, terms);
+    co_return co_await calls.call_scheduler().reserve(what, expose<hold_name>::entry, terms);
 }
 
 COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string name) {
@@ -170,11 +167,11 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
             const peer_id but = last.vacant != name_record::vacancy::none ? last.held.holder : peer_id{};
             std::optional<held_place> place;
             try {
-                place = co_await find_place_for(last.plan.needs, {}, but, but ? std::chrono::seconds(5) : std::chrono::seconds(30));
+                place = co_await find_place_for(last.plan.request, {}, but, but ? std::chrono::seconds(5) : std::chrono::seconds(30));
             } catch (const error& e) {
                 if (!but || !error_set(errc::no_such_resources, errc::timed_out).contains(e.code())) throw;
             }
-            if (!place) place = co_await find_place_for(last.plan.needs, {}, {}, std::chrono::seconds(30));
+            if (!place) place = co_await find_place_for(last.plan.request, {}, {}, std::chrono::seconds(30));
             call_options there = on(place->where, {.deadline = std::chrono::seconds(10)});
             there.reservation = place->number.reservation;
             co_await remote(there, fn<take_over_name>, last, found.term);

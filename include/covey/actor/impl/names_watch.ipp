@@ -39,7 +39,7 @@ COVEY_INLINE void names::maintain(call_service& calls) {
         for (orphan& each : m_keeper.due(m_here, now())) {
             const name_record& last = each.last;
             if (!last.plan.may_run(m_members.size(), m_sees_half)) continue;
-            if (asks_for_something(last.plan.needs.as_options())) {
+            if (!last.plan.request.empty()) {
                 time_point& until = m_placing[last.name];
                 if (until > now()) continue;
                 until = never;

@@ -3,7 +3,7 @@
 #include <covey/actor/detail/names.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/actor/spawn_actor.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
@@ -41,8 +41,8 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     if (!plan.voters.empty()) check_lease("of an actor", plan.voters, {});
     plan.has_given_name = !name.empty();
     plan.fails_on_exception = options.fails_on_exception;
-    copy_needs(options, plan.needs);
-    if (asks_for_something(plan.needs.as_options()) && options.rests_after != duration::zero())
+    if (const request_ptr request = spread_request_of(place_of(options)); request != nullptr) plan.request = *request;
+    if (!plan.request.empty() && options.rests_after != duration::zero())
         refuse("an actor that holds resources cannot be passivated; remove `rests_after`");
     return plan;
 }
@@ -65,14 +65,14 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
     if (name.empty()) name = concat({"~", to_string(calls.self()), "/", calls.env().random()});
     call_options where;
     std::optional<held_place> place;
-    if (!asks_for_something(plan.needs.as_options())) {
+    if (plan.request.empty()) {
         where.target = target ? target : calls.choose({});
     } else if (plan.has_given_name) {
         // What it takes may be in use by the very actor that has the name.
-        auto first = co_await when_any(find_place_for(plan.needs, target, {}, {}), throw_when_taken(all, name));
+        auto first = co_await when_any(find_place_for(plan.request, target, {}, {}), throw_when_taken(all, name));
         place = std::get<0>(std::move(first));
     } else {
-        place = co_await find_place_for(plan.needs, target, {}, {});
+        place = co_await find_place_for(plan.request, target, {}, {});
     }
     if (place) {
         where.target = place->where;

@@ -1,17 +1,10 @@
 #pragma once
 
 #include <covey/actor/detail/tenure.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
 
 #include <algorithm>
 
 namespace covey::detail {
-
-COVEY_INLINE call_options actor_needs::as_options() const noexcept {
-    call_options all;
-    copy_needs(*this, all);
-    return all;
-}
 
 COVEY_INLINE std::vector<peer_id> keepers_of(std::string_view name, std::span<const peer_id> members, std::size_t most) {
     const std::uint64_t seed = fnv1a(name);

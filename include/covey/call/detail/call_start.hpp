@@ -15,10 +15,37 @@
 namespace covey::detail {
 
 class function_run;
+class pending_call;
+class resource_ledger;
 struct held_place;
 
 /// The calls of the peer that a coroutine runs on. Throws errc::no_peer.
 call_service& calls_of(const task_context& context);
+
+/// Lends the cores of the enclosing call, if it holds any on this peer, for as long as this lives.
+class core_loan {
+public:
+    core_loan(call_service& service, const task_context& caller, const function_entry& child) noexcept {
+        if (caller.ancestry.holder() != 0) [[unlikely]]
+            begin(service, caller.ancestry.holder(), child);
+    }
+    core_loan(const core_loan&) = delete;
+    core_loan& operator=(const core_loan&) = delete;
+    ~core_loan() {
+        if (m_ledger != nullptr) [[unlikely]]
+            end();
+    }
+
+private:
+    void begin(call_service& service, std::uint64_t holder, const function_entry& child) noexcept;
+    void end() noexcept;
+
+    resource_ledger* m_ledger = nullptr;
+    std::uint64_t m_holder = 0;
+};
+
+/// Awaits pending_call::wait() as control work, and throws errc::timed_out or errc::deadlock_suspected if that is the outcome.
+task<void> wait_in_queue(call_service& service, pending_call& call, time_point deadline);
 
 /// What calls of all kinds begin with: the peer that the caller runs on, and what each attempt carries. Throws errc::no_peer.
 struct call_start {
@@ -28,13 +55,13 @@ struct call_start {
     call_terms terms;
 };
 
-/// Waits for what the call takes of this very peer. Without `waits` it throws errc::overloaded if there is too little of it.
+/// Waits for what the call takes of this very peer.
 task<std::shared_ptr<resource_place>> place_here(call_service& service, const function_entry& entry, const call_terms& terms);
 
 /// The beginning of a call with a stream, which is made once: throws errc::bad_argument for `retries` and `at_most_once`.
 struct single_start : call_start {
     /// `what`: see call_service::choose. Both must outlive it.
-    single_start(const task_context& context, const call_options& options, const demands* what, const function_entry& entry,
+    single_start(const task_context& context, const call_options& options, const resource_request* what, const function_entry& entry,
                  const locality& near);
 
     /// For one that takes something: waits until its peer has that, and chooses the peer by it unless one was named.
@@ -45,13 +72,14 @@ struct single_start : call_start {
     peer_id target;
 
 private:
-    const demands* const m_chosen_by;  // null: a peer was named
+    const resource_request* const m_chosen_by;  // null: a peer was named
     const function_entry& m_entry;
     std::shared_ptr<const held_place> m_held;
+    core_loan m_loan;
 };
 
 /// Throws errc::bad_argument for what cannot be asked where each of several peers is called.
-void check_for_each(const demands* what);
+void check_for_each(const resource_request* what);
 
 /// Pause before the n-th further attempt: 10 ms, doubled each time, at most 1 s, jittered to between half and the whole.
 duration retry_pause(int attempt, std::uint64_t random) noexcept;
@@ -60,4 +88,5 @@ duration retry_pause(int attempt, std::uint64_t random) noexcept;
 
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/attempts.ipp>
+#include <covey/call/impl/call_start.ipp>
 #endif

@@ -25,6 +25,7 @@ enum class failure_kind : std::uint8_t {
     library = 1,    ///< an errc: the call was not run, or its result could not be sent
     exception = 2,  ///< the function threw
     stopped = 3,    ///< the function was asked to stop, and did
+    returned = 4,   ///< a stolen call has not started; its caller queues it again
 };
 
 namespace detail {

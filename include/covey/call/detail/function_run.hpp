@@ -34,6 +34,8 @@ public:
     virtual void take(incoming_parts& all) = 0;
     /// At the caller's own peer: gets them from where the caller keeps them.
     virtual void get_arguments() = 0;
+    /// The same for a run that may outlive its caller: views get elements of their own.
+    virtual void own_arguments() = 0;
 
     /// Which of the two runs it.
     virtual bool is_coroutine() const noexcept = 0;
@@ -119,8 +121,11 @@ public:
         if constexpr (Signature::large_arguments) *m_arguments = std::move(static_cast<incoming_values<values>&>(all).values);
     }
     void get_arguments() final {
-        m_arguments.emplace(copied_or_moved(*m_from, m_again));
-        if (!m_outlives) return;
+        if (m_outlives) return own_arguments();
+        if (!m_arguments) m_arguments.emplace(copied_or_moved(*m_from, m_again));
+    }
+    void own_arguments() final {
+        if (!m_arguments) m_arguments.emplace(copied_or_moved(*m_from, m_again));
         std::apply([](auto&... each) { (wire::own_elements(each), ...); }, *m_arguments);
     }
     bool has_large_result() const noexcept final { return Signature::large_result; }

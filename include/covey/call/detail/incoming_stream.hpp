@@ -29,6 +29,7 @@ public:
         m_own_context.scheduler = context.scheduler;
         m_own_context.peer = context.peer;
         m_own_context.job = context.job;
+        m_own_context.ancestry = context.ancestry;
         if (context.trace == nullptr) return;
         m_caller = *context.trace;
         m_own_context.trace = &m_caller;

@@ -1,6 +1,7 @@
 // A call of a peer to itself.
 #pragma once
 
+#include <covey/call/context.hpp>
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/statistics.hpp>
@@ -31,6 +32,8 @@ public:
 
     /// What the function runs under.
     const task_context& task() const noexcept { return m_task; }
+    /// The function holds these resources.
+    void hold(const resource_place& resources) noexcept { m_task.ancestry.set_holder(id_of(resources)); }
     /// Otherwise than with a value; see call_counts::ends.
     void ended(std::size_t how) noexcept { m_how = how; }
     void ended(const std::exception_ptr& why) noexcept;
@@ -52,6 +55,16 @@ private:
 /// Nothing is serialised, but errors look as they would from another peer. `offered`: when; never: it has waited for no worker yet.
 covey::task<void> run_here(call_service& service, const function_entry& entry, function_run& run, const call_terms& terms,
                            time_point offered = never);
+
+/// The same for a call with a deadline. As on another peer, the caller gets errc::timed_out on time even if the function keeps running.
+/// Await it as control work; `caller` is the context for the function. Returns `run` with its result.
+covey::task<std::unique_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
+                                                                   std::unique_ptr<function_run> run, const call_terms& terms,
+                                                                   const task_context& caller, time_point offered);
+
+/// The same for a function that shares state with its caller. At the deadline it is asked to stop, and errc::timed_out follows its end.
+covey::task<void> run_here_in_time(call_service& service, const function_entry& entry, function_run& run, const call_terms& terms,
+                                   time_point offered = never);
 
 }  // namespace covey::detail
 

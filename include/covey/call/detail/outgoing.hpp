@@ -36,7 +36,6 @@ struct call_terms {
     once_number once{};
     covey::priority priority = covey::priority::normal;
     const quantities* needs = nullptr;        ///< what it takes there; null: nothing
-    bool waits = true;                        ///< for that; false: it is refused when there is too little left
     bool was_offered = false;                 ///< its peer has asked for work
     std::shared_ptr<resource_place> taken{};  ///< the same, of this very peer
 };
@@ -69,7 +68,6 @@ public:
           m_deadline(terms.deadline),
           m_once(terms.once),
           m_needs(terms.needs),
-          m_waits(terms.waits),
           m_was_offered(terms.was_offered),
           m_is_told(when == ends::when_sent) {}
 
@@ -143,7 +141,6 @@ private:
     const time_point m_deadline;
     const detail::once_number m_once;
     const detail::quantities* const m_needs;
-    const bool m_waits;
     const bool m_was_offered;
     const bool m_is_told;
     std::shared_ptr<call_channel> m_channel;
@@ -152,6 +149,7 @@ private:
     std::atomic<int> m_gate{0};
     std::optional<stop_callback<on_stop>> m_on_stop;
     std::exception_ptr m_failure;
+    bool m_is_returned = false;  // by the peer that stole it, so it does not count as made
     time_point m_begun{};
     unsigned m_times = 0;           // see detail::call_end
     time_point m_answered = never;  // it was not

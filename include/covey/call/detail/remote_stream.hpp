@@ -6,9 +6,9 @@
 #include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/call_parts.hpp>
 #include <covey/call/detail/call_start.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
 #include <covey/call/detail/incoming_stream.hpp>
 #include <covey/call/detail/local_call.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/service.hpp>
 #include <covey/task/stream.hpp>
@@ -89,6 +89,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
     local_call call(service, entry, own);
     call.ended(call_counts::stopped);  // unless it comes to its end
     context ctx(service.self(), service.self(), call.task());
+    if (terms.taken != nullptr) call.hold(*terms.taken);
     ctx.use(std::move(terms.taken));
     task_context reading;
     own_writer writer;
@@ -111,14 +112,16 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
         bool is_late = false;
         try {
             if (!items) items.emplace(Signature::invoke(f.value, ctx, arguments));
-            if (deadline == never && !call.task().trace) {
+            if (deadline == never && !call.task().trace && ctx.place() == nullptr) {
                 each = co_await items->next();
             } else {
                 reading = co_await get_context();
                 reading.trace = call.task().trace;
+                reading.ancestry = call.task().ancestry;
                 task<std::optional<item>> next = next_of(*items);
                 if (deadline != never) next = timeout(std::move(next), left);
                 each = co_await with_context(next, reading);
+                is_late = deadline != never && service.env().now() >= deadline;
             }
         } catch (const stopped&) {
             failure = std::current_exception();
@@ -149,7 +152,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
 }
 
 template <class Signature, class F>
-stream<typename Signature::item> remote_stream_call(call_options options, demands_ptr what, const function_entry& entry, boxed<F> f,
+stream<typename Signature::item> remote_stream_call(call_options options, request_ptr what, const function_entry& entry, boxed<F> f,
                                                     typename Signature::values arguments) {
     using item = typename Signature::item;
     const task_context& context = co_await get_context();  // of the first to read; not looked at afterwards

@@ -1,7 +1,7 @@
 // What a peer has of each resource, who has taken it, and who waits for it.
 #pragma once
 
-#include <covey/call/detail/demands.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/options.hpp>
 #include <covey/task/context.hpp>
@@ -25,13 +25,18 @@ class resource_ledger;
 class resource_place {
 public:
     /// `caller`: whose call it is, for who asks why others wait.
-    resource_place(resource_ledger& at, quantities what, const function_entry& for_what, peer_id caller, priority rank);
+    /// `parent`: the id of the resources that an enclosing call holds, or 0. With one, it may use cores that are lent.
+    resource_place(resource_ledger& at, quantities what, const function_entry& for_what, peer_id caller, priority rank,
+                   std::uint64_t parent = 0);
     resource_place(const resource_place&) = delete;
     resource_place& operator=(const resource_place&) = delete;
     ~resource_place();
 
     /// True: it has it now, or had it.
-    bool take_now();
+    /// `overtakes`: even past waiters that were overtaken often, which may wait for something that is never released.
+    bool take_now(bool overtakes = false);
+    /// Identifies it across the mesh; see call_ancestry::holder.
+    std::uint64_t id() const noexcept { return m_id; }
     /// The numbers of the GPUs that it has, as bits.
     std::uint64_t devices() const noexcept { return m_devices; }
     /// Thousandths of one.
@@ -52,7 +57,7 @@ public:
 
 private:
     friend class resource_ledger;
-    enum class stage : unsigned char { outside, waiting, taken, stopped };
+    enum class stage : unsigned char { outside, waiting, taken, stopped, deadlocked };
 
     struct on_stop {
         resource_place* self;
@@ -67,8 +72,11 @@ private:
     const function_entry& m_function;
     const peer_id m_caller;
     const priority m_rank;
+    const std::uint64_t m_id;
+    const std::uint64_t m_parent;
     stage m_stage = stage::outside;  // with the ledger's mutex held, as what follows
     unsigned m_passed = 0;           // how many that came later went before it
+    unsigned m_children = 0;         // calls that its holder awaits; while there are any, its cores are lent
     std::uint64_t m_devices = 0;
     resource_place* m_next = nullptr;  // of those that settle() gives
     time_point m_since{};
@@ -77,14 +85,33 @@ private:
     std::optional<stop_callback<on_stop>> m_on_stop;
 };
 
+/// Notified by a ledger, with none of the ledger's state locked.
+class ledger_listener {
+public:
+    virtual void on_resources_freed() noexcept = 0;
+    /// A call waits for resources while an enclosing call holds some.
+    virtual void on_nested_wait() noexcept = 0;
+
+protected:
+    ~ledger_listener() = default;
+};
+
 /// Of one peer, and of shared_ptrs. Thread-safe. Those that wait are calls of others, which are bounded by their credit, and this peer's own.
 class resource_ledger : public std::enable_shared_from_this<resource_ledger> {
 public:
     void set_total(quantities total);
+    /// Sets the listener, or removes it with null. The previous one is not called after this returns.
+    void set_listener(ledger_listener* listener) noexcept;
+    /// Makes ids differ from those of other peers. Call it before anything is taken.
+    void seed_ids(std::uint64_t seed) noexcept { m_next_id.store(seed, std::memory_order_relaxed); }
+    /// The holder of these resources begins (true) or ends (false) awaiting a child call. Returns false if they are not held here.
+    bool lend_cores(std::uint64_t id, bool begins) noexcept;
+    /// Ends the waits of calls nested in this holder with errc::deadlock_suspected.
+    void fail_waiters_of(std::uint64_t parent) noexcept;
     /// As much as it has, free or not.
     bool has(const quantities& what) const;
-    /// What nobody has.
-    quantities free() const;
+    /// Returns what is free; for a nested call that includes the cores that are lent.
+    quantities free(bool is_nested = false) const;
     /// From 0 to 1.
     double part_taken(std::uint32_t quantities::* which) const noexcept;
     /// From now on calls that name this number use what that has, as long as it is there. A number is used once.
@@ -101,6 +128,8 @@ public:
         quantities what;
         time_point since{};
         bool is_waiting = false;
+        std::uint64_t id = 0;
+        std::uint64_t parent = 0;
     };
     std::vector<entry> entries() const;
 
@@ -110,16 +139,26 @@ private:
     /// The line goes on behind one that does not fit; but nobody is passed over more often than that.
     static constexpr unsigned passed_max = 64;
 
+    /// Resumes the result of settle(), without the mutex.
+    static void resume(resource_place* served) noexcept;
+    void notify(void (ledger_listener::*event)() noexcept) noexcept;
     bool take(resource_place& place);  // with the mutex held, as all that follow
     std::optional<std::uint64_t> find_devices(std::uint32_t gpus) const;
+    std::uint32_t free_cores(bool is_nested) const noexcept;
     void give_back(const resource_place& place) noexcept;
     /// Those that have what they need now, to be resumed without the mutex.
     resource_place* settle() noexcept;
     std::string shortage_now(const quantities& what) const;
 
+    std::atomic<std::uint64_t> m_next_id{0};
+    std::mutex m_listener_mutex;
+    ledger_listener* m_listener = nullptr;
+
     mutable std::mutex m_mutex;
     quantities m_total;
     quantities m_free;
+    std::uint64_t m_used_cores = 0;  // thousandths; exceeds the total while lent cores are in use
+    std::uint64_t m_lent_cores = 0;
     std::vector<std::uint32_t> m_devices;  // what is free of each GPU, thousandths
     std::vector<resource_place*> m_line;   // the more urgent first, then first come first served
     std::vector<resource_place*> m_taken;

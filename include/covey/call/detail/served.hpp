@@ -28,6 +28,7 @@ class function_run;
 class incoming_parts;
 struct once_attempt;
 struct once_entry;
+struct stolen_call;
 
 inline priority priority_of(const wire::frame_header& call) noexcept {
     return (call.flags & wire::urgent) != 0 ? priority::high : (call.flags & wire::call_patient) != 0 ? priority::low : priority::normal;
@@ -58,10 +59,13 @@ public:
     /// For the reading thread: what it takes of this peer, until it is destroyed. `has_it`: it need not wait for that.
     void takes(std::shared_ptr<detail::resource_place> what, bool has_it) noexcept {
         if (!has_it) m_place = what.get();
+        m_task.ancestry.set_holder(detail::id_of(*what));
         m_context.use(std::move(what));
     }
+    /// For the reading thread: this peer's scheduler starts the call, or returns it to the caller.
+    void set_stolen(std::unique_ptr<detail::stolen_call> stolen) noexcept;
     /// False: it has what it needs. Else `wait_for_place` is awaited before `begin`.
-    bool has_to_wait() const noexcept { return m_place != nullptr; }
+    bool has_to_wait() const noexcept { return m_place != nullptr || m_was_offered; }
     covey::task<void> wait_for_place();
     /// For the reading thread, before `begin`: they go there. Nothing of the frame is needed any more.
     void take_parts(std::shared_ptr<detail::incoming_parts> parts);
@@ -71,6 +75,8 @@ public:
     struct begin_awaiter : detail::schedule_awaiter {
         served_call* m_call;
         bool m_is_urgent;
+
+        bool await_ready() const noexcept { return m_call->m_was_offered; }  // it already has a worker
         template <class Promise>
         COVEY_NOINLINE void await_suspend(std::coroutine_handle<Promise> self) {
             if (!m_is_urgent) [[likely]]
@@ -88,7 +94,7 @@ public:
         // What waited for something has left that thread.
         const bool is_urgent = m_priority == priority::high && m_bytes_apart == 0 && m_place == nullptr &&
                                !m_function.is_control.load(std::memory_order_relaxed);
-        return {{.m_give_way = m_priority == priority::low}, this, is_urgent};
+        return {{.m_give_way = m_priority == priority::low, .m_context = &m_task}, this, is_urgent};
     }
     /// The function has returned: what goes wrong from here on is not its fault.
     void ran() noexcept { m_stage = stage::answering; }
@@ -182,7 +188,7 @@ private:
     const std::uint32_t m_slot;
     const std::uint32_t m_generation;
     const bool m_is_told;
-    const bool m_was_offered;
+    bool m_was_offered = false;
     const covey::priority m_priority;
     bytes_view m_arguments;
     const std::shared_ptr<detail::once_entry> m_once;  // null: it may run any number of times
@@ -190,6 +196,7 @@ private:
     detail::resource_place* m_place = nullptr;      // of m_context, if it has to wait for that
     std::unique_ptr<detail::credit_gate> m_credit;  // of a stream, from before it begins to its end
     std::shared_ptr<detail::argument_items> m_argument;
+    std::unique_ptr<detail::stolen_call> m_stolen;
     enum : unsigned { has_argument = 1, is_stopped = 2 };
     std::atomic<unsigned> m_argument_state{0};  // who stops the call looks at m_argument only once it is there
     stop_source m_stop;
@@ -208,6 +215,7 @@ private:
     std::size_t m_how = call_counts::value;  // it ended; a place of call_counts::ends
     stage m_stage = stage::decoding;
     bool m_left = false;
+    bool m_is_returned = false;     // to its caller, so it does not count as served
     std::atomic<int> m_holders{2};  // the coroutine, and the table or who took it from there
 };
 

@@ -1,8 +1,8 @@
 // What a peer's calls keep; for the implementation.
 #pragma once
 
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/channel.hpp>
-#include <covey/call/detail/offers.hpp>
 #include <covey/call/detail/once_numbers.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/service.hpp>
@@ -24,12 +24,8 @@
 namespace covey {
 
 struct call_service::state {
-    state(net::link_table& all, const task_context& context, environment& env, peer_id self, std::uint32_t credit, view_source members)
-        : links(all),
-          credit_given(credit),
-          view(std::move(members)),
-          told_here(credit != 0 ? credit : 1),
-          offers(context.scheduler != nullptr ? *context.scheduler : env, self, records->serving) {}
+    state(net::link_table& all, std::uint32_t credit, view_source members)
+        : links(all), credit_given(credit), view(std::move(members)), told_here(credit != 0 ? credit : 1) {}
 
     /// With the mutex held; oldest first.
     template <class Which>
@@ -49,7 +45,6 @@ struct call_service::state {
 
     const std::shared_ptr<detail::call_records> records = std::make_shared<detail::call_records>();
     semaphore told_here;
-    detail::offers offers;
 
     std::mutex mutex;
     std::atomic<bool> closed{false};                            // written with the mutex held

@@ -18,18 +18,9 @@ public:
     /// The caller touches nothing of this afterwards: who waited for it may have destroyed it.
     void end() noexcept {
         std::size_t before = m_count.load(std::memory_order_relaxed);
-        if ((before & ~waited_for) - 1 < m_few.load(std::memory_order_relaxed) && m_few.exchange(0, std::memory_order_relaxed) != 0)
-            m_on_few(m_who);
         do {
             if (before == (waited_for | 1)) return end_last();
         } while (!m_count.compare_exchange_weak(before, before - 1, std::memory_order_release, std::memory_order_relaxed));
-    }
-    /// `on_few(who)` is called once, by who ends one so that fewer than n are left, or about as many. 0: not any more.
-    void await_fewer(std::size_t n) noexcept { m_few.store(n, std::memory_order_relaxed); }
-    /// Before the first `await_fewer`. It must not block.
-    void set_on_few(void (*on_few)(void*) noexcept, void* who) noexcept {
-        m_on_few = on_few;
-        m_who = who;
     }
     std::size_t now() const noexcept { return m_count.load(std::memory_order_relaxed) & ~waited_for; }
     /// Blocks until there is none; false: there were some after `limit`. After true this may be destroyed, if no more begin.
@@ -50,9 +41,6 @@ private:
     }
 
     std::atomic<std::size_t> m_count{0};
-    std::atomic<std::size_t> m_few{0};
-    void (*m_on_few)(void*) noexcept = nullptr;
-    void* m_who = nullptr;
     std::mutex m_mutex;
     std::condition_variable m_none;
 };

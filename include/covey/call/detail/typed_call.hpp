@@ -2,11 +2,11 @@
 #pragma once
 
 #include <covey/call/detail/call_parts.hpp>
-#include <covey/call/detail/demands_ptr.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/incoming_parts.hpp>
 #include <covey/call/detail/locality.hpp>
 #include <covey/call/detail/outgoing.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/options.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/task.hpp>
@@ -52,8 +52,8 @@ protected:
 };
 
 /// Chooses a peer, and another one after a failure, until the call has ended or there is no other attempt. All must outlive it. `what`: see
-/// demands_of.
-task<void> make_attempts(const call_options& options, const demands* what, const function_entry& entry, typed_call& call);
+/// request_of.
+task<void> make_attempts(const call_options& options, const resource_request* what, const function_entry& entry, typed_call& call);
 /// Makes it once, there. `gate`: of the stream among its arguments.
 task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call, const call_terms& terms,
                      argument_gate* gate);

@@ -1,183 +1,22 @@
+// The attempts of a call: ask the scheduler for a peer, run or send the call, and retry.
 #pragma once
 
-#include <covey/call/detail/attempts.hpp>
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
-#include <covey/call/detail/demands.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/local_call.hpp>
-#include <covey/call/detail/offers.hpp>
 #include <covey/call/detail/once_numbers.hpp>
 #include <covey/call/detail/once_table.hpp>
-#include <covey/call/detail/place_search.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/remote_awaiter.hpp>
-#include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/detail/typed_call.hpp>
-#include <covey/core/detail/concat.hpp>
+#include <covey/task/on.hpp>
 #include <covey/task/schedule.hpp>
-#include <covey/task/timeout.hpp>
 
-#include <algorithm>
+#include <memory>
+#include <optional>
 
 namespace covey::detail {
-
-COVEY_INLINE call_service& calls_of(const task_context& context) {
-    if (context.peer != nullptr) return service_of<call_service>(*context.peer);
-    throw error(errc::no_peer, "remote call outside a peer: start the coroutine with covey::run(...) or peer.run(...)");
-}
-
-COVEY_INLINE call_start::call_start(const task_context& context, const call_options& options)
-    : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
-    if (options.deadline > duration::zero()) terms.deadline = std::min(terms.deadline, after(service.env().now(), options.deadline));
-}
-
-COVEY_INLINE single_start::single_start(const task_context& context, const call_options& options, const demands* what,
-                                        const function_entry& entry, const locality& near)
-    : call_start(context, options),
-      target(options.target                                      ? options.target
-             : what != nullptr && service.should_wait_for(*what) ? peer_id{}  // take_place() finds one
-                                                                 : service.choose_for(&entry, {}, what, near)),
-      m_chosen_by(options.target ? nullptr : what),
-      m_entry(entry) {
-    if (what != nullptr && !what->needs.empty()) terms.needs = &what->needs;
-    if (options.retries <= 0 && !options.at_most_once) return;
-    throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries` and `at_most_once` from call_options");
-}
-
-inline task<void> wait_in_line(resource_place& place) { co_await place.wait(); }
-
-COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& service, const function_entry& entry, const call_terms& terms) {
-    resource_ledger& ledger = service.records().resources;
-    if (terms.needs->reservation != 0) {
-        std::shared_ptr<resource_place> reserved = ledger.reserved(terms.needs->reservation);
-        if (reserved != nullptr) co_return reserved;
-        throw error(errc::no_such_resources,
-                    concat({entry.readable_name(), ": the gang's reservation on this peer was released; make a new gang"}), service.self());
-    }
-    if (!ledger.has(*terms.needs)) {
-        throw error(errc::no_such_resources,
-                    concat({entry.readable_name(), " needs ", terms.needs->text(),
-                            ", more than this peer has in total; request less or choose another peer"}),
-                    service.self());
-    }
-    auto place = std::make_shared<resource_place>(ledger, *terms.needs, entry, service.self(), terms.priority);
-    if (!place->take_now() && !terms.waits) {
-        throw error(errc::overloaded, concat({entry.readable_name(), " needs ", terms.needs->text(), ": ", ledger.shortage(*terms.needs)}),
-                    service.self());
-    }
-    if (terms.deadline == never) {
-        co_await place->wait();
-        co_return place;
-    }
-    try {
-        co_await timeout(wait_in_line(*place), terms.deadline - service.env().now());
-        co_return place;
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
-    throw error(errc::timed_out,
-                concat({entry.readable_name(), " needs ", terms.needs->text(),
-                        ", which did not become free within the deadline: ", ledger.shortage(*terms.needs)}),
-                service.self());
-}
-
-COVEY_INLINE task<void> single_start::take_place() {
-    if (m_chosen_by != nullptr) {
-        held_place found = co_await find_place(service, *m_chosen_by, m_entry, terms);
-        m_held = std::make_shared<const held_place>(std::move(found));
-        target = m_held->where;
-        terms.needs = &m_held->number;
-    }
-    if (target == service.self()) terms.taken = co_await place_here(service, m_entry, terms);
-}
-
-struct attempts::past {
-    int made = 0;
-    bool was_refused = false;  // by a peer that had too little left of what it takes
-    peer_id only{};            // where it may have run already, if it must not run twice
-    std::vector<peer_id> failed;
-    std::optional<once_numbers::ticket> once;
-    locality near;
-    std::optional<held_place> held;
-};
-
-COVEY_INLINE attempts::~attempts() = default;
-
-COVEY_INLINE attempts::past& attempts::get_past() {
-    if (m_past == nullptr) m_past = std::make_unique<past>();
-    return *m_past;
-}
-
-COVEY_INLINE attempts::attempts(const task_context& context, const call_options& options, const demands* what, const function_entry& entry,
-                                bool is_awaited)
-    : call_start(context, options),
-      m_options(options),
-      m_demands(what),
-      m_entry(entry),
-      m_is_awaited(is_awaited),
-      m_retries(options.retries_of(is_awaited)),
-      m_unasked(options.target && !options.idempotent ? 0 : unasked_max) {
-    if (what != nullptr && !what->needs.empty()) terms.needs = &what->needs;
-}
-
-COVEY_INLINE void attempts::go_near(locality what) {
-    if (!what.all().empty()) get_past().near = std::move(what);
-}
-
-COVEY_INLINE bool attempts::is_for_anybody() const noexcept {
-    return m_is_awaited && !m_options.target && m_demands == nullptr && !m_options.at_most_once &&
-           (m_past == nullptr || m_past->near.all().empty());
-}
-
-COVEY_INLINE attempts::step attempts::begin() {
-    if (m_pause != duration::zero()) return step::wait;
-    terms.was_offered = is_for_anybody();
-    m_offered = terms.was_offered ? service.env().now() : never;
-    if (terms.was_offered) return terms.deadline == never ? step::offer : step::wait;
-    if (needs_place()) return step::wait;
-    m_target = m_options.target;
-    if (!m_target || m_options.at_most_once) [[unlikely]]
-        choose();
-    return step::go;
-}
-
-COVEY_INLINE task<void> attempts::find_peer() {
-    if (m_pause != duration::zero()) {
-        co_await schedule_after(std::exchange(m_pause, duration::zero()));
-        const step next = begin();
-        if (next == step::go) co_return;
-        if (next == step::offer) {
-            m_target = co_await offered();
-            co_return;
-        }
-    }
-    co_await wait_for_peer();
-}
-
-COVEY_INLINE bool attempts::is_ready() {
-    if (is_here()) return terms.needs == nullptr;
-    m_channel = service.find(m_target, m_entry);
-    return m_channel != nullptr;
-}
-
-COVEY_INLINE task<void> attempts::get_ready() {
-    if (is_here()) {
-        terms.taken = co_await place_here(service, m_entry, terms);
-    } else {
-        m_channel = co_await service.connect(m_target, terms.deadline, m_entry);
-    }
-}
-
-inline task<void> in_time(task<void> running, const call_start& call) {
-    if (call.terms.deadline == never) return running;
-    return timeout(std::move(running), call.terms.deadline - call.service.env().now());
-}
-
-COVEY_INLINE task<void> attempts::run_here(function_run& run) {
-    return in_time(detail::run_here(service, m_entry, run, terms, m_offered), *this);
-}
-
-COVEY_INLINE task<void> single_start::run_here(function_run& run) { return in_time(detail::run_here(service, m_entry, run, terms), *this); }
 
 /// Throws nothing. `caller`: the span that it was told in.
 inline task<void> run_told_here(call_service& service, const function_entry& entry, std::unique_ptr<function_run> run, trace_context caller,
@@ -186,6 +25,7 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
     if (caller) outer.trace = &caller;
     local_call call(service, entry, outer);
     context ctx(service.self(), service.self(), call.task());
+    if (taken != nullptr) call.hold(*taken);
     ctx.use(std::move(taken));
     try {
         if (run->is_coroutine()) {
@@ -202,156 +42,296 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
     }
 }
 
-COVEY_INLINE task<void> attempts::tell_here(std::unique_ptr<function_run> run) {
-    call_service::told_room room = co_await service.room_to_tell(m_entry, terms.deadline);
-    run->get_arguments();
-    const trace_context caller = co_await get_trace();
-    const task_context& outer = co_await get_context();
-    service.run_told(std::move(room), run_told_here(service, m_entry, std::move(run), caller, terms.taken), terms.deadline, outer.job);
-}
+/// The state of one call across its attempts. Everything between the caller and the function runs as control work, so a call is sent,
+/// returned and retried while user code holds every worker of this peer.
+class attempts : call_start {
+public:
+    /// All arguments must outlive the task. `request` may be null.
+    static task<void> run(const call_options& options, const resource_request* request, const function_entry& entry, typed_call& call);
 
-COVEY_INLINE void attempts::choose() {
-    if (!m_target && m_past != nullptr) m_target = m_past->only;
-    terms.waits = true;
-    if (!m_target) {
-        static const locality nowhere;
-        const std::span<const peer_id> failed = m_past != nullptr ? std::span<const peer_id>(m_past->failed) : std::span<const peer_id>();
-        m_target = service.choose_for(&m_entry, failed, m_demands, m_past != nullptr ? m_past->near : nowhere);
-        terms.waits = false;  // if there is too little left, it looks for a place elsewhere
+private:
+    /// Retries that do not count against `retries`: no peer was reached, or the call is idempotent.
+    static constexpr int max_free_retries = 3;
+
+    /// What most calls never need.
+    struct history {
+        int failures = 0;
+        peer_id pinned{};  // where it may have run already, if it must not run twice
+        placement_hints hints;
+        std::optional<once_numbers::ticket> once;
+        std::optional<held_place> reservation;
+    };
+
+    attempts(const task_context& caller, const call_options& options, const resource_request* request, const function_entry& entry,
+             typed_call& call);
+
+    history& past() {
+        if (m_past == nullptr) m_past = std::make_unique<history>();
+        return *m_past;
     }
-    number_once();
+    bool is_pinned() const noexcept { return m_options.target || (m_past != nullptr && m_past->pinned); }
+    /// Awaits `step` under the control context.
+    template <class T>
+    with_context<T> as_control(task<T>& step) noexcept {
+        m_is_on_control = true;
+        return {step, m_control};
+    }
+    void prepare_queueing();
+    /// Sets the target and terms from the scheduler's decision, if there is one.
+    void choose_target();
+    task<void> reserve();
+    task<void> send();
+    task<void> take_local_resources() { terms.taken = co_await place_here(service, m_entry, terms); }
+    task<void> tell_here(std::unique_ptr<function_run> function);
+    task<void> run_until_deadline(std::unique_ptr<function_run> function, time_point queued_at) {
+        m_call.ran = co_await run_here_until_deadline(service, m_entry, std::move(function), terms, m_local, queued_at);
+    }
+    /// Waits until the next attempt may begin, or rethrows `failure` if there is none.
+    task<void> back_off(std::exception_ptr failure);
+    /// Returns the pause before the next attempt; none: there is no next attempt.
+    std::optional<duration> plan_retry(const std::exception& failure);
+
+    const call_options& m_options;
+    const resource_request* const m_request;
+    const function_entry& m_entry;
+    typed_call& m_call;
+    task_context m_control;
+    task_context m_local;  // for the function, if it runs on this peer
+    core_loan m_loan;
+    int m_retries;
+    int m_free_retries;
+    bool m_is_on_control = false;  // the coroutine must move to a worker before it runs user code
+    bool m_was_returned = false;
+    peer_id m_target{};
+    std::unique_ptr<history> m_past;
+    std::optional<pending_call> m_pending;
+};
+
+inline attempts::attempts(const task_context& caller, const call_options& options, const resource_request* request,
+                          const function_entry& entry, typed_call& call)
+    : call_start(caller, options),
+      m_options(options),
+      m_request(request),
+      m_entry(entry),
+      m_call(call),
+      m_control(caller),
+      m_local(caller),
+      m_loan(service, caller, entry),
+      m_retries(options.retries_of(call.is_awaited)),
+      m_free_retries(options.target && !options.idempotent ? 0 : max_free_retries) {
+    m_control.scheduler = service.services().control_context().scheduler;
+    if (caller.scheduler == m_control.scheduler && !entry.is_control.load(std::memory_order_relaxed))
+        m_local.scheduler = service.root_context().scheduler;
+    if (request != nullptr && !request->needs.empty()) terms.needs = &request->needs;
+    if (options.target) return;
+    if (locality near = call.near(); !near.all().empty()) past().hints.near = std::move(near);
+    // If the function held the only worker here, the caller could not continue at the deadline.
+    if (options.deadline > duration::zero() && service.env().concurrency() == 1) past().hints.avoid_self = options.deadline / 4;
 }
 
-COVEY_INLINE bool attempts::needs_place() const {
-    if (terms.needs == nullptr || terms.needs->reservation != 0 || m_options.target) return false;
-    if (m_past != nullptr && m_past->only) return false;  // it may have run there, and is known there
-    // One that nobody awaits, or that must not run twice, is not refused and sent elsewhere.
-    return !m_is_awaited || m_options.at_most_once || (m_past != nullptr && m_past->was_refused) || service.should_wait_for(*m_demands);
+inline void attempts::prepare_queueing() {
+    pending_call& pending = m_pending.emplace(service.call_scheduler(), m_entry, m_options.priority);
+    pending.request = m_request;
+    pending.hints = m_past != nullptr ? &m_past->hints : nullptr;
+    pending.caller = service.self();
+    pending.was_returned = m_was_returned;
+    // A call that must not run twice fails with its peer even if it has not started.
+    pending.may_prefetch = !m_was_returned && !m_options.at_most_once;
+    m_is_on_control = true;
 }
 
-COVEY_INLINE void attempts::number_once() {
+inline void attempts::choose_target() {
+    if (m_pending && m_pending->outcome == pending_call::state::direct) m_pending.reset();
+    terms.was_offered = m_pending.has_value();
+    if (m_pending) {
+        m_target = m_pending->peer;
+        terms.taken = std::move(m_pending->resources);
+        m_local.ancestry.set_ticket(m_pending->ticket);
+    } else if (is_pinned()) {
+        m_target = m_options.target ? m_options.target : m_past->pinned;
+    } else if (past().reservation) {
+        m_target = m_past->reservation->where;
+        terms.needs = &m_past->reservation->number;
+    } else {
+        m_target = service.choose_for(&m_entry, m_past->hints.failed, m_request, m_past->hints.near);
+    }
     if (!m_options.at_most_once) return;
-    std::optional<once_numbers::ticket>& once = get_past().once;
+    std::optional<once_numbers::ticket>& once = past().once;
     if (!once || once->target() != m_target) once.emplace(service.numbers(), m_target, service.env().now());
     terms.once = once->number();
 }
 
-COVEY_INLINE bool attempts::is_wanted_after(const std::exception& e, errc code) const {
-    if (code != errc{}) return m_options.retry_on.contains(code);
-    const auto* const thrown = dynamic_cast<const remote_error*>(&e);
-    return thrown != nullptr && m_options.retry_if != nullptr && !m_options.at_most_once && m_options.retry_if(*thrown);
+inline task<void> attempts::reserve() {
+    held_place found = co_await service.call_scheduler().reserve(*m_request, m_entry, terms);
+    past().reservation = std::move(found);
 }
 
-COVEY_INLINE void attempts::failed(const std::exception& e, bool has_arguments) {
-    if (!has_arguments) throw;
-    const auto* const known = dynamic_cast<const error*>(&e);
+inline task<void> attempts::send() {
+    std::shared_ptr<call_channel> channel = service.find(m_target, m_entry);
+    if (channel == nullptr) channel = co_await service.connect(m_target, terms.deadline, m_entry);
+    co_await remote_awaiter(std::move(channel), m_entry, m_call, terms);
+}
+
+inline task<void> attempts::tell_here(std::unique_ptr<function_run> function) {
+    call_service::told_room permit = co_await service.room_to_tell(m_entry, terms.deadline);
+    function->get_arguments();
+    const trace_context caller = co_await get_trace();
+    service.run_told(std::move(permit), run_told_here(service, m_entry, std::move(function), caller, terms.taken), terms.deadline,
+                     m_local.job);
+}
+
+inline std::optional<duration> attempts::plan_retry(const std::exception& failure) {
+    const auto* const known = dynamic_cast<const error*>(&failure);
     const errc code = known != nullptr && known->code().category() == category() ? static_cast<errc>(known->code().value()) : errc{};
-    terms.taken.reset();
-    const bool had_place = m_past != nullptr && m_past->held;
-    if (had_place) {
-        m_past->held.reset();
-        terms.needs = &m_demands->needs;
+    history& all = past();
+    if (all.reservation) {
+        all.reservation.reset();
+        terms.needs = &m_request->needs;
+        if (code == errc::no_such_resources) return duration::zero();  // it was lost with its link
     }
-    const bool may_have_run = code == errc{} || !has_not_run.contains(code);
+    if ((terms.was_offered || all.pinned) && dynamic_cast<const call_returned*>(&failure) != nullptr) {
+        all.once.reset();
+        all.pinned = {};
+        m_was_returned = true;
+        return duration::zero();
+    }
+
+    bool is_wanted = code != errc{} && m_options.retry_on.contains(code);
+    if (const auto* const thrown = dynamic_cast<const remote_error*>(&failure); thrown != nullptr && code == errc{})
+        is_wanted = m_options.retry_if != nullptr && !m_options.at_most_once && m_options.retry_if(*thrown);
     const bool found_nobody = code == errc::unreachable || code == errc::unknown_peer;
-    const bool is_wanted = is_wanted_after(e, code);
-    const bool has_lost_place = had_place && code == errc::no_such_resources;  // with the link over which it was held
-    if (has_lost_place || (terms.needs != nullptr && !terms.waits && code == errc::overloaded)) {
-        get_past().was_refused = true;
-        return;
-    }
-    if (m_unasked > 0 && (found_nobody || (m_options.idempotent && is_wanted))) {
-        --m_unasked;
+    if (m_free_retries > 0 && (found_nobody || (m_options.idempotent && is_wanted))) {
+        --m_free_retries;
     } else if (m_retries > 0 && is_wanted) {
         --m_retries;
     } else {
-        throw;
+        return std::nullopt;
     }
-    past& all = get_past();
-    if (may_have_run && all.once) {
-        all.only = m_target;
-        m_unasked = 0;
+    if (all.once && (code == errc{} || !has_not_run.contains(code))) {
+        all.pinned = m_target;
+        m_free_retries = 0;
     }
-    all.failed.push_back(m_target);
-    service.offers().count_again();
-    const duration pause = retry_pause(++all.made, service.env().random());
+    all.hints.failed.push_back(m_target);
+    service.records().retries.fetch_add(1, std::memory_order_relaxed);
+    const duration pause = retry_pause(++all.failures, service.env().random());
     const time_point next = after(service.env().now(), pause);
-    if (next >= terms.deadline) throw;
-    if (all.once && next >= after(all.once->since(), once_table::again_max)) throw;
-    m_pause = pause;
+    if (next >= terms.deadline || (all.once && next >= after(all.once->since(), once_table::again_max))) return std::nullopt;
+    return pause;
 }
 
-inline task<peer_id> wait_offered(offers& all, const function_entry& function, priority rank, time_point now) {
-    co_return co_await offer(all, function, rank, now);
-}
-
-COVEY_INLINE task<void> attempts::wait_for_peer() {
-    if (m_offered == never) {
-        held_place found = co_await find_place(service, *m_demands, m_entry, terms);
-        past& all = get_past();
-        all.held = std::move(found);
-        terms.needs = &all.held->number;
-        terms.waits = true;
-        m_target = all.held->where;
-        number_once();
-        co_return;
-    }
-    try {
-        m_target = co_await timeout(wait_offered(service.offers(), m_entry, m_options.priority, m_offered), terms.deadline - m_offered);
-        co_return;
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
-    }
-    throw error(errc::timed_out, concat({"no peer had a thread for ", m_entry.readable_name(), " within the deadline; ",
-                                         service.offers().waiting(), " more calls are queued here; extend the deadline or add peers"}));
-}
-
-COVEY_INLINE task<void> make_attempts(const call_options& options, const demands* what, const function_entry& entry, typed_call& call) {
-    attempts all(co_await get_context(), options, what, entry, call.is_awaited);
-    if (!options.target) all.go_near(call.near());
-    for (;;) {
-        const attempts::step first = all.begin();
-        if (first == attempts::step::offer) {
-            all.goes_to(co_await all.offered());
-        } else if (first == attempts::step::wait) {
-            co_await all.find_peer();
-        }
-        bool has_arguments = true;
+inline task<void> attempts::back_off(std::exception_ptr failure) {
+    std::optional<duration> pause;
+    for (bool is_on_worker = false;; is_on_worker = true) {
         try {
-            if (!all.is_ready()) co_await all.get_ready();
-            if (!all.is_here()) {
-                co_await remote_awaiter(all.channel(), entry, call, all.terms);
-                co_return;
-            }
-            std::unique_ptr<function_run> run = call.here(all.may_go_on());
-            has_arguments = call.keeps_arguments;  // else the function has them now
-            if (call.is_awaited) {
-                co_await all.run_here(*run);
-                call.ran = std::move(run);
-            } else {
-                co_await all.tell_here(std::move(run));
-            }
-            co_return;
+            std::rethrow_exception(failure);
         } catch (const std::exception& e) {
-            all.failed(e, has_arguments);
+            const bool runs_user_code = m_options.retry_if != nullptr && dynamic_cast<const remote_error*>(&e) != nullptr;
+            if (is_on_worker || !runs_user_code) {
+                pause = plan_retry(e);
+                if (!pause) throw;
+                break;
+            }
         }
+        co_await move_to{m_local.scheduler};
     }
+    if (*pause != duration::zero()) co_await schedule_after(*pause);
+}
+
+inline task<void> attempts::run(const call_options& options, const resource_request* request, const function_entry& entry,
+                                typed_call& call) {
+    const task_context& caller = co_await get_context();
+    attempts self(caller, options, request, entry, call);
+    call_terms& terms = self.terms;
+    std::exception_ptr failure;
+    task<void> step;
+    for (bool may_retry = true; may_retry;) {
+        may_retry = false;
+        try {
+            if (failure != nullptr) {
+                step = self.back_off(std::exchange(failure, nullptr));
+                co_await self.as_control(step);
+            }
+            if (!self.is_pinned() && call.is_awaited) {
+                self.prepare_queueing();
+                if (request == nullptr && terms.deadline == never) {
+                    co_await self.m_pending->wait(self.m_control);
+                } else {
+                    step = wait_in_queue(self.service, *self.m_pending, terms.deadline);
+                    co_await self.as_control(step);
+                }
+            } else if (!self.is_pinned() && terms.needs != nullptr && terms.needs->reservation == 0) {
+                step = self.reserve();  // a one-way call cannot be returned to its caller
+                co_await self.as_control(step);
+            }
+            self.choose_target();
+
+            may_retry = true;
+            if (self.m_target != self.service.self()) {
+                step = self.send();
+                co_await self.as_control(step);
+                break;
+            }
+            if (terms.needs != nullptr && terms.taken == nullptr) {
+                step = self.take_local_resources();
+                co_await self.as_control(step);
+            }
+            std::unique_ptr<function_run> function = call.here(self.m_retries > 0 || self.m_free_retries > 0);
+            may_retry = call.keeps_arguments;
+            const time_point queued_at = self.m_pending ? self.m_pending->queued_at : never;
+            // A coroutine within an actor's turn may call that actor, so it must not outlive the turn.
+            const bool stays_with_caller =
+                entry.is_control.load(std::memory_order_relaxed) || (caller.turn != nullptr && function->is_coroutine());
+            if (!call.is_awaited) {
+                step = self.tell_here(std::move(function));
+                co_await with_context(step, caller);
+            } else if (terms.deadline != never && !stays_with_caller) {
+                step = self.run_until_deadline(std::move(function), queued_at);
+                co_await self.as_control(step);
+            } else {
+                step = run_here_in_time(self.service, entry, *function, terms, queued_at);
+                co_await with_context(step, self.m_local);
+                self.m_is_on_control = false;
+                call.ran = std::move(function);
+            }
+            break;
+        } catch (const std::exception&) {
+            failure = std::current_exception();
+        } catch (...) {
+            failure = std::current_exception();
+            may_retry = false;
+        }
+        terms.taken.reset();
+        self.m_pending.reset();
+    }
+    terms.taken.reset();
+    self.m_pending.reset();
+    if (self.m_is_on_control && caller.scheduler != self.m_control.scheduler) co_await move_to{caller.scheduler};
+    caller.enter();
+    if (failure != nullptr) std::rethrow_exception(failure);
+}
+
+/// A single attempt on a named peer. Over an existing link it needs neither the scheduler nor control work.
+inline task<void> call_once(const call_options& options, const function_entry& entry, typed_call& call) {
+    const task_context& caller = co_await get_context();
+    const call_start start(caller, options);
+    std::shared_ptr<call_channel> channel = options.target != start.service.self() ? start.service.find(options.target, entry) : nullptr;
+    if (channel == nullptr) {
+        co_await attempts::run(options, nullptr, entry, call);
+        co_return;
+    }
+    const core_loan loan(start.service, caller, entry);
+    co_await remote_awaiter(std::move(channel), entry, call, start.terms);
+}
+
+COVEY_INLINE task<void> make_attempts(const call_options& options, const resource_request* what, const function_entry& entry,
+                                      typed_call& call) {
+    const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once;
+    return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
 }
 
 COVEY_INLINE task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call,
                                   const call_terms& terms, argument_gate* gate) {
     co_await remote_awaiter(std::move(channel), entry, call, terms, gate);
-}
-
-COVEY_INLINE void check_for_each(const demands* what) {
-    if (what != nullptr && !what->among.empty())
-        throw error(errc::bad_argument, "on_every() and broadcast() call every peer: remove on_any_of()");
-}
-
-COVEY_INLINE duration retry_pause(int attempt, std::uint64_t random) noexcept {
-    constexpr std::int64_t most = 1'000'000'000;
-    const std::int64_t whole = attempt > 7 ? most : std::min<std::int64_t>(most, std::int64_t{10'000'000} << (attempt - 1));
-    return duration(whole / 2 + static_cast<std::int64_t>(random % static_cast<std::uint64_t>(whole / 2)));
 }
 
 }  // namespace covey::detail

@@ -1,6 +1,7 @@
 // The calls that a channel sends, and its end.
 #pragma once
 
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/called_name.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/served.hpp>
@@ -208,6 +209,7 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
         // At least 1: 0 means none.
         const auto left = std::chrono::duration_cast<std::chrono::microseconds>(call.m_deadline - m_env.now()).count();
         h.deadline_us = static_cast<std::uint32_t>(std::clamp<std::int64_t>(left, 1, UINT32_MAX));
+        if (m_same_table && left > UINT32_MAX) h.further |= wire::call_long_deadline;
     }
     if (m_same_table) {
         h.function = call.m_function.index.load(std::memory_order_relaxed);
@@ -218,20 +220,24 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
     if (call.m_once) h.flags |= wire::call_once;
     if (call.m_is_told) h.flags |= wire::call_told;
     if (call.m_needs != nullptr) h.flags |= wire::call_takes;
-    if (call.m_was_offered) h.further = wire::call_was_offered;
+    if (call.m_was_offered) h.further |= wire::call_was_offered;
     const std::uint64_t job = call.m_context->job;
     if (m_same_table && job != m_self.value && job != 0) h.further |= wire::call_of_job;
+    const std::uint64_t holder = m_same_table && !call.m_is_told ? call.m_context->ancestry.holder() : 0;
+    if (holder != 0) h.further |= wire::call_nested;
     if (call.rank() == priority::high) h.flags |= wire::urgent;
     if (call.rank() == priority::low) h.flags |= wire::call_patient;
     try {
         net::lent_parts* const lent = call.lent();
-        const auto encode = [&call, h, lent, job](byte_buffer& out) {
+        const auto encode = [this, &call, h, lent, job, holder](byte_buffer& out) {
             const std::size_t before = out.size();
             if (call.m_trace) detail::append(out, call.m_trace);
             if ((h.further & wire::call_of_job) != 0) byte_writer(out).number(job);
+            if (holder != 0) byte_writer(out).number(holder);
+            if ((h.further & wire::call_long_deadline) != 0) byte_writer(out).number<std::int64_t>((call.m_deadline - m_env.now()).count());
             if (call.m_once) call.m_once.append_to(out);
             if (call.m_needs != nullptr) {
-                byte_writer(out).number(call.m_waits);
+                byte_writer(out).number(true);  // it waits for its resources
                 call.m_needs->append_to(out);
             }
             if ((h.flags & wire::call_by_name) != 0) {
@@ -328,6 +334,9 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
                 rethrow_failure(call->m_function, body);
             }
             call->deliver(body);
+        } catch (const detail::call_returned&) {
+            call->m_is_returned = call->m_was_offered;
+            call->fail(std::current_exception());
         } catch (...) {
             call->fail(std::current_exception());
         }
@@ -343,6 +352,7 @@ COVEY_INLINE void call_channel::rethrow_failure(const function_entry& function, 
     std::string type(in.text(1024));
     std::string text(in.text(64 * 1024));
     if (kind == failure_kind::exception) throw remote_error(std::move(type), std::move(text), m_link.peer());
+    if (kind == failure_kind::returned) throw detail::call_returned(m_link.peer());
     if (kind == failure_kind::stopped) {
         throw error(
             errc::peer_lost,

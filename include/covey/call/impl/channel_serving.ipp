@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/build.hpp>
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/called_name.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/once_table.hpp>
@@ -41,6 +42,16 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         // Who may only call has no part in those of others.
         if (m_link.remote_role() == net::link_role::peer) context.job = job;
     }
+    if ((h.further & wire::call_nested) != 0) {
+        const std::uint64_t holder = byte_reader(body).number<std::uint64_t>();
+        body = body.subspan(sizeof holder);
+        if (m_link.remote_role() == net::link_role::peer) context.ancestry.set_holder(holder);
+    }
+    duration time_left = std::chrono::microseconds(h.deadline_us);
+    if ((h.further & wire::call_long_deadline) != 0) {
+        time_left = std::max(time_left, duration(byte_reader(body).number<std::int64_t>()));
+        body = body.subspan(sizeof(std::int64_t));
+    }
     const bool is_once = (h.flags & wire::call_once) != 0;
     const detail::once_number number = is_once ? detail::once_number::take(body) : detail::once_number{};
     std::shared_ptr<detail::resource_place> place;
@@ -52,7 +63,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         body = body.subspan(1);
         needs = detail::quantities::take(body);
     }
-    if (h.deadline_us != 0) context.deadline = after(m_env.now(), std::chrono::microseconds(h.deadline_us));
+    if (h.deadline_us != 0) context.deadline = after(m_env.now(), time_left);
     const function_entry* function = nullptr;
     byte_buffer longer;  // the arguments, where there are more than came
     std::string refusal;
@@ -109,6 +120,8 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                                           "; served_bytes_max is ", most, ": call fewer at a time"}));
         }
     }
+    const bool is_stolen = (h.further & wire::call_was_offered) != 0 && m_link.remote_role() == net::link_role::peer &&
+                           needs.reservation == 0 && m_records->placement != nullptr;
     if (needs.reservation != 0) {
         place = m_records->resources.reserved(needs.reservation);
         if (place == nullptr)
@@ -123,7 +136,11 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                           detail::concat({function->readable_name(), " needs ", needs.text(),
                                           ", more than this peer has in total; request less or choose another peer"}));
         }
-        place = std::make_shared<detail::resource_place>(ledger, needs, *function, m_link.peer(), detail::priority_of(h));
+    }
+    if (place == nullptr && !is_stolen && (h.flags & wire::call_takes) != 0) {
+        detail::resource_ledger& ledger = m_records->resources;
+        place = std::make_shared<detail::resource_place>(ledger, needs, *function, m_link.peer(), detail::priority_of(h),
+                                                         context.ancestry.holder());
         // One that must not run twice is known here from its first attempt on, which may be this.
         has_place = !is_once && place->take_now();
         if (!is_once && !has_place && !waits) {
@@ -131,6 +148,9 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
                           detail::concat({function->readable_name(), " needs ", needs.text(), ": ", ledger.shortage(needs)}));
         }
     }
+    std::unique_ptr<detail::stolen_call> stolen;
+    if (is_stolen)
+        stolen = std::make_unique<detail::stolen_call>(*m_records->placement, *function, detail::priority_of(h), std::move(needs));
     detail::once_attempt once;
     if (is_once) {
         once = m_records->once.begin(m_link.peer(), number, m_env.now());
@@ -141,6 +161,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
     call.comes_in_parts(bytes_apart);
     if (is_counted) call.holds(held);
     if (place != nullptr) call.takes(std::move(place), has_place);
+    if (stolen != nullptr && !call.is_again()) call.set_stolen(std::move(stolen));
     m_serving.enter(h.slot, h.generation, call);
     // Either this sees that the channel was closed, or `close` sees the call and stops it.
     if (m_closed) {

@@ -3,11 +3,13 @@
 #include <covey/call/context.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/local_call.hpp>
-#include <covey/call/detail/offers.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/service.hpp>
+#include <covey/core/detail/concat.hpp>
+#include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
 
 namespace covey::detail {
 
@@ -31,11 +33,7 @@ COVEY_INLINE local_call::~local_call() {
     call_end end{.how = m_how, .took = now - m_begun};
     call_records& records = m_service.records();
     records.counters.served(m_function, end);
-    if (m_offered != never) {
-        m_service.offers().learn(m_function, end.took);
-        m_service.offers().ends();
-        end.took = now - m_offered;
-    }
+    if (m_offered != never) end.took = now - m_offered;
     records.counters.made(m_function, end);
     if (!records.keeps(m_trace)) return;
     records.spans->add({.context = m_trace,
@@ -74,7 +72,13 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
                                  time_point offered) {
     const task_context& caller = co_await get_context();
     local_call call(service, entry, caller, offered);
-    if (offered == never) co_await schedule_awaiter{.m_give_way = terms.priority == priority::low};
+    if (terms.taken != nullptr) call.hold(*terms.taken);
+    if (offered == never) {
+        co_await schedule_awaiter{.m_give_way = terms.priority == priority::low};
+        // Sibling calls to other peers are sent before this one holds the worker.
+        const bool may_be_long = terms.priority != priority::high && !entry.is_control.load(std::memory_order_relaxed);
+        while (may_be_long && should_yield_before_long_work()) co_await schedule();
+    }
     context ctx(service.self(), service.self(), call.task());
     ctx.use(terms.taken);
     std::exception_ptr failure;
@@ -90,6 +94,76 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
         failure = call.failed();
     }
     if (failure != nullptr) std::rethrow_exception(failure);
+}
+
+[[noreturn]] inline void throw_local_timeout(const function_entry& entry, peer_id self) {
+    throw error(errc::timed_out, concat({"no result from ", entry.readable_name(), " on this peer within the deadline"}), self);
+}
+
+inline task<void> fail_if_late(task<void> running, call_service& service, const function_entry& entry, time_point deadline) {
+    co_await timeout(std::move(running), deadline - service.env().now());
+    if (service.env().now() >= deadline) throw_local_timeout(entry, service.self());
+}
+
+COVEY_INLINE task<void> run_here_in_time(call_service& service, const function_entry& entry, function_run& run, const call_terms& terms,
+                                         time_point offered) {
+    task<void> running = run_here(service, entry, run, terms, offered);
+    if (terms.deadline == never) return running;
+    return fail_if_late(std::move(running), service, entry, terms.deadline);
+}
+
+/// Shared by a function and its caller, which may stop waiting for it.
+struct detached_run {
+    std::unique_ptr<function_run> run;
+    call_terms terms;
+    trace_context trace;
+    stop_source stop;
+    event ended;
+    std::exception_ptr failure;
+    bool is_late = false;
+
+    static task<void> execute(std::shared_ptr<detached_run> self, call_service& service, const function_entry& entry, time_point offered) {
+        try {
+            if (self->stop.stop_requested()) throw stopped{};
+            co_await run_here(service, entry, *self->run, self->terms, offered);
+        } catch (...) {
+            self->failure = std::current_exception();
+        }
+        self->is_late = service.env().now() >= self->terms.deadline;
+        self->terms.taken.reset();
+        self->ended.set();
+    }
+    task<void> wait() { co_await ended.wait(); }
+};
+
+COVEY_INLINE task<std::unique_ptr<function_run>> run_here_until_deadline(call_service& service, const function_entry& entry,
+                                                                         std::unique_ptr<function_run> run, const call_terms& terms,
+                                                                         const task_context& caller, time_point offered) {
+    const auto shared = std::make_shared<detached_run>();
+    run->own_arguments();
+    shared->run = std::move(run);
+    shared->terms = terms;
+    task_context inner = caller;
+    inner.stop = shared->stop.get_token();
+    inner.deadline = terms.deadline;
+    inner.turn = nullptr;
+    if (caller.trace != nullptr) inner.trace = &(shared->trace = *caller.trace);
+
+    // A stop request is passed on, and the caller waits for the function to honour it until the deadline.
+    const stop_callback forward_stop(caller.stop, [source = &shared->stop] { source->request_stop(); });
+    task_context unstoppable = co_await get_context();
+    unstoppable.stop = {};
+    task<void> waiting = timeout(shared->wait(), terms.deadline - service.env().now());
+    service.run_detached(detached_run::execute(shared, service, entry, offered), inner);
+    try {
+        co_await with_context(waiting, unstoppable);
+    } catch (const error&) {
+        shared->stop.request_stop();
+        throw_local_timeout(entry, service.self());
+    }
+    if (shared->is_late) throw_local_timeout(entry, service.self());
+    if (shared->failure != nullptr) std::rethrow_exception(std::exchange(shared->failure, nullptr));
+    co_return std::move(shared->run);
 }
 
 }  // namespace covey::detail

@@ -9,15 +9,18 @@ namespace covey {
 
 COVEY_INLINE std::size_t map_options::lanes(const call_service& service, std::size_t inputs) const {
     if (in_flight != 0) return std::min(in_flight, inputs);
-    if (const std::size_t places = service.places_for(for_each()); places != 0) return std::min(places, inputs);
-    const std::size_t threads = service.threads_in_reach(any_of);
-    return std::min(inputs, deadline != duration::zero() ? threads : std::clamp<std::size_t>(16 * threads, 64, 1024));
+    std::size_t capacity = service.places_for(for_each());
+    if (capacity == 0) capacity = service.threads_in_reach(any_of);
+    if (deadline != duration::zero()) return std::min(inputs, capacity);  // time in the queue counts against it
+    return std::min(inputs, std::max(2 * capacity, std::clamp<std::size_t>(32 * capacity, 64, 1024)));
 }
 
 COVEY_INLINE detail::lasting_options::lasting_options(const map_options& how)
-    : any_of(how.any_of.begin(), how.any_of.end()), call([&] {
+    : any_of(how.any_of.begin(), how.any_of.end()), resources(how.resources), where(how.where), call([&] {
           call_options each = how.for_each();
           each.any_of = any_of;
+          each.resources = resources;
+          each.where = where;
           return each;
       }()) {}
 

@@ -43,12 +43,12 @@ COVEY_INLINE std::exception_ptr outgoing_call::take_outcome() noexcept {
     m_channel->take_back(*this);
     m_channel->m_load->fetch_sub(1, std::memory_order_relaxed);
     detail::call_records& records = *m_channel->m_records;
-    const bool is_kept = records.keeps(m_trace);
+    const bool is_kept = records.keeps(m_trace) && !m_is_returned;
     const bool is_timed = m_times != 0 || is_kept;
     const time_point end = m_answered != never || !is_timed ? m_answered : m_channel->m_env.now();
     const std::size_t how = detail::how_it_ended(m_failure);
     if (const detail::argument_gate* const items = argument()) m_bytes_out += items->bytes();
-    records.counters.made(m_function, {how, end - m_begun, m_times, m_bytes_out, m_bytes_in});
+    if (!m_is_returned) records.counters.made(m_function, {how, end - m_begun, m_times, m_bytes_out, m_bytes_in});
     if (is_kept) {
         records.spans->add({.context = m_trace,
                             .parent = m_context->trace != nullptr ? m_context->trace->span : 0,

@@ -3,6 +3,7 @@
 #include <covey/call/context.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/hash.hpp>
 
 #include <algorithm>
 
@@ -11,8 +12,15 @@ namespace covey::detail {
 // ---- one call
 
 COVEY_INLINE resource_place::resource_place(resource_ledger& at, quantities what, const function_entry& for_what, peer_id caller,
-                                            priority rank)
-    : m_keeper(at.shared_from_this()), m_ledger(at), m_what(std::move(what)), m_function(for_what), m_caller(caller), m_rank(rank) {}
+                                            priority rank, std::uint64_t parent)
+    : m_keeper(at.shared_from_this()),
+      m_ledger(at),
+      m_what(std::move(what)),
+      m_function(for_what),
+      m_caller(caller),
+      m_rank(rank),
+      m_id(mix64(at.m_next_id.fetch_add(1, std::memory_order_relaxed)) % call_ancestry::max_holder + 1),
+      m_parent(parent) {}
 
 COVEY_INLINE resource_place::~resource_place() {
     m_on_stop.reset();
@@ -23,6 +31,11 @@ COVEY_INLINE resource_place::~resource_place() {
         if (m_stage == stage::taken) m_ledger.give_back(*this);
         served = m_ledger.settle();
     }
+    resource_ledger::resume(served);
+    if (m_stage == stage::taken) m_ledger.notify(&ledger_listener::on_resources_freed);
+}
+
+COVEY_INLINE void resource_ledger::resume(resource_place* served) noexcept {
     while (served != nullptr) {
         resource_place& each = *served;
         served = each.m_next;  // before: then it may be gone
@@ -31,13 +44,16 @@ COVEY_INLINE resource_place::~resource_place() {
 }
 
 COVEY_INLINE std::uint64_t devices_of(const resource_place& place) noexcept { return place.devices(); }
+COVEY_INLINE std::uint64_t id_of(const resource_place& place) noexcept { return place.id(); }
 
-COVEY_INLINE bool resource_place::take_now() {
+COVEY_INLINE bool resource_place::take_now(bool overtakes) {
     const std::lock_guard lock(m_ledger.m_mutex);
     if (m_stage == stage::taken) return true;
-    // It may go before who waits for something else, but not for ever.
+    // It may overtake calls that wait for something else, but not forever. A nested call always may: they could be waiting for its parent.
     for (resource_place* const other : m_ledger.m_line) {
-        if (other->m_rank <= m_rank && other->m_passed >= resource_ledger::passed_max) return false;
+        if (!overtakes && m_parent == 0 && other->m_rank <= m_rank && other->m_passed >= resource_ledger::passed_max &&
+            m_what.competes_with(other->m_what))
+            return false;
     }
     if (!m_ledger.take(*this)) return false;
     for (resource_place* const other : m_ledger.m_line) {
@@ -47,6 +63,7 @@ COVEY_INLINE bool resource_place::take_now() {
 }
 
 COVEY_INLINE bool resource_place::enter_line(std::coroutine_handle<> self, const task_context& context) {
+    if (m_parent != 0) m_ledger.notify(&ledger_listener::on_nested_wait);
     m_waiter = self;
     m_context = &context;
     if (context.stop.stop_possible()) m_on_stop.emplace(context.stop, on_stop{this});
@@ -66,6 +83,7 @@ COVEY_INLINE void resource_place::leave_line() {
     m_on_stop.reset();
     if (m_context != nullptr) m_context->enter();
     if (m_stage == stage::stopped) throw stopped{};
+    if (m_stage == stage::deadlocked) throw_resource_deadlock(m_function.readable_name(), m_what);
 }
 
 COVEY_INLINE void resource_place::on_stop::operator()() const noexcept {
@@ -88,9 +106,61 @@ COVEY_INLINE void resource_ledger::set_total(quantities total) {
     m_devices.assign(m_total.gpus / 1000, 1000);
 }
 
-COVEY_INLINE quantities resource_ledger::free() const {
+COVEY_INLINE quantities resource_ledger::free(bool is_nested) const {
     const std::lock_guard lock(m_mutex);
-    return m_free;
+    quantities result = m_free;
+    result.cores = free_cores(is_nested);
+    return result;
+}
+
+COVEY_INLINE std::uint32_t resource_ledger::free_cores(bool is_nested) const noexcept {
+    const std::uint64_t used = m_used_cores - (is_nested ? m_lent_cores : 0);
+    return used < m_total.cores ? static_cast<std::uint32_t>(m_total.cores - used) : 0;
+}
+
+COVEY_INLINE void resource_ledger::set_listener(ledger_listener* listener) noexcept {
+    const std::lock_guard lock(m_listener_mutex);
+    m_listener = listener;
+}
+
+COVEY_INLINE void resource_ledger::notify(void (ledger_listener::*event)() noexcept) noexcept {
+    const std::lock_guard lock(m_listener_mutex);
+    if (m_listener != nullptr) (m_listener->*event)();
+}
+
+COVEY_INLINE bool resource_ledger::lend_cores(std::uint64_t id, bool begins) noexcept {
+    resource_place* served = nullptr;
+    {
+        const std::lock_guard lock(m_mutex);
+        const auto at = std::find_if(m_taken.rbegin(), m_taken.rend(), [id](const resource_place* each) { return each->m_id == id; });
+        if (at == m_taken.rend() || (*at)->m_what.cores == 0) return false;
+        resource_place& holder = **at;
+        if (!begins) {
+            // The holder continues at once, even if another nested call is still using its cores.
+            if (--holder.m_children == 0) m_lent_cores -= holder.m_what.cores;
+            return true;
+        }
+        if (holder.m_children++ != 0) return true;
+        m_lent_cores += holder.m_what.cores;
+        served = settle();
+    }
+    resume(served);
+    notify(&ledger_listener::on_resources_freed);
+    return true;
+}
+
+COVEY_INLINE void resource_ledger::fail_waiters_of(std::uint64_t parent) noexcept {
+    resource_place* failed = nullptr;
+    {
+        const std::lock_guard lock(m_mutex);
+        std::erase_if(m_line, [&](resource_place* each) {
+            if (each->m_parent != parent || each->m_what.has_only_cores()) return false;
+            each->m_stage = resource_place::stage::deadlocked;
+            each->m_next = std::exchange(failed, each);
+            return true;
+        });
+    }
+    resume(failed);
 }
 
 COVEY_INLINE double resource_ledger::part_taken(std::uint32_t quantities::* which) const noexcept {
@@ -140,7 +210,7 @@ COVEY_INLINE std::optional<std::uint64_t> resource_ledger::find_devices(std::uin
 
 COVEY_INLINE bool resource_ledger::take(resource_place& place) {
     const quantities& what = place.m_what;
-    if (!what.fits_into(m_free)) return false;
+    if (what.cores > free_cores(place.m_parent != 0) || !what.fits_without_cores(m_free)) return false;
     const std::optional<std::uint64_t> devices = find_devices(what.gpus);
     if (!devices) return false;
     m_taken.push_back(&place);
@@ -149,7 +219,8 @@ COVEY_INLINE bool resource_ledger::take(resource_place& place) {
     for (std::size_t i = 0; i < m_devices.size() && i < 64; ++i) {
         if ((*devices >> i & 1) != 0) m_devices[i] -= std::min<std::uint32_t>(what.gpus, 1000);
     }
-    m_free.cores -= what.cores;
+    m_used_cores += what.cores;
+    m_free.cores = free_cores(false);
     m_free.gpus -= what.gpus;
     m_free.memory_mib -= what.memory_mib;
     for (const auto& [name, count] : what.named) {
@@ -164,7 +235,9 @@ COVEY_INLINE void resource_ledger::give_back(const resource_place& place) noexce
     for (std::size_t i = 0; i < m_devices.size() && i < 64; ++i) {
         if ((place.m_devices >> i & 1) != 0) m_devices[i] += std::min<std::uint32_t>(what.gpus, 1000);
     }
-    m_free.cores += what.cores;
+    m_used_cores -= what.cores;
+    if (place.m_children != 0) m_lent_cores -= what.cores;
+    m_free.cores = free_cores(false);
     m_free.gpus += what.gpus;
     m_free.memory_mib += what.memory_mib;
     for (const auto& [name, count] : what.named) {
@@ -174,10 +247,11 @@ COVEY_INLINE void resource_ledger::give_back(const resource_place& place) noexce
 
 COVEY_INLINE resource_place* resource_ledger::settle() noexcept {
     resource_place* served = nullptr;
+    bool is_held_back = false;  // by a call that was overtaken too often
     for (std::size_t i = 0; i < m_line.size();) {
         resource_place& each = *m_line[i];
-        if (!take(each)) {
-            if (each.m_passed >= passed_max) break;
+        if ((is_held_back && each.m_parent == 0) || !take(each)) {
+            is_held_back = is_held_back || each.m_passed >= passed_max;
             ++i;
             continue;
         }
@@ -213,7 +287,7 @@ COVEY_INLINE std::vector<resource_ledger::entry> resource_ledger::entries() cons
     std::vector<entry> all;
     for (const auto* const list : {&m_line, &m_taken}) {
         for (const resource_place* each : *list)
-            all.push_back({&each->m_function, each->m_caller, each->m_what, each->m_since, list == &m_line});
+            all.push_back({&each->m_function, each->m_caller, each->m_what, each->m_since, list == &m_line, each->m_id, each->m_parent});
     }
     return all;
 }

@@ -1,8 +1,8 @@
 #pragma once
 
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/function_run.hpp>
-#include <covey/call/detail/offers.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -117,7 +117,6 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
       m_slot(h.slot),
       m_generation(h.generation),
       m_is_told((h.flags & wire::call_told) != 0),
-      m_was_offered((h.further & wire::call_was_offered) != 0 && channel.link().remote_role() == net::link_role::peer),
       m_priority(detail::priority_of(h)),
       m_arguments(arguments),
       m_once(once.entry),
@@ -135,18 +134,14 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
     if (m_trace) m_task.trace = &m_trace;
     if (channel.m_records->keeps(m_trace)) m_worker = static_cast<std::uint8_t>(detail::thread_number());
     m_channel->m_records->serving.begin();
-    if (m_was_offered) {
-        m_channel->m_records->asked_for.fetch_add(1, std::memory_order_relaxed);
-        m_channel->m_records->offered->arrived(context.job, m_begun);
-    }
 }
 
 COVEY_INLINE served_call::~served_call() {
     if (m_held != 0) m_channel->m_held.fetch_sub(m_held, std::memory_order_relaxed);
     detail::call_records& records = *m_channel->m_records;
-    const bool is_kept = records.keeps(m_trace);
+    const bool is_kept = records.keeps(m_trace) && !m_is_returned;
     const time_point end = m_times != 0 || is_kept ? m_channel->m_env.now() : m_begun;
-    records.counters.served(m_function, {m_how, end - m_begun, m_times, m_bytes_out, m_bytes_in});
+    if (!m_is_returned) records.counters.served(m_function, {m_how, end - m_begun, m_times, m_bytes_out, m_bytes_in});
     if (is_kept) {
         records.spans->add({.context = m_trace,
                             .parent = m_parent_span,
@@ -158,10 +153,8 @@ COVEY_INLINE served_call::~served_call() {
                             .how = static_cast<std::uint8_t>(m_how),
                             .worker = m_worker});
     }
-    if (m_was_offered) {
-        records.asked_for.fetch_sub(1, std::memory_order_relaxed);
-        records.offered->ends();
-    }
+    m_stolen.reset();
+    if (m_was_offered) records.asked_for.fetch_sub(1, std::memory_order_relaxed);
     records.serving.end();
 }
 
@@ -177,12 +170,31 @@ COVEY_INLINE void served_call::holds(std::uint64_t bytes) noexcept {
     m_channel->m_held.fetch_add(bytes, std::memory_order_relaxed);
 }
 
-COVEY_INLINE task<void> served_call::wait_for_place() { co_await m_place->wait(); }
+COVEY_INLINE void served_call::set_stolen(std::unique_ptr<detail::stolen_call> stolen) noexcept {
+    m_stolen = std::move(stolen);
+    m_was_offered = true;
+    m_task.scheduler = &m_channel->link().control();  // until it starts
+    m_stolen->pending.caller = m_context.caller();
+    m_channel->m_records->asked_for.fetch_add(1, std::memory_order_relaxed);
+    if (m_bytes_apart != 0) m_channel->m_records->placement->expect(m_stolen->pending);
+}
+
+COVEY_INLINE task<void> served_call::wait_for_place() {
+    if (!m_was_offered) {
+        co_await m_place->wait();
+        co_return;
+    }
+    detail::pending_call& pending = m_stolen->pending;
+    co_await pending.wait(m_task);
+    if (pending.outcome != detail::pending_call::state::started) throw detail::call_returned(m_context.self());
+    m_task.scheduler = m_channel->m_context.scheduler;
+    m_task.ancestry.set_ticket(pending.ticket);
+    if (pending.resources != nullptr) takes(std::move(pending.resources), true);
+}
 
 COVEY_INLINE void served_call::begin_urgent(std::coroutine_handle<> self) { m_channel->begin_urgent(self); }
 
 COVEY_INLINE void served_call::has_begun(const detail::schedule_awaiter& after) const {
-    if (m_was_offered) m_channel->m_records->offered->begins(after.m_context->job);
     if (m_is_told) return after.m_context->enter();
     after.await_resume();
 }
@@ -303,6 +315,7 @@ COVEY_INLINE task<void> served_call::reply_again() {
 
 COVEY_INLINE void served_call::leave() noexcept {
     if (std::exchange(m_left, true)) return;
+    m_stolen.reset();
     if (m_channel->m_serving.leave(m_slot)) m_holders.store(1, std::memory_order_relaxed);
     if (m_argument != nullptr) m_argument->call_ended();
 }
@@ -331,7 +344,10 @@ COVEY_INLINE void served_call::fail() noexcept {
     } catch (const detail::refusal& e) {
         answer(failure_kind::library, static_cast<errc>(e.code().value()), {}, e.what());
     } catch (const error& e) {
-        if (m_stage == stage::running) {
+        if (m_stage == stage::decoding && dynamic_cast<const detail::call_returned*>(&e) != nullptr) {
+            answer(failure_kind::returned, errc::overloaded, {}, {});
+            m_is_returned = true;
+        } else if (m_stage == stage::running) {
             answer(failure_kind::exception, {}, "covey::error", e.what());
         } else {
             answer(failure_kind::library, static_cast<errc>(e.code().value()), {}, e.what());

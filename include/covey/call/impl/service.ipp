@@ -14,11 +14,8 @@ namespace covey {
 
 COVEY_INLINE call_service::call_service(environment& env, net::link_table& links, task_context context, peer_id self,
                                         std::uint32_t credit_given, view_source view)
-    : m_env(env),
-      m_context(context),
-      m_self(self),
-      m_state(std::make_unique<state>(links, m_context, env, self, credit_given, std::move(view))) {
-    m_state->records->offered = &m_state->offers;
+    : m_env(env), m_context(context), m_self(self), m_state(std::make_unique<state>(links, credit_given, std::move(view))) {
+    m_state->records->resources.seed_ids(self.value);
     m_state->own_load = load_of(m_self);
 }
 
@@ -32,7 +29,7 @@ COVEY_INLINE std::size_t call_service::serving() const noexcept { return m_state
 COVEY_INLINE void call_service::refuse_calls() noexcept { m_state->records->refuses.store(true, std::memory_order_relaxed); }
 COVEY_INLINE detail::once_numbers& call_service::numbers() noexcept { return m_state->numbers; }
 COVEY_INLINE detail::call_records& call_service::records() noexcept { return *m_state->records; }
-COVEY_INLINE detail::offers& call_service::offers() noexcept { return m_state->offers; }
+COVEY_INLINE detail::call_scheduler& call_service::call_scheduler() noexcept { return *m_state->records->placement; }
 COVEY_INLINE std::atomic<int>& call_service::own_load() noexcept { return *m_state->own_load; }
 
 COVEY_INLINE void call_service::on_link_up(const std::shared_ptr<net::link>& link) {
@@ -184,6 +181,7 @@ COVEY_INLINE void call_service::close(const std::string& text) {
     }
     for (const auto& channel : all) channel->close(errc::shut_down, text);
     m_state->records->once.close();
+    if (m_state->records->placement != nullptr) m_state->records->placement->close();
 }
 
 COVEY_INLINE bool call_service::wait_served(duration limit) { return m_state->records->serving.wait_none(limit); }

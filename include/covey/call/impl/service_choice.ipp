@@ -1,7 +1,7 @@
 // Who runs a call that names nobody.
 #pragma once
 
-#include <covey/call/detail/demands.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
 
@@ -26,8 +26,7 @@ COVEY_INLINE bool call_service::is_in_reach(const member& m, std::span<const pee
 
 namespace detail {
 
-/// The machine whose members have most of it together.
-inline const endpoint* most_of(const locality& near, const mesh::view& members) {
+COVEY_INLINE const endpoint* most_of(const locality& near, const mesh::view& members) {
     const endpoint* best = nullptr;
     std::uint64_t most = 0;
     for (const auto& [who, unused] : near.all()) {
@@ -48,8 +47,8 @@ inline const endpoint* most_of(const locality& near, const mesh::view& members) 
 
 }  // namespace detail
 
-COVEY_INLINE peer_id call_service::choose_for(const function_entry* function, std::span<const peer_id> failed, const detail::demands* what,
-                                              const detail::locality& near) {
+COVEY_INLINE peer_id call_service::choose_for(const function_entry* function, std::span<const peer_id> failed,
+                                              const detail::resource_request* what, const detail::locality& near) {
     const std::shared_ptr<const mesh::view> view = m_state->view();
     const std::span<const peer_id> among = what != nullptr ? std::span<const peer_id>(what->among) : std::span<const peer_id>();
     std::vector<const member*> all;
@@ -119,7 +118,7 @@ COVEY_INLINE std::vector<peer_id> call_service::for_everything() const {
     return ids.empty() ? in_reach() : ids;
 }
 
-COVEY_INLINE bool call_service::should_wait_for(const detail::demands& what) const {
+COVEY_INLINE bool call_service::should_wait_for(const detail::resource_request& what) const {
     if (what.needs.gpus == 0) return false;
     const std::shared_ptr<const mesh::view> view = m_state->view();
     std::vector<const member*> all;
@@ -130,11 +129,11 @@ COVEY_INLINE bool call_service::should_wait_for(const detail::demands& what) con
 }
 
 COVEY_INLINE std::size_t call_service::places_for(const call_options& options) const {
-    const detail::demands_ptr what = detail::demands_of(options);
+    const detail::request_ptr what = detail::request_of(options);
     return what == nullptr || what->needs.empty() ? 0 : places_for(*what);
 }
 
-COVEY_INLINE std::size_t call_service::places_for(const detail::demands& what) const {
+COVEY_INLINE std::size_t call_service::places_for(const detail::resource_request& what) const {
     std::size_t places = 0;
     for (const member& m : m_state->view()->members) {
         if (is_in_reach(m, what.among) && what.suits(m)) places += what.needs.times_in(detail::quantities::of_member(m));

@@ -62,17 +62,7 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
     detail::waiting_sum sum(all, m_env.now());
     const std::shared_ptr<const mesh::view> members = m_state->view();
 
-    std::vector<std::pair<const function_entry*, time_point>> offered;
-    offered.reserve(most);
-    m_state->offers.for_each(most, [&](const function_entry& f, time_point since) { offered.emplace_back(&f, since); });
-    const unsigned threads = m_env.concurrency();
-    std::size_t others = 0;
-    for (const member& m : members->members) others += m.id() != m_self && m.threads() != 0 && is_in_reach(m, {}) ? 1 : 0;
-    const std::string busy =
-        detail::concat({"for a thread: ", threads == 1 ? "the one here is" : detail::concat({"all ", threads, " here are"}), " busy, and ",
-                        others == 0 ? "no other member runs this program"
-                                    : detail::concat({"none of ", others, " other members has asked for more work"})});
-    for (const auto& [f, since] : offered) sum.add(*f, since, reason::thread, {}, busy);
+    if (m_state->records->placement != nullptr) m_state->records->placement->describe_waiting(all);
 
     const std::vector<detail::resource_ledger::entry> entries = m_state->records->resources.entries();
     for (const detail::resource_ledger::entry& each : entries) {

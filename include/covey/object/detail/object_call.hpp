@@ -119,13 +119,14 @@ template <class Put, class Result, class Values>
 class call_recipe final : public recipe {
 public:
     /// Null: the arguments exceed a bound.
-    static std::shared_ptr<const recipe> of(const Put& f, const Values& arguments, covey::priority priority) {
+    static std::shared_ptr<const recipe> of(const Put& f, const Values& arguments, const call_options& options) {
         encoded_value travelling = encode(arguments);
         ingredients all(std::move(travelling.bytes), travelling.inner);
         if (all.is_too_much()) return nullptr;
-        return std::make_shared<const call_recipe>(std::move(all), f, priority);
+        return std::make_shared<const call_recipe>(std::move(all), f, options);
     }
-    call_recipe(ingredients all, const Put& f, covey::priority priority) : recipe(std::move(all)), m_f(f), m_priority(priority) {}
+    call_recipe(ingredients all, const Put& f, const call_options& options)
+        : recipe(std::move(all)), m_f(f), m_priority(options.priority), m_request(rerun_request_of(options)) {}
 
     task<std::shared_ptr<object_state>> make() const override {
         Values values;
@@ -134,7 +135,9 @@ public:
         call_options options;
         options.idempotent = true;
         options.priority = m_priority;
-        const auto call = [this, &options](auto&... each) { return start_remote<awaited_call>(options, m_f, std::move(each)...); };
+        const auto call = [this, &options](auto&... each) {
+            return start_fitting<awaited_call>(options, copy_of(m_request.get()), m_f, std::move(each)...);
+        };
         const object<Result> made = co_await std::apply(call, values);
         co_return made.state();
     }
@@ -155,6 +158,7 @@ private:
 
     const Put m_f;
     const covey::priority m_priority;
+    const request_ptr m_request;
 };
 
 template <class T>

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -321,6 +322,8 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::find(std::shared
         // This peer may keep a copy.
         std::shared_ptr<object_state> kept = self->m_home->find(self->id());
         if (kept != nullptr && kept != self && kept->is_here()) co_return co_await find(kept, true, elsewhere);
+        const task_context& reader = co_await get_context();
+        const fetch_guard fetching(reader.ancestry.ticket() != 0 ? &calls_of(reader).call_scheduler() : nullptr);
         const async_mutex::guard turn = co_await self->m_bringing.lock();
         all = self->here();
         if (all == nullptr) {

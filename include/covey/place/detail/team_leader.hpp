@@ -1,10 +1,10 @@
 // What the peer that has called run_team does for the team: a part of team.hpp.
 #pragma once
 
-#include <covey/call/detail/demands.hpp>
-#include <covey/call/detail/place_search.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/call/service.hpp>
 #include <covey/object/detail/handle.hpp>
+#include <covey/place/detail/reservations.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
@@ -81,7 +81,7 @@ private:
 };
 
 /// What the places of a team take. Throws errc::bad_argument for options that cannot be meant.
-demands_ptr demands_of_team(const team_options& options);
+request_ptr request_of_team(const team_options& options);
 
 // ---- at a place
 
@@ -101,7 +101,7 @@ bool ends_epoch(const error& e) noexcept;
 /// It lies in the frame of `run_team`, which awaits all that it does.
 class team_leader {
 public:
-    team_leader(call_service& service, const team_options& options, demands_ptr what);
+    team_leader(call_service& service, const team_options& options, request_ptr what);
     team_leader(const team_leader&) = delete;
     team_leader& operator=(const team_leader&) = delete;
 
@@ -140,7 +140,7 @@ private:
     std::string describe() const;
 
     call_service& m_service;
-    const demands_ptr m_what;
+    const request_ptr m_what;
     const std::size_t m_least, m_most;
     const duration m_patience, m_refill;
     const std::shared_ptr<team_record> m_record;

@@ -1,10 +1,10 @@
 #pragma once
 
-#include <covey/call/detail/place_search.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/place/detail/reservations.hpp>
 #include <covey/place/gang.hpp>
 
 #include <algorithm>
@@ -43,11 +43,11 @@ inline const char* describe(gang_layout layout) noexcept {
 
 }  // namespace place
 
-COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration limit, detail::demands_ptr what) {
+COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration limit, detail::request_ptr what) {
     const task_context& context = co_await get_context();
     call_service& service = detail::calls_of(context);
-    static const detail::demands nothing;
-    const detail::demands& asked = what != nullptr ? *what : nothing;
+    static const detail::resource_request nothing;
+    const detail::resource_request& asked = what != nullptr ? *what : nothing;
     const std::string each = asked.needs.empty() ? std::string("one core") : asked.needs.text();
     std::string needs;
     {
@@ -118,7 +118,7 @@ COVEY_INLINE task<gang> make_gang(std::size_t n, gang_options options) {
     if (n == 0 || n > 1024) throw error(errc::bad_argument, "make_gang: the size must be 1 to 1024");
     call_options each;
     detail::copy_needs(options, each);
-    return gang::make(n, options.layout, options.deadline, detail::demands_of(each));
+    return gang::make(n, options.layout, options.deadline, detail::request_of(each));
 }
 
 }  // namespace covey

@@ -1,7 +1,7 @@
 #pragma once
 
-#include <covey/call/detail/place_search.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/place/detail/reservations.hpp>
 #include <covey/place/team.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/schedule.hpp>
@@ -140,7 +140,7 @@ COVEY_INLINE bool ends_epoch(const error& e) noexcept {
 
 // ---- the leader
 
-COVEY_INLINE demands_ptr demands_of_team(const team_options& options) {
+COVEY_INLINE request_ptr request_of_team(const team_options& options) {
     if (options.least == 0 || options.least > 1024 || options.most > 1024)
         throw error(errc::bad_argument, "run_team: the size must be 1 to 1024");
     if (options.most != 0 && options.most < options.least)
@@ -149,10 +149,10 @@ COVEY_INLINE demands_ptr demands_of_team(const team_options& options) {
     call_options each;
     copy_needs(options, each);
     if (each.gpus == 0 && each.cores == 0 && each.memory_mib == 0 && each.resources.empty()) each.cores = 1;
-    return demands_of(each);
+    return request_of(each);
 }
 
-COVEY_INLINE team_leader::team_leader(call_service& service, const team_options& options, demands_ptr what)
+COVEY_INLINE team_leader::team_leader(call_service& service, const team_options& options, request_ptr what)
     : m_service(service),
       m_what(std::move(what)),
       m_least(options.least),

@@ -44,6 +44,18 @@ COVEY_INLINE std::coroutine_handle<> pool::state::take_control() noexcept {
     return work;
 }
 
+COVEY_INLINE void pool::state::run_control_work(worker& self) noexcept {
+    const bool ran_control = std::exchange(self.runs_control, true);
+    for (unsigned i = 0; i < max_control_streak; ++i) {
+        std::coroutine_handle<> work = take_control();
+        if (!work) work = take_overdue(self);
+        if (!work) break;
+        resume_work(work);
+    }
+    while (const std::coroutine_handle<> work = take_after(self)) resume_work(work);
+    self.runs_control = ran_control;
+}
+
 COVEY_INLINE std::uint32_t pool::state::heartbeats() const noexcept {
     std::uint32_t sum = 0;
     for (const auto& each : workers) sum += each->heartbeat.load(std::memory_order_seq_cst);
@@ -85,13 +97,7 @@ COVEY_INLINE void pool::state::cover_for_workers(std::uint32_t seen) noexcept {
         return hungry.load(std::memory_order_seq_cst) == 0 && heartbeats() == seen && !stopping.load(std::memory_order_relaxed);
     };
     for (;;) {
-        for (unsigned i = 0; i < max_control_streak; ++i) {
-            std::coroutine_handle<> work = take_control();
-            if (!work) work = take_overdue(standby);
-            if (!work) break;
-            resume_work(work);
-        }
-        while (const std::coroutine_handle<> work = take_after(standby)) resume_work(work);
+        run_control_work(standby);
         if (!are_held() || !take_baton(standby)) break;
 
         standby_state.store(standby_mode::in_reactor, std::memory_order_seq_cst);

@@ -45,6 +45,7 @@ struct pool::state {
         bool wanted_elsewhere() noexcept override { return home.is_wanted_elsewhere(*this); }
         bool take_back(std::coroutine_handle<> parent) noexcept override { return own_hand.put(parent); }
         bool should_yield() noexcept override { return home.should_yield(*this); }
+        void run_control_work() noexcept override { home.run_control_work(*this); }
 
         state& home;
         const unsigned index;
@@ -227,6 +228,8 @@ struct pool::state {
     void post_control(std::coroutine_handle<> work) noexcept;
     bool has_control_work() const noexcept { return control.size.load(std::memory_order_relaxed) != 0; }
     std::coroutine_handle<> take_control() noexcept;
+    /// Runs a bounded amount of control work and sends its messages.
+    void run_control_work(worker& self) noexcept;
     std::uint32_t heartbeats() const noexcept;
     void run_standby() noexcept;
     /// Runs events and control work until a worker is back. `seen`: the heartbeats when the workers were found to be held.

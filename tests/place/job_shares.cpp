@@ -1,5 +1,5 @@
 // Which job is next.
-#include <covey/call/detail/job_shares.hpp>
+#include <covey/place/detail/job_shares.hpp>
 
 #include <catch2/catch.hpp>
 

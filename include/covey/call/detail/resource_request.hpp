@@ -1,7 +1,7 @@
 // What a call asks of the peer that it runs on: who it is, what it is like, and what it has left.
 #pragma once
 
-#include <covey/call/detail/demands_ptr.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/bytes.hpp>
 #include <covey/mesh/view.hpp>
@@ -14,6 +14,9 @@
 #include <vector>
 
 namespace covey::detail {
+
+/// Formats thousandths as "1.5".
+std::string decimal(std::uint64_t thousandths);
 
 /// Resources that a peer has, or that are taken of it.
 struct quantities {
@@ -29,7 +32,11 @@ struct quantities {
     bool empty() const noexcept { return cores == 0 && gpus == 0 && memory_mib == 0 && named.empty() && reservation == 0; }
     std::uint32_t of(std::string_view name) const noexcept;
     bool names(std::string_view name) const noexcept;
-    bool fits_into(const quantities& total) const noexcept;
+    bool fits_into(const quantities& total) const noexcept { return cores <= total.cores && fits_without_cores(total); }
+    bool fits_without_cores(const quantities& total) const noexcept;
+    bool has_only_cores() const noexcept { return gpus == 0 && memory_mib == 0 && named.empty(); }
+    /// Returns true if both need some of the same kind of resource.
+    bool competes_with(const quantities& other) const noexcept;
     /// So often it fits in there; at most 65,535 times.
     std::size_t times_in(const quantities& total) const noexcept;
     /// "2 gpus and 1 licences".
@@ -46,8 +53,8 @@ struct quantities {
     static quantities take(bytes_view& from);
 };
 
-/// Most calls have none of these.
-struct demands {
+/// The resources and placement constraints of a call, actor, gang, team or recomputed object. Owns its data and is serializable.
+struct resource_request {
     struct label {
         std::string name;
         std::string value;
@@ -57,6 +64,9 @@ struct demands {
     std::vector<peer_id> among;  // empty: all members
     quantities needs;
     std::vector<label> labels;
+    bool spread = false;  // for long-lived work: prefer the eligible peers in turn, instead of the caller's own
+
+    bool empty() const noexcept { return among.empty() && needs.empty() && labels.empty(); }
 
     /// Whether it is what is asked for, and has as much at all, free or not. Not whether it is among those named.
     bool suits(const member& m) const {
@@ -71,6 +81,9 @@ struct demands {
     /// Of members that can be chosen and none of which suits: errc::no_such_resources, saying what is missing.
     [[noreturn]] void throw_impossible(const std::string& function, const std::vector<const member*>& all) const;
 };
+
+/// Throws errc::deadlock_suspected for a call whose resources are all held by calls that wait for it or for each other.
+[[noreturn]] void throw_resource_deadlock(const std::string& function, const quantities& needs);
 
 /// The label by which a peer says how many processes it has for its GPUs, which are members of their own (see gpu/README.md).
 inline constexpr std::string_view gpu_processes_label = "gpu_processes";
@@ -90,5 +103,5 @@ void prefer(std::vector<const member*>& all, Which which) {
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
-#include <covey/call/impl/demands.ipp>
+#include <covey/call/impl/resource_request.ipp>
 #endif

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <covey/call/detail/demands.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/core/detail/concat.hpp>
 
 #include <algorithm>
@@ -9,8 +9,7 @@
 
 namespace covey::detail {
 
-/// "1.5", of thousandths.
-inline std::string decimal(std::uint64_t thousandths) {
+COVEY_INLINE std::string decimal(std::uint64_t thousandths) {
     std::string text = concat({thousandths / 1000});
     if (thousandths % 1000 == 0) return text;
     std::string rest = concat({1000 + thousandths % 1000}).substr(1);
@@ -48,8 +47,13 @@ COVEY_INLINE std::uint32_t quantities::of(std::string_view name) const noexcept 
     return at != named.end() ? at->second : 0;
 }
 
-COVEY_INLINE bool quantities::fits_into(const quantities& total) const noexcept {
-    return cores <= total.cores && gpus <= total.gpus && memory_mib <= total.memory_mib &&
+COVEY_INLINE bool quantities::competes_with(const quantities& other) const noexcept {
+    return (cores != 0 && other.cores != 0) || (gpus != 0 && other.gpus != 0) || (memory_mib != 0 && other.memory_mib != 0) ||
+           std::any_of(named.begin(), named.end(), [&other](const auto& each) { return other.names(each.first); });
+}
+
+COVEY_INLINE bool quantities::fits_without_cores(const quantities& total) const noexcept {
+    return gpus <= total.gpus && memory_mib <= total.memory_mib &&
            std::all_of(named.begin(), named.end(), [&total](const auto& each) { return each.second <= total.of(each.first); });
 }
 
@@ -112,15 +116,17 @@ COVEY_INLINE quantities quantities::take(bytes_view& from) {
     return q;
 }
 
-// ---- demands
+// ---- resource_request
 
-COVEY_INLINE void end(const demands* what) noexcept { delete what; }
+COVEY_INLINE void end(const resource_request* what) noexcept { delete what; }
 
-COVEY_INLINE demands_ptr copy_of(const demands* what) { return demands_ptr(what != nullptr ? new demands(*what) : nullptr); }
+COVEY_INLINE request_ptr copy_of(const resource_request* what) {
+    return request_ptr(what != nullptr ? new resource_request(*what) : nullptr);
+}
 
-COVEY_INLINE demands_ptr demands_of(const call_options& options) {
+COVEY_INLINE request_ptr request_of(const call_options& options) {
     if (!asks_for_something(options)) return nullptr;
-    auto all = std::make_unique<demands>();
+    auto all = std::make_unique<resource_request>();
     all->among.assign(options.any_of.begin(), options.any_of.end());
     all->needs.cores = thousandths(options.cores, "cores");
     all->needs.gpus = thousandths(options.gpus, "gpus");
@@ -151,15 +157,36 @@ COVEY_INLINE demands_ptr demands_of(const call_options& options) {
         }
         all->labels.push_back({std::string(name), std::string(value), is_wanted});
     });
-    return demands_ptr(all.release());
+    return request_ptr(all.release());
 }
 
-COVEY_INLINE bool demands::has_labels(const member& m) const {
+COVEY_INLINE request_ptr spread_request_of(const call_options& options) {
+    const request_ptr plain = request_of(options);
+    if (plain == nullptr) return nullptr;
+    resource_request spread = *plain;
+    spread.spread = true;
+    return copy_of(&spread);
+}
+
+COVEY_INLINE request_ptr rerun_request_of(call_options options) {
+    options.reservation = 0;
+    return request_of(options);
+}
+
+COVEY_INLINE void throw_resource_deadlock(const std::string& function, const quantities& needs) {
+    throw error(
+        errc::deadlock_suspected,
+        concat({function, " needs ", needs.text(),
+                ", but that is held by calls that are waiting for resources themselves; request it in the parent or the child, not both, "
+                "or run fewer parents at a time"}));
+}
+
+COVEY_INLINE bool resource_request::has_labels(const member& m) const {
     return std::all_of(labels.begin(), labels.end(),
                        [&m](const label& each) { return (m.label(each.name) == each.value) == each.is_wanted; });
 }
 
-COVEY_INLINE bool demands::may_come(const std::vector<const member*>& all) const {
+COVEY_INLINE bool resource_request::may_come(const std::vector<const member*>& all) const {
     // Each of them has one GPU, as much memory as that peer, and no custom resources.
     if (needs.gpus == 0 || needs.gpus > 1000 || !needs.named.empty() || !among.empty()) return false;
     if (std::any_of(all.begin(), all.end(), [this](const member* m) { return suits(*m); })) return false;
@@ -176,7 +203,7 @@ COVEY_INLINE bool are_gpu_processes_missing(const member& of, const std::vector<
     return std::to_string(there) != *processes;
 }
 
-COVEY_INLINE void demands::throw_impossible(const std::string& function, const std::vector<const member*>& all) const {
+COVEY_INLINE void resource_request::throw_impossible(const std::string& function, const std::vector<const member*>& all) const {
     std::string asked;
     for (const label& each : labels) {
         asked += concat({asked.empty() ? "" : " and ", each.name, each.is_wanted ? "=" : "!=", each.value});

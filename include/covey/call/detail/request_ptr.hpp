@@ -1,0 +1,61 @@
+// What a call asks of its peer, for who only passes it on.
+#pragma once
+
+#include <covey/call/options.hpp>
+
+#include <cstddef>
+#include <utility>
+
+namespace covey::detail {
+
+struct resource_request;
+
+void end(const resource_request* what) noexcept;
+/// Owns them; null: nothing is asked. Not a std::unique_ptr, whose parts take long to compile where the type is not known.
+class request_ptr {
+public:
+    request_ptr(std::nullptr_t = nullptr) noexcept {}
+    explicit request_ptr(const resource_request* what) noexcept : m_what(what) {}
+    request_ptr(request_ptr&& from) noexcept : m_what(std::exchange(from.m_what, nullptr)) {}
+    request_ptr& operator=(request_ptr&& from) noexcept {
+        std::swap(m_what, from.m_what);
+        return *this;
+    }
+    ~request_ptr() {
+        if (m_what != nullptr) end(m_what);
+    }
+
+    const resource_request* get() const noexcept { return m_what; }
+    const resource_request& operator*() const noexcept { return *m_what; }
+    const resource_request* operator->() const noexcept { return m_what; }
+    friend bool operator==(const request_ptr& a, std::nullptr_t) noexcept { return a.m_what == nullptr; }
+
+private:
+    const resource_request* m_what = nullptr;
+};
+
+/// More than to run on any peer.
+inline bool asks_for_something(const call_options& options) noexcept {
+    return !options.any_of.empty() || options.gpus != 0 || options.cores != 0 || options.memory_mib != 0 || !options.resources.empty() ||
+           !options.where.empty() || options.reservation != 0;
+}
+
+/// What options of several kinds say alike.
+template <class From, class To>
+void copy_needs(const From& from, To& to) {
+    to.gpus = from.gpus;
+    to.cores = from.cores;
+    to.memory_mib = from.memory_mib;
+    to.resources = from.resources;
+    to.where = from.where;
+}
+
+request_ptr copy_of(const resource_request* what);
+/// Throws errc::bad_argument, with the text, for what cannot be meant.
+request_ptr request_of(const call_options& options);
+/// The same for long-lived work; see resource_request::spread.
+request_ptr spread_request_of(const call_options& options);
+/// The same for a call that may run again after its peer was lost, and any reservation with it.
+request_ptr rerun_request_of(call_options options);
+
+}  // namespace covey::detail

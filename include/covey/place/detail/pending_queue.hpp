@@ -1,0 +1,160 @@
+// The calls on one peer that have not started, and the dispatcher that hands them to free workers.
+#pragma once
+
+#include <covey/call/detail/serving_count.hpp>
+#include <covey/core/detail/spin_lock.hpp>
+#include <covey/place/detail/admission.hpp>
+#include <covey/place/detail/call_group.hpp>
+#include <covey/place/detail/fair_queue.hpp>
+
+#include <mutex>
+
+namespace covey::detail {
+
+/// Moves work between peers on behalf of a pending_queue. None of these may block.
+class queue_listener {
+public:
+    /// See the `await_` functions of pending_queue. @{
+    virtual void on_free_worker() noexcept = 0;
+    virtual void on_turn(std::uint64_t job) noexcept = 0;
+    virtual void on_backlog() noexcept = 0;
+    /// @}
+    /// The stolen calls will run out within milliseconds.
+    virtual void on_running_low() noexcept = 0;
+    /// Calls have been queued for a while. Repeated with back-off until there are none.
+    virtual void on_unclaimed() noexcept = 0;
+    /// These two are called with the queue locked. The first asks for a call of pending_queue::maintain. @{
+    virtual void schedule_maintenance(duration delay) noexcept = 0;
+    virtual void on_new_group(const call_group& group) noexcept = 0;
+    /// @}
+
+protected:
+    ~queue_listener() = default;
+};
+
+/// A call leaves the queue only when a local worker is free for it, when another peer steals it, or when it is returned to the peer it was
+/// stolen from. Thread-safe. It is bounded by the coroutine frames that hold its calls.
+class pending_queue : work_item {
+public:
+    static constexpr duration return_after = std::chrono::milliseconds(25);   ///< the longest that a stolen call waits here
+    static constexpr duration prefetch_time = std::chrono::milliseconds(8);   ///< how much short work is stolen ahead
+    static constexpr duration min_steal_time = std::chrono::microseconds(2);  ///< shorter calls cost more to send than to run
+
+    /// The dispatcher counts in `serving` while it is posted.
+    pending_queue(scheduler& workers, peer_id self, serving_count& serving, resource_ledger& ledger, queue_listener& listener);
+
+    /// As in call_scheduler. A call with constraints has its `group` set. @{
+    bool submit(pending_call& call);
+    void cancel(pending_call& call) noexcept;
+    void expect(pending_call& call) noexcept;
+    void finish(pending_call& call) noexcept;
+    void count_fetch(int change) noexcept;
+    void close() noexcept;
+    /// @}
+    /// Gives a call that was not submitted the outcome `direct`.
+    void bypass(pending_call& call) noexcept {
+        const std::lock_guard lock(m_lock);  // it may be cancelled meanwhile
+        call.outcome = pending_call::state::direct;
+    }
+    /// Resources have become free.
+    void wake() noexcept;
+    /// Does what is due by time.
+    void maintain() noexcept;
+
+    struct steal_result {
+        std::size_t calls = 0;
+        std::uint64_t job = 0;  ///< of the first call
+        bool has_more = false;
+    };
+    /// Assigns calls to another peer, which must be eligible, and resumes them on this thread.
+    steal_result steal(peer_id thief, const steal_request& request) noexcept;
+    /// Returns how many calls this peer should steal now.
+    steal_request capacity() const noexcept;
+    /// Removes the calls of a group for which `which` is true, and resumes them with that outcome.
+    void resolve(std::uint64_t group, pending_call::state outcome, function_ref<bool(const pending_call&)> which) noexcept;
+
+    /// `on_free_worker` is called once, when a worker finds nothing to start.
+    void await_free_worker() noexcept;
+    /// `on_turn` is called once, when this job, whose calls are on other peers, goes before those queued here. See fair_queue.
+    void await_turn(std::uint64_t job, time_point now = never) noexcept;
+    /// The search that `on_turn` started is over, so no worker is kept free for it any more.
+    void end_turn() noexcept;
+    /// `on_backlog` is called once, when more calls are queued than the workers can finish in a moment.
+    void await_backlog() noexcept { m_awaits_backlog.store(true, std::memory_order_relaxed); }
+
+    /// Returns `read(fair_queue&, group_queue&)`, called with the queue locked.
+    template <std::invocable<fair_queue&, const group_queue&> Read>
+    auto inspect(Read read) const {
+        const std::lock_guard lock(m_lock);
+        return read(m_fair, m_groups);
+    }
+    /// Records how long a call of a function took.
+    void learn(const function_entry& entry, duration took) noexcept;
+    /// Returns its moving average; zero if it never ran here.
+    duration typical(const function_entry& entry) const noexcept;
+
+private:
+    static constexpr duration long_call = std::chrono::microseconds(50);     // workers finish their other work before such a call
+    static constexpr duration ticket_call = std::chrono::microseconds(500);  // such a call takes an admission ticket
+    static constexpr duration unknown_call = std::chrono::milliseconds(1);
+    static constexpr duration min_backlog = std::chrono::microseconds(200);
+    static constexpr duration min_announce = std::chrono::milliseconds(2), max_announce = std::chrono::milliseconds(250);
+
+    using lock_type = std::unique_lock<spin_lock>;
+    /// What the dispatcher tells the listener after unlocking.
+    struct notifications {
+        std::uint64_t turn = fair_queue::any_job;
+        bool free_worker = false;
+        bool backlog = false;
+        bool running_low = false;
+    };
+
+    static void dispatch(work_item* self);
+    void dispatch();
+    void resume_all(const call_list& calls) const noexcept;
+    /// Unlocks, and posts the dispatcher if it has anything to do. The queue may be gone afterwards.
+    void unlock_and_wake(lock_type& lock) noexcept;
+
+    // With the lock held:
+    bool needs_worker() const noexcept;
+    pending_call* pop(time_point now, notifications& events) noexcept;
+    pending_call* pop_stolen() noexcept;
+    void remove(pending_call& call) noexcept;
+    void set_outcome(pending_call& call, pending_call::state outcome) noexcept;
+    void maintain_at(time_point when, time_point now) noexcept;
+    double recent_completions(time_point now) const noexcept;
+
+    scheduler& m_workers;
+    const peer_id m_self;
+    serving_count& m_serving;
+    resource_ledger& m_ledger;
+    queue_listener& m_listener;
+    std::vector<std::atomic<std::uint32_t>> m_typical_ns;  // by function index
+    std::atomic<bool> m_awaits_backlog{false};
+    std::atomic<std::size_t> m_long_calls{0};  // queued; written with the lock held
+
+    mutable spin_lock m_lock;
+    mutable fair_queue m_fair;
+    group_queue m_groups;
+    call_list m_stolen;
+    admission m_admission;
+    std::size_t m_arriving = 0;       // stolen calls whose arguments are incomplete
+    std::uint32_t m_turn_ticket = 0;  // keeps a worker free for the job whose turn it is
+    unsigned m_started = 0;
+    double m_completions = 0;  // of short stolen calls, decaying over `prefetch_time`
+    time_point m_completed_at{};
+    time_point m_dispatched_at{};
+    time_point m_maintain_at = never;
+    time_point m_wake_at = never;
+    time_point m_announce_at = never;
+    duration m_announce_interval = min_announce;
+    bool m_is_posted = false;
+    bool m_awaits_free_worker = false;
+    bool m_is_closed = false;
+};
+
+}  // namespace covey::detail
+
+#ifndef COVEY_COMPILED
+#include <covey/place/impl/pending_queue.ipp>
+#endif
