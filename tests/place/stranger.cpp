@@ -19,7 +19,9 @@ TEST_CASE("work is given to members, and not to who may only call", "[place]") {
     config.join = {to_string(peers[0].address())};
     peer onlooker(config);
     onlooker.run(onlooker.wait_until_joined(patience));
-    const auto ask = [&](peer& who) { return who.run(remote(on(peers.id(0)), fn<&place::give_work>, std::uint32_t{8}, std::uint64_t{0})); };
+    const auto ask = [&](peer& who) {
+        return who.run(remote(on(peers.id(0)), fn<covey::detail::steal_calls>, covey::detail::steal_request{.ready = 8}));
+    };
     CHECK(ask(peers[1]).stands);
     CHECK_FALSE(ask(onlooker).stands);
     onlooker.close();

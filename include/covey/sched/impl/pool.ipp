@@ -218,7 +218,8 @@ COVEY_INLINE std::coroutine_handle<> pool::state::look_in(worker& self, bool was
         return nullptr;
     // What events bring goes to the common queue: in its own, this worker would put newer work before it.
     self.looks_in = true;
-    run_events(self, false);
+    // After long work many links may have data, and the next chance to read them is as far away.
+    for (unsigned rounds = was_long ? memories_max : 1; run_events(self, false) && --rounds != 0 && take_baton(self);) {}
     self.looks_in = false;
     share_brought(self);
     self.resumed_at = detail::cycle_count();

@@ -31,7 +31,7 @@ namespace covey {
 struct pool::state {
     static constexpr unsigned after_max = 16;
     static constexpr unsigned max_yields = 256;
-    static constexpr unsigned max_control_streak = 64;
+    static constexpr unsigned max_control_streak = 256;
 
     struct worker final : detail::local_queue {
         worker(state& s, covey::pool& p, unsigned i) : home(s), index(i), random(detail::entropy()) {

@@ -1,0 +1,350 @@
+// Whole peers whose user code holds their workers, in virtual time.
+#include "started.hpp"
+
+#include <covey/covey.hpp>
+
+#include <functional>
+#include <numeric>
+
+namespace covey_test_sim_scheduling {
+
+using namespace covey;
+using namespace std::chrono_literals;
+
+/// Peers with one worker each. Those with odd numbers have the label zone=odd.
+struct cluster {
+    explicit cluster(std::size_t size, std::uint64_t seed = 1, peer_config config = {}) : sim(seed) {
+        config.bind = "127.0.0.1:7400";
+        for (std::size_t i = 0; i < size; ++i) {
+            config.name = "h" + std::to_string(i);
+            config.labels = {{"zone", i % 2 == 1 ? "odd" : "even"}};
+            peers.push_back(std::make_unique<peer>(sim.add_host(config.name), config));
+            config.join = {"10.0.0.1:7400"};
+        }
+        REQUIRE(
+            sim.run_until([&] { return std::ranges::all_of(peers, [size](const auto& p) { return p->members().size() == size; }); }, 60s));
+    }
+    cluster(const cluster&) = delete;
+    cluster& operator=(const cluster&) = delete;
+    ~cluster() { sim_test::end_mesh(sim, peers); }
+
+    /// Runs a task on a peer, and sets `took`.
+    template <class T>
+    T run(task<T> work, std::size_t index = 0) {
+        const time_point began = sim.now();
+        sim_test::started<T> running(*peers[index], std::move(work));
+        REQUIRE(sim.run_until([&] { return running.done(); }, 1000s));
+        took = sim.now() - began;
+        return running.result();
+    }
+    /// Returns the text of what the task throws.
+    template <class T>
+    std::string failure_of(task<T> work) {
+        try {
+            run(std::move(work));
+        } catch (const std::exception& e) {
+            return e.what();
+        }
+        return "no failure";
+    }
+    peer_id id(std::size_t index) const { return peers[index]->id(); }
+
+    sim::simulation sim;
+    std::vector<std::unique_ptr<peer>> peers;
+    duration took{};
+};
+
+using blob = object<std::vector<char>>;
+std::size_t runs = 0;
+
+task<int> compute(int ms) {
+    ++runs;
+    const task_context& here = co_await get_context();
+    co_await static_cast<sim::host&>(here.peer->env()).compute(ms * 1ms);
+    co_return ms;
+}
+task<int> read_and_compute(blob input, int ms) {
+    const auto bytes = co_await input.get();
+    co_return co_await compute(bytes.size() != 0 ? ms : 0);
+}
+task<int> sleep(int ms) {
+    co_await schedule_after(ms * 1ms);
+    co_return ms;
+}
+task<int> sum_of(std::vector<task<int>> calls) {
+    const std::vector<int> results = co_await when_all(std::move(calls));
+    co_return std::accumulate(results.begin(), results.end(), 0);
+}
+task<int> repeat(int count, const std::function<task<int>()>& make) {
+    std::vector<task<int>> calls(static_cast<std::size_t>(count));
+    std::generate(calls.begin(), calls.end(), make);
+    return sum_of(std::move(calls));
+}
+task<int> four_children(int ms) {
+    return repeat(4, [ms] { return remote(fn<compute>, ms); });
+}
+
+TEST_CASE("long calls of every kind spread over all workers", "[place][scheduling]") {
+    sim_test::run_seeds(3, [](std::uint64_t seed) {
+        cluster c(12, seed);
+        const blob input = c.run(put(std::vector<char>(200'000, 1)));
+        const auto takes_two_rounds = [&](const char* kind, int count, int total, const std::function<task<int>()>& make) {
+            INFO("COVEY_SIM_SEED=" << seed << ", " << kind);
+            CHECK(c.run(repeat(count, make)) == total * 5000);
+            CHECK(c.took < 10200ms);
+        };
+        takes_two_rounds("plain", 24, 24, [] { return remote(fn<compute>, 5000); });
+        takes_two_rounds("cores", 24, 24, [] { return remote({.cores = 1}, fn<compute>, 5000); });
+        takes_two_rounds("at most once", 24, 24, [] { return remote({.at_most_once = true}, fn<compute>, 5000); });
+        takes_two_rounds("deadline", 24, 24, [] { return remote({.deadline = 1min}, fn<compute>, 5000); });
+        takes_two_rounds("label", 12, 12, [] { return remote({.where = "zone=odd"}, fn<compute>, 5000); });
+        takes_two_rounds("object", 24, 24, [&] { return remote(fn<read_and_compute>, input, 5000); });
+        takes_two_rounds("nested", 6, 24, [] { return remote(fn<four_children>, 5000); });
+        CHECK(c.peers[0]->placement_statistics().again == 0);
+    });
+}
+
+TEST_CASE("a map of mixed lengths ends within the bound of greedy scheduling", "[place][scheduling]") {
+    sim_test::run_seeds(10, [](std::uint64_t seed) {
+        INFO("COVEY_SIM_SEED=" << seed);
+        random_source random(seed);
+        const int workers = 2 + static_cast<int>(random.below(10));
+        cluster c(static_cast<std::size_t>(workers), seed);
+        std::vector<int> lengths(600);
+        for (int& each : lengths) each = random.chance(0.05) ? 1 + static_cast<int>(random.below(2000)) : 1;
+        runs = 0;
+        CHECK(c.run(map(lengths, fn<compute>, {.retries = 0, .cores = seed % 2 == 0 ? 1.0 : 0.0})) == lengths);
+        CHECK(runs == lengths.size());
+        CHECK(c.took < std::accumulate(lengths.begin(), lengths.end(), 0) / workers * 1ms + 2s + 500ms);
+    });
+}
+
+TEST_CASE("a peer returns the stolen calls that it has not started", "[place][scheduling]") {
+    cluster c(4);
+    std::vector<int> lengths(1000, 1);  // these make the peers prefetch
+    lengths.insert(lengths.end(), 3, 20'000);
+    c.run(map(lengths, fn<compute>, {.retries = 0, .where = "zone=odd"}));
+    CHECK(c.took < 42s);
+    c.run(map(lengths, fn<compute>, {.retries = 0}));
+    CHECK(c.took < 22s);
+}
+
+TEST_CASE("maps keep feeding the mesh while their own peer is held", "[place][scheduling]") {
+    cluster c(3);
+    const std::vector<int> lengths(1000, 10);
+    std::size_t reported = 0;
+    const auto report = [&reported](std::size_t done) { reported = done; };
+    const auto ends_with_the_hold = [&c](auto work) {
+        c.sim.call_after(15ms, [&c] { c.sim.at(0).hold_worker(20s); });
+        c.run(std::move(work));
+        return c.took < 20100ms;
+    };
+    CHECK(ends_with_the_hold(map(lengths, fn<compute>)));
+    CHECK(ends_with_the_hold(map(lengths, fn<compute>, {.progress = report})));
+    CHECK(reported == lengths.size());
+    CHECK(ends_with_the_hold(map_reduce(lengths, fn<compute>, 0, std::plus{})));
+}
+
+task<int> spawn_and_compute() {
+    future<int> other = spawn(fn<compute>, 5000);
+    const int own = co_await compute(5000);
+    const int result = co_await std::move(other);
+    co_return own + result;
+}
+
+TEST_CASE("a spawned call starts while its caller computes", "[place][scheduling]") {
+    cluster c(2);
+    CHECK(c.run(spawn_and_compute()) == 10'000);
+    CHECK(c.took < 5100ms);
+}
+
+TEST_CASE("calls that only wait do not occupy workers", "[place][scheduling]") {
+    cluster c(1);
+    c.run(repeat(2000, [] { return remote(fn<sleep>, 1000); }));
+    CHECK(c.took < 1100ms);
+    c.run(repeat(2000, [] { return remote(fn<sleep>, 3); }));
+    CHECK(c.took < 200ms);
+}
+
+TEST_CASE("peers that are held for two minutes keep their membership, leases and objects", "[place][scheduling]") {
+    cluster c(4);
+    const std::vector<peer_id> voters{c.id(1), c.id(2), c.id(3)};
+    const lease held = c.run(hold_lease("held", voters), 1);
+    const blob stored = c.run(remote_object(on(c.id(2)), [] { return std::vector<char>(300'000, 7); }));
+    const std::uint64_t changes = c.peers[0]->change_count();
+    for (sim::host_index h = 1; h < 4; ++h) c.sim.at(h).hold_worker(130s);
+
+    CHECK_FALSE(c.sim.run_until([&] { return !held.is_held(); }, 120s));
+    CHECK(c.peers[0]->change_count() == changes);
+    CHECK(c.run(stored.get()).size() == 300'000);
+    CHECK(c.took < 1s);
+    c.run(c.peers[0]->why_at(c.id(3)));
+    CHECK(c.took < 1s);
+}
+
+task<duration> time_left(context& ctx) {
+    const task_context& here = co_await get_context();
+    co_return ctx.deadline() - here.scheduler->now();
+}
+
+TEST_CASE("a deadline means the same wherever the call runs", "[place][scheduling]") {
+    cluster c(2);
+    for (const peer_id target : {peer_id{}, c.id(0), c.id(1)}) {
+        CHECK_THAT(c.failure_of(remote(on(target, {.deadline = 300ms}), fn<compute>, 4000)), Catch::Contains("within the deadline"));
+        if (target != c.id(0)) CHECK(c.took < 310ms);  // otherwise the caller needs the worker that the function holds
+        c.sim.run_for(5s);
+        CHECK(c.run(remote(on(target, {.deadline = 5h}), fn<time_left>)) > 299min);
+    }
+}
+
+/// A chain of nested calls. Each letter says what the next one requests: a core, a GPU, a GPU of the same peer, a licence or nothing.
+task<int> chain(context& ctx, std::string requests) {
+    co_await schedule_after(100ms);
+    if (requests.empty()) co_return 1;
+    call_options options;
+    if (requests[0] == 'c') options.cores = 1;
+    if (requests[0] == 'g' || requests[0] == 'G') options.gpus = 1;
+    if (requests[0] == 'G') options.target = ctx.self();
+    if (requests[0] == 'l') options.resources = "licence";
+    co_return co_await remote(options, fn<chain>, requests.substr(1));
+}
+task<int> chains(int count, const std::string& requests) {
+    return repeat(count, [&requests] { return remote(fn<chain>, requests); });
+}
+
+TEST_CASE("a call lends its cores to nested calls, and only to those", "[place][scheduling]") {
+    cluster c(2);
+    CHECK(c.run(chains(6, "ccc")) == 6);
+    CHECK(c.run(chains(6, "c-c")) == 6);
+    c.run(chains(6, "c---"));
+    CHECK(c.took > 3 * 400ms);
+}
+
+TEST_CASE("an impossible wait for resources is reported, and a long one is not", "[place][scheduling]") {
+    peer_config config;
+    config.gpus = 1;
+    config.resources = {{"licence", 1}};
+    cluster c(2, 1, config);
+    for (const char* requests : {"gg", "g-g", "gG", "glg"}) {
+        INFO(requests);
+        CHECK_THAT(c.failure_of(chains(2, requests)), Catch::Contains("deadlock suspected"));
+        CHECK(c.took < 5s);
+        c.sim.run_for(3s);
+    }
+    CHECK(c.run(chains(1, "gg")) == 1);
+
+    // Both GPUs are held by waiting parents, but one of them waits only for a call that is making progress.
+    std::vector<task<int>> calls;
+    calls.push_back(repeat(2, [] { return remote({.resources = "licence"}, fn<sleep>, 20'000); }));
+    calls.push_back(chains(1, "gl"));
+    calls.push_back(chains(1, "gg"));
+    CHECK(c.run(sum_of(std::move(calls))) == 40'002);
+}
+
+task<int> large_request_later(duration* waited) {
+    co_await schedule_after(1s);
+    const task_context& here = co_await get_context();
+    const time_point began = here.scheduler->now();
+    co_await remote({.gpus = 4}, fn<sleep>, 1);
+    *waited = here.scheduler->now() - began;
+    co_return 0;
+}
+
+TEST_CASE("small requests do not starve a large one", "[place][scheduling]") {
+    peer_config config;
+    config.gpus = 4;
+    cluster c(1, 1, config);
+    duration waited{};
+    int number = 0;
+    std::vector<task<int>> calls;
+    calls.push_back(repeat(1000, [&number] { return remote({.gpus = 1}, fn<sleep>, 100 + ++number % 37); }));
+    calls.push_back(large_request_later(&waited));
+    c.run(sum_of(std::move(calls)));
+    CHECK(waited < 5s);
+}
+
+task<int> long_calls(int count) {
+    return repeat(count, [] { return remote(fn<compute>, 200); });
+}
+
+TEST_CASE("a job with long calls gets its share beside a larger one", "[place][scheduling][jobs]") {
+    cluster c(6);
+    sim_test::started<int> large(*c.peers[1], long_calls(900));
+    c.sim.run_for(1s);
+    c.run(long_calls(90));
+    CHECK(c.took < 9s);  // 6 s with half of the workers, 18 s with only its own
+    REQUIRE(c.sim.run_until([&] { return large.done(); }, 60s));
+}
+
+std::vector<std::pair<peer_id, std::uint64_t>> made_on;
+std::vector<char> make_blob(context& ctx) {
+    made_on.emplace_back(ctx.self(), ctx.gpus());
+    return std::vector<char>(200'000, 1);
+}
+
+TEST_CASE("a recomputed object keeps its constraints", "[object][scheduling]") {
+    peer_config config;
+    config.gpus = 1;
+    cluster c(4, 1, config);
+    made_on.clear();
+    const blob made = c.run(remote_object({.idempotent = true, .gpus = 1, .where = "zone=odd"}, fn<make_blob>));
+    const std::size_t owner = made.owner() == c.id(1) ? 1 : 3;
+    c.peers[owner]->close();
+    CHECK(c.run(made.get()).size() == 200'000);
+    REQUIRE(made_on.size() == 2);
+    CHECK(made_on[1].first == c.id(4 - owner));
+    CHECK(made_on[1].second == 1);
+}
+
+struct test_service {
+    explicit test_service(service_host& host) : timer(&host.add_maintenance([this] { ++ticks; }, 1s)) {}
+    task<void> on_drain() {
+        co_await schedule_after(10ms);
+        events += "drained ";
+    }
+    void on_close() { events += "closed"; }
+
+    int ticks = 0;
+    std::string events;
+    maintenance_timer* timer;
+};
+
+task<int> ticks_here() {
+    const task_context& here = co_await get_context();
+    co_return service_host::of(here).get<test_service>()->ticks;
+}
+task<void> throw_later() {
+    co_await schedule_after(1ms);
+    throw std::runtime_error("only logged");
+}
+
+TEST_CASE("a service is maintained and reachable on a held peer, then drained and closed", "[call][service_host]") {
+    std::shared_ptr<test_service> service;
+    {
+        cluster c(2);
+        service_host& host = c.peers[1]->services();
+        service = host.get<test_service>();
+        CHECK(service != c.peers[0]->services().get<test_service>());
+        host.spawn_control(throw_later());
+        c.sim.at(1).hold_worker(5s);
+        c.sim.run_for(3100ms);
+        CHECK(c.run(remote(on(c.id(1)), control_fn<ticks_here>())) == 3);
+        service->timer->schedule(1ms);
+        service->timer->schedule(1h);
+        c.sim.run_for(2ms);
+        CHECK(service->ticks == 4);
+
+        bool has_left = false;
+        c.peers[1]->start_leave([&has_left] { has_left = true; });
+        REQUIRE(c.sim.run_until([&] { return has_left; }, 30s));
+        CHECK(static_cast<bool>(service_host::shutdown_guard(host)));
+        c.peers[1]->close();
+        CHECK_FALSE(static_cast<bool>(service_host::shutdown_guard(host)));
+        const int ticks = service->ticks;
+        c.sim.run_for(5s);
+        CHECK(service->ticks == ticks);
+    }
+    CHECK(service->events == "drained closed");
+}
+
+}  // namespace covey_test_sim_scheduling
