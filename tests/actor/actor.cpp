@@ -60,6 +60,16 @@ struct place {
     std::size_t where;
 };
 
+TEST_CASE("function names show the user's code, not the library's wrappers", "[actor][function_table]") {
+    function_table& table = function_table::instance();
+    table.freeze();
+    for (std::uint32_t i = 0; i < table.size(); ++i) {
+        const std::string name = table.at(i)->readable_name();
+        if (std::string_view(table.at(i)->name).find("covey_test") == std::string_view::npos) continue;
+        CHECK_THAT(name, Catch::Contains("covey_test") && !Catch::Contains("covey::detail"));
+    }
+}
+
 TEST_CASE("an actor does what it is asked and told, one after the other, in order", "[actor]") {
     place here;
     const actor<diary> a = here.spawn<diary>();

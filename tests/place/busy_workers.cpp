@@ -1,5 +1,6 @@
 // Peers with real threads and sockets, whose workers spin or block until the test releases them. No check depends on timing.
 #include <covey/covey.hpp>
+#include <covey/place/team.hpp>
 
 #include <call/support.hpp>
 #include <catch2/catch.hpp>
@@ -115,7 +116,7 @@ TEST_CASE("a peer serves objects, leases, queries and new members while user cod
     {
         background work(kind == "main coroutine" ? busy : caller, hold_worker_of(busy.id(), kind));
         REQUIRE(holding.reaches(1));
-        CHECK(caller.run(stored.get()).size() == 8 << 20);
+        CHECK(caller.run(stored.get())->size() == 8 << 20);
         CHECK_NOTHROW(caller.run(caller.why_at(busy.id())));
         const std::vector<peer_id> voters{busy.id()};
         CHECK_NOTHROW(caller.run(hold_lease("lease", voters)));

@@ -65,7 +65,7 @@ task<int> compute(int ms) {
 }
 task<int> read_and_compute(blob input, int ms) {
     const auto bytes = co_await input.get();
-    co_return co_await compute(bytes.size() != 0 ? ms : 0);
+    co_return co_await compute(bytes->empty() ? 0 : ms);
 }
 task<int> sleep(int ms) {
     co_await schedule_after(ms * 1ms);
@@ -176,7 +176,7 @@ TEST_CASE("peers that are held for two minutes keep their membership, leases and
 
     CHECK_FALSE(c.sim.run_until([&] { return !held.is_held(); }, 120s));
     CHECK(c.peers[0]->change_count() == changes);
-    CHECK(c.run(stored.get()).size() == 300'000);
+    CHECK(c.run(stored.get())->size() == 300'000);
     CHECK(c.took < 1s);
     c.run(c.peers[0]->why_at(c.id(3)));
     CHECK(c.took < 1s);
@@ -238,7 +238,8 @@ TEST_CASE("an impossible wait for resources is reported, and a long one is not",
     calls.push_back(repeat(2, [] { return remote({.resources = "licence"}, fn<sleep>, 20'000); }));
     calls.push_back(chains(1, "gl"));
     calls.push_back(chains(1, "gg"));
-    CHECK(c.run(sum_of(std::move(calls))) == 40'002);
+    const int sum = c.run(sum_of(std::move(calls)));
+    CHECK(sum == 40'002);
 }
 
 task<int> large_request_later(duration* waited) {
@@ -290,7 +291,7 @@ TEST_CASE("a recomputed object keeps its constraints", "[object][scheduling]") {
     const blob made = c.run(remote_object({.idempotent = true, .gpus = 1, .where = "zone=odd"}, fn<make_blob>));
     const std::size_t owner = made.owner() == c.id(1) ? 1 : 3;
     c.peers[owner]->close();
-    CHECK(c.run(made.get()).size() == 200'000);
+    CHECK(c.run(made.get())->size() == 200'000);
     REQUIRE(made_on.size() == 2);
     CHECK(made_on[1].first == c.id(4 - owner));
     CHECK(made_on[1].second == 1);

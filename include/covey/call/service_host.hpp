@@ -90,7 +90,7 @@ public:
 
 private:
     friend class call_service;
-    class timer_entry;
+    class timer_entry;  // NOLINT(cppcoreguidelines-virtual-class-destructor): it is final
     struct state;
 
     struct entry {

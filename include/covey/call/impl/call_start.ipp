@@ -34,6 +34,7 @@ COVEY_INLINE single_start::single_start(const task_context& context, const call_
     throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries` and `at_most_once` from call_options");
 }
 
+// NOLINTBEGIN(cppcoreguidelines-avoid-reference-coroutine-parameters): the awaiting frame owns these arguments
 inline task<void> wait_in_line(resource_place& place) { co_await place.wait(); }
 
 COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& service, const function_entry& entry, const call_terms& terms) {
@@ -108,6 +109,8 @@ inline task<void> wait_for_outcome_until(call_service& service, pending_call& ca
     throw error(errc::timed_out, concat({name, " did not get its resources within the deadline: ", call.request->needs.text(),
                                          "; extend the deadline or add peers"}));
 }
+
+// NOLINTEND(cppcoreguidelines-avoid-reference-coroutine-parameters)
 
 COVEY_INLINE task<void> wait_in_queue(call_service& service, pending_call& call, time_point deadline) {
     return deadline == never ? wait_for_outcome(call) : wait_for_outcome_until(service, call, deadline);

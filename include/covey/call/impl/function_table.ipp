@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/display_name.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/wire/demangle.hpp>
@@ -62,6 +63,23 @@ inline std::string_view without_parameters(std::string_view text) noexcept {
     return text;
 }
 
+/// The name by which builds match a function, so it must not change.
+inline std::string matching_name(const char* name) {
+    std::string text = detail::demangle(name);
+    // What serves a method for the library ends with that: "...::serve_method<counter, &(counter::add(int))>(...)".
+    static constexpr std::string_view server = "::serve_method<", method = ", &(";
+    if (const std::size_t at = text.find(server); at != text.npos) {
+        const std::size_t begin = text.find(method, at), end = text.find(")>(covey::context&", at);
+        if (begin != text.npos && end != text.npos && begin < end) return text.substr(begin + method.size(), end - begin - method.size());
+    }
+    // "covey::expose<&(count_words(std::string))>" says more than a person wants.
+    static constexpr std::string_view head = "covey::expose<&(";
+    if (text.starts_with(head) && text.ends_with(")>")) return text.substr(head.size(), text.size() - head.size() - 2);
+    static constexpr std::string_view short_head = "covey::expose<&";
+    if (text.starts_with(short_head) && text.ends_with(">")) return text.substr(short_head.size(), text.size() - short_head.size() - 1);
+    return text;
+}
+
 inline bool is_before_in_name(const function_entry* a, const function_entry* b) noexcept {
     return a->general_name.load(std::memory_order_relaxed) < b->general_name.load(std::memory_order_relaxed);
 }
@@ -84,7 +102,7 @@ COVEY_INLINE void function_table::freeze() {
         e.index.store(static_cast<std::uint32_t>(i), std::memory_order_relaxed);
         digest = hash_combine(hash_combine(hash_combine(digest, fnv1a(e.name)), e.schema), e.closure_bytes);
         if (!e.named) continue;
-        e.general_name.store(fnv1a(detail::without_parameters(e.readable_name())), std::memory_order_relaxed);
+        e.general_name.store(fnv1a(detail::without_parameters(detail::matching_name(e.name))), std::memory_order_relaxed);
         s.by_name.push_back(&e);
     }
     std::sort(s.by_name.begin(), s.by_name.end(), detail::is_before_in_name);
@@ -116,20 +134,6 @@ COVEY_INLINE const function_entry* function_table::by_address(void (*address)())
 COVEY_INLINE std::size_t function_table::size() const noexcept { return data().entries.size(); }
 COVEY_INLINE std::uint64_t function_table::digest() const noexcept { return data().digest; }
 
-COVEY_INLINE std::string function_entry::readable_name() const {
-    std::string text = detail::demangle(name);
-    // What serves a method for the library ends with that: "...::serve_method<counter, &(counter::add(int))>(...)".
-    static constexpr std::string_view server = "::serve_method<", method = ", &(";
-    if (const std::size_t at = text.find(server); at != text.npos) {
-        const std::size_t begin = text.find(method, at), end = text.find(")>(covey::context&", at);
-        if (begin != text.npos && end != text.npos && begin < end) return text.substr(begin + method.size(), end - begin - method.size());
-    }
-    // "covey::expose<&(count_words(std::string))>" says more than a person wants.
-    static constexpr std::string_view head = "covey::expose<&(";
-    if (text.starts_with(head) && text.ends_with(")>")) return text.substr(head.size(), text.size() - head.size() - 2);
-    static constexpr std::string_view short_head = "covey::expose<&";
-    if (text.starts_with(short_head) && text.ends_with(">")) return text.substr(short_head.size(), text.size() - short_head.size() - 1);
-    return text;
-}
+COVEY_INLINE std::string function_entry::readable_name() const { return detail::display_name(detail::matching_name(name)); }
 
 }  // namespace covey
