@@ -4,8 +4,12 @@
 
 #include <array>
 #include <atomic>
+#include <cstdlib>
 #include <mutex>
 #include <utility>
+
+#include <sys/mman.h>
+#include <unistd.h>
 
 namespace covey::detail {
 
@@ -70,6 +74,27 @@ inline void begin_use(frame_cache& cache) noexcept {
     for (std::size_t i = 0; i < frame_cache::classes; ++i) cache.limit[i] = static_cast<std::uint32_t>(frame_cache::most(i));
 }
 
+/// Called before a frame is taken from the heap. glibc grows a thread's heap one page at a time, with a system call and a page fault for
+/// each, which dominates the cost of creating very many tasks. Allocating, populating and freeing a larger block grows it in one step.
+inline void grow_heap_ahead([[maybe_unused]] std::size_t frame_bytes) noexcept {
+#if defined(__GLIBC__) && defined(MADV_POPULATE_WRITE) && !COVEY_SANITIZED
+    constexpr std::size_t step = std::size_t{112} << 10;               // below glibc's thresholds for mmap and for trimming
+    static thread_local std::size_t left = std::size_t{4} << 20;       // bytes until the next step; most threads never use this many
+    const std::size_t used = frame_bytes + alignof(std::max_align_t);  // with the allocator's header
+    if (left > used) {
+        left -= used;
+        return;
+    }
+    left = step;
+    auto* const block = static_cast<char*>(std::malloc(step));
+    if (block == nullptr) return;
+    const auto page = static_cast<std::size_t>(::getpagesize());
+    const std::size_t offset = -reinterpret_cast<std::uintptr_t>(block) % page;
+    if (offset < step) ::madvise(block + offset, (step - offset) / page * page, MADV_POPULATE_WRITE);  // a hint: old kernels reject it
+    std::free(block);
+#endif
+}
+
 COVEY_INLINE void* new_frame(frame_cache& cache, std::size_t size_class) {
     if (frame_cache::block* const batch = frame_batches.take(size_class)) {
         if (!cache.used) begin_use(cache);
@@ -80,6 +105,7 @@ COVEY_INLINE void* new_frame(frame_cache& cache, std::size_t size_class) {
         give_back(batch->next, size_class);
         return batch;
     }
+    grow_heap_ahead(frame_cache::size_of(size_class));
     return ::operator new(frame_cache::size_of(size_class));
 }
 
