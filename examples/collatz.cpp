@@ -6,7 +6,7 @@
 #include <cinttypes>
 #include <cstdint>
 #include <cstdio>
-#include <string_view>
+#include <string>
 #include <vector>
 
 #include <unistd.h>
@@ -40,7 +40,7 @@ int process_id() { return ::getpid(); }
 template struct covey::expose<process_id>;
 
 /// Returns 0 unless `text` is a number up to `max`.
-std::uint64_t parse(std::string_view text, std::uint64_t max) {
+std::uint64_t parse(const std::string& text, std::uint64_t max) {
     std::uint64_t value = 0;
     const char* const end = text.data() + text.size();
     return std::from_chars(text.data(), end, value).ptr == end && value <= max ? value : 0;

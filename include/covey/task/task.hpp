@@ -38,7 +38,7 @@ private:
     template <class U>
     void set(U&& value) noexcept(std::is_nothrow_constructible_v<T, U&&>) {
         if constexpr (stands_for_its_slot<T>) {
-            ::new (m_value) T(std::forward<U>(value));
+            ::new (m_value) T(std::forward<U>(value));  // NOLINT(clang-analyzer-core.CallAndMessage): set before the task starts
         } else {
             static_cast<slot<T>*>(m_value)->set(std::forward<U>(value));
         }
