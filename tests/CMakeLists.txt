@@ -25,11 +25,11 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
 endif()
 
 # Sets the options of test code. Compiling it takes longer than running it, so it is unoptimized, except for the local runtime
-# (mostly templates) and the simulations. The library keeps the build's optimization.
+# (mostly templates) and the simulations and models. The library keeps the build's optimization.
 function(covey_test_code name)
   if(NOT COVEY_SANITIZE STREQUAL "none")
     set(options -O0)
-  elseif(COVEY_OPTIMIZE_TESTS OR name MATCHES "^test_(task|sched|sim)$")
+  elseif(COVEY_OPTIMIZE_TESTS OR name MATCHES "^(test_(task|sched|sim|place|mesh)|.*_allocations)$")
     set(options "$<$<CONFIG:Release>:-O1;-g0>")
   else()
     set(options "$<$<CONFIG:Release>:-O0;-g0>")

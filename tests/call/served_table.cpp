@@ -85,7 +85,7 @@ TEST_CASE("the table grows to its last slot and calls stay where they are", "[ca
     }
 }
 
-TEST_CASE("of leaving and being taken, from three threads, one is first", "[call][served_table]") {
+TEST_CASE("of leaving and being taken, from three threads, one is first", "[call][served_table][serial][timeout=400]") {
     constexpr std::uint32_t rounds = 20'000;
     served_table table;
     calls all(rounds);

@@ -29,7 +29,7 @@ std::vector<std::string> with(const std::string& directory, const std::string& n
 
 }  // namespace
 
-TEST_CASE("certificates made by peerd, exchanged while everything runs") {
+TEST_CASE("certificates made by peerd, exchanged while everything runs", "[waits]") {
     temporary_directory directory;
     const std::string key = directory.file("cluster.key"), old_ca = directory.file("old"), new_ca = directory.file("new"),
                       machine = directory.file("machine"), believed = directory.file("believed.crt");

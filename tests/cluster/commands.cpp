@@ -136,7 +136,7 @@ const std::string page_begins = "\x1b[?1049h", page_ends = "\x1b[?1049l";
 
 }  // namespace
 
-TEST_CASE("peerd's exit codes are the same in all commands") {
+TEST_CASE("peerd's exit codes are the same in all commands", "[waits]") {
     temporary_directory directory;
     const std::string nobody = "127.0.0.1:" + std::to_string(free_port());
     const std::vector<words> looking{{"members"}, {"top", "--once"}, {"top"}, {"calls"}, {"why"}, {"names"}, {"trace"}, {"keys", "list"}};
@@ -150,7 +150,7 @@ TEST_CASE("peerd's exit codes are the same in all commands") {
             CHECK(has(p.err, "start one there first, or check the address"));
             CHECK(p.out.empty());
         }
-        CHECK(run_peerd({"members", "--address", "nowhere.invalid:7400"}, {"RES_OPTIONS=timeout:1 attempts:1"}).code == 3);
+        CHECK(run_peerd({"members", "--address", "nowhere..invalid:7400"}).code == 3);
     }
     SECTION("2: the command line cannot be meant") {
         for (words command : looking) {
@@ -335,7 +335,7 @@ TEST_CASE("peerd top shows a mesh once where there is no terminal") {
     CHECK_FALSE(has(once.out, "\x1b"));
 }
 
-TEST_CASE("peerd top in a terminal is live, fits, and leaves the terminal as it was") {
+TEST_CASE("peerd top in a terminal is live, fits, and leaves the terminal as it was", "[waits]") {
     agent one({.environment = {"COVEY_NAME=one"}});
     in_terminal top({program("peerd"), "top", "--address", one.address()}, 24, 80);
     REQUIRE(top.shows(page_begins));

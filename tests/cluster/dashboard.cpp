@@ -206,7 +206,7 @@ TEST_CASE("peerd dashboard shows a peer that is killed as lost, one that leaves 
     CHECK(told["covey_members_left_total{}"] == 1);
 }
 
-TEST_CASE("peerd dashboard says why no mesh answers, and goes on when one does") {
+TEST_CASE("peerd dashboard says why no mesh answers, and goes on when one does", "[waits]") {
     const std::string seed = "127.0.0.1:" + std::to_string(free_port());
     dashboard d(seed);
     const auto reached = [&d] { return nlohmann::json::parse(d.get("/state.json")).at("reached").get<bool>(); };

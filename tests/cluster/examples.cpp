@@ -155,7 +155,7 @@ TEST_CASE("wordcount with a peer killed in the middle gives the counts of one al
     CHECK(read_file(out.file("counts")) == serial);
 }
 
-TEST_CASE("an unbalanced tree is counted right on several processes, also when one is killed and another comes") {
+TEST_CASE("an unbalanced tree is counted right on several processes, also when one is killed and another comes", "[busy]") {
     // The counts that are published with the benchmark.
     const auto count = [](std::vector<std::string> argv, std::vector<std::string> flags) {
         argv.push_back(program("uts"));

@@ -111,7 +111,7 @@ covey::peer_id id_of(const agent& a) { return covey::parse_peer_id(a.id()).value
 
 }  // namespace
 
-TEST_CASE("a flood of random datagrams: the peer answers its members meanwhile and does not grow") {
+TEST_CASE("a flood of random datagrams: the peer answers its members meanwhile and does not grow", "[busy]") {
     const char* const option = std::getenv("COVEY_FLOOD_SECONDS");
     const std::chrono::seconds length(option != nullptr ? std::max(1, std::atoi(option)) : 3);
     const bool with_key = GENERATE(true, false);

@@ -68,7 +68,7 @@ TEST_CASE("an owner that is killed in the middle is an error that says so", "[ob
     CHECK((seed == 20 || seed == static_cast<std::uint64_t>(errc::object_lost)));
 }
 
-TEST_CASE("objects for which there is no memory lie on disk, and everybody can read them", "[object]") {
+TEST_CASE("objects for which there is no memory lie on disk, and everybody can read them", "[object][busy]") {
     const bool shares_memory = GENERATE(true, false);
     constexpr std::uint64_t budget = std::uint64_t{64} << 20, count = 24;
     storage all(2, shares_memory, {"COVEY_OBJECT_MEMORY=" + std::to_string(budget)});

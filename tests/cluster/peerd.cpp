@@ -277,7 +277,7 @@ TEST_CASE("peerd members shows what members say of themselves") {
     const std::string line = up.expect("up at ");
     const std::string seed = line.substr(0, line.find(','));
     agent one(
-        {.join = {"peers.invalid:7400", seed}, .environment = {"COVEY_NAME=one", "COVEY_LABELS=zone=eu-2", "COVEY_RESOURCES=seats=5"}});
+        {.join = {"peers..invalid:7400", seed}, .environment = {"COVEY_NAME=one", "COVEY_LABELS=zone=eu-2", "COVEY_RESOURCES=seats=5"}});
     CHECK(has(up.expect("one ("), "joined; 2 members"));
     process list = peerd({"members", "--address", seed});
     CHECK(list.wait() == 0);

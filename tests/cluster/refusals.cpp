@@ -167,7 +167,7 @@ TEST_CASE("a program that its seed refuses ends with one line") {
     CHECK(inside.sees(1));
 }
 
-TEST_CASE("a main peer whose seed does not answer ends and names it") {
+TEST_CASE("a main peer whose seed does not answer ends and names it", "[waits]") {
     const std::string address = "127.0.0.1:" + std::to_string(free_port());
     process p = start_hello({"COVEY_JOIN=" + address});
     CHECK(p.wait() == 1);

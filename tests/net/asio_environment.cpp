@@ -281,14 +281,14 @@ TEST_CASE("names are looked up on another thread, with addresses or a reason for
     };
     result good, bad, worse;
     ask("127.0.0.1:7400", good);
-    ask("peers.invalid:7400", bad);  // stands for nothing, whatever the name server (RFC 6761)
+    ask("peers..invalid:7400", bad);  // the empty label makes it fail without a query
     ask("no port", worse);
     REQUIRE(answered.wait_for(3));
     CHECK(good.found == std::vector{endpoint::v4(127, 0, 0, 1, 7400)});
     CHECK(good.why.empty());
     CHECK(good.on != std::this_thread::get_id());
     CHECK(bad.found.empty());
-    CHECK_THAT(bad.why, Catch::StartsWith("\"peers.invalid:7400\" cannot be resolved: "));
+    CHECK_THAT(bad.why, Catch::StartsWith("\"peers..invalid:7400\" cannot be resolved: "));
     CHECK(worse.found.empty());
     CHECK_THAT(worse.why, Catch::Contains("no port"));
 }

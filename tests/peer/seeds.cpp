@@ -141,11 +141,11 @@ TEST_CASE("a name that stands for all members, oneself too, needs no first one",
 }
 
 TEST_CASE("a name that the system does not know is no error", "[peer][seeds]") {
-    // Through the real look-up, on its own thread; .invalid stands for nothing, whatever the name server (RFC 6761).
+    // Through the real look-up, on its own thread; the empty label makes it fail without a query.
     ::setenv("COVEY_LOG", "error", 1);
     peer a(config_of({}, "a"));
-    peer b(config_of({"peers.invalid:7400", to_string(a.address())}, "b"));
-    peer c(config_of({"peers.invalid:7400"}, "c"));
+    peer b(config_of({"peers..invalid:7400", to_string(a.address())}, "b"));
+    peer c(config_of({"peers..invalid:7400"}, "c"));
     ::unsetenv("COVEY_LOG");
     CHECK(is_here(b, a.id()));
     CHECK(outcome_of(c, c.wait_until_joined(50ms)).code == errc::unreachable);

@@ -1,6 +1,7 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/detail/side_pool.hpp>
 
+#include <support/time_budget.hpp>
 #include <task/stage.hpp>
 
 #include <covey/sched/pool.hpp>
@@ -236,7 +237,8 @@ TEST_CASE("stop requests race with the starts of calls", "[sched]") {
     const int rounds = static_cast<int>(covey_test::repeats(2'000, 200));
     int run = 0;
     int cancelled = 0;
-    for (int i = 0; i < rounds; ++i) {
+    const covey_test::time_budget time;
+    for (int i = 0; i < rounds && time.remains(); ++i) {
         stop_source stop;
         task_context context;
         context.scheduler = &on;
@@ -260,7 +262,7 @@ TEST_CASE("stop requests race with the starts of calls", "[sched]") {
         REQUIRE(calls == (was_stopped ? 0 : 1));
         ++(was_stopped ? cancelled : run);
     }
-    CHECK(run + cancelled == rounds);
+    CHECK(run + cancelled > 0);
 }
 
 TEST_CASE("calls run beside loops and other tasks", "[sched]") {

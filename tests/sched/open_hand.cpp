@@ -36,7 +36,7 @@ TEST_CASE("an open hand takes one piece of work, a closed one none", "[sched][op
     CHECK_FALSE(hand.put(work(3)));
 }
 
-TEST_CASE("what is put into a hand that opens and closes is taken exactly once", "[sched][open_hand]") {
+TEST_CASE("what is put into a hand that opens and closes is taken exactly once", "[sched][open_hand][serial][timeout=400]") {
     constexpr std::size_t each = 20'000;
     open_hand hand;
     std::atomic<std::size_t> sum{0}, givers{2};
@@ -84,7 +84,7 @@ task<bool> comes_home() {
     co_return a.thread == home&& b.thread != home&& b.when - a.when > 5us && std::this_thread::get_id() == home;
 }
 
-TEST_CASE("a parent goes on where it awaited if that worker has nothing to do", "[sched][open_hand]") {
+TEST_CASE("a parent goes on where it awaited if that worker has nothing to do", "[sched][open_hand][serial]") {
     if (available_cpus() < 2) {
         WARN("skipped: with one CPU no worker searches, so none has an open hand");
         return;

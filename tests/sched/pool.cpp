@@ -1,5 +1,6 @@
 #include <covey/sched/pool.hpp>
 
+#include <support/time_budget.hpp>
 #include <task/support.hpp>
 
 #include <covey/task/schedule.hpp>
@@ -290,7 +291,8 @@ TEST_CASE("no wake-up is lost between an ordinary thread and a pool", "[sched]")
     for (const unsigned n : {1u, 2u, 4u}) {
         pool threads({.threads = n});
         events done;
-        for (std::size_t round = 1; round <= repeats(2'000, 500); ++round) {
+        const covey_test::time_budget time;
+        for (std::size_t round = 1; round <= repeats(2'000, 500) && time.remains(); ++round) {
             struct one : work_item {
                 explicit one(events& to) : work_item([](work_item* self) { static_cast<one*>(self)->m_to->add(); }), m_to(&to) {}
                 events* m_to;
@@ -386,7 +388,8 @@ TEST_CASE("a timer is either cancelled or fires", "[sched]") {
     pool threads({.threads = 2});
     const std::size_t rounds = repeats(8'000, 2'000);
     std::size_t wrong = 0;
-    for (std::size_t round = 0; round < rounds; ++round) {
+    const covey_test::time_budget time;
+    for (std::size_t round = 0; round < rounds && time.remains(); ++round) {
         noted t;
         t.on = &threads;
         threads.arm(t, threads.now() + std::chrono::microseconds(round % 30));

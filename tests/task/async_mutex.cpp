@@ -132,7 +132,7 @@ TEST_CASE("a lock is stopped before, while and not after it waits", "[task]") {
     m.unlock();
 }
 
-TEST_CASE("an async_mutex between many coroutines on many threads", "[task]") {
+TEST_CASE("an async_mutex between many coroutines on many threads", "[task][serial][timeout=400]") {
     pool threads({.threads = 4});
     async_mutex m;
     std::size_t count = 0;
