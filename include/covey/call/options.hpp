@@ -48,8 +48,8 @@ struct call_options {
     /// only, which gives the answer of the first. Not repeated later than 5 minutes after the first. It goes before `idempotent`. Neither
     /// this nor `retries` is for calls that read or write a stream.
     bool at_most_once = false;
-    /// What the call takes of its peer for as long as it runs there. The library chooses one that has it, and passes by those that have nothing left
-    /// of it; the call waits where fewest are before it. One that no member can ever run fails at once with errc::no_such_resources, which says
+    /// What the call takes of its peer for as long as it runs there. The call waits until a peer has that free
+    /// and a worker for it. One that no member can ever run fails at once with errc::no_such_resources, which says
     /// what is missing. Calls that say nothing here take nothing, and run whenever a thread is free. A part of a GPU, as 0.5, shares it.
     /// Custom resources are named with their number, "licences=1" or "licences=1,seats=2"; `where` names labels, "zone=a" or "disk!=slow". @{
     double gpus = 0;
@@ -83,7 +83,7 @@ constexpr call_options on(peer_id id, call_options options) noexcept {
     return options;
 }
 
-/// `remote(on_any_of(ids), f, args...)`: run on the one of these peers that has the least to do for this one; retries go to the
+/// `remote(on_any_of(ids), f, args...)`: run on the first of these peers that has a free worker; retries go to the
 /// others first. Those that are no members are passed over. Throws errc::bad_argument if there is none in the list.
 constexpr call_options on_any_of(std::span<const peer_id> ids, call_options options = {}) {
     if (ids.empty()) throw error(errc::bad_argument, "on_any_of() needs at least one peer; omit it to allow any peer");
