@@ -197,7 +197,7 @@ TEST_CASE("map goes on when a peer ends in the middle", "[call][map]") {
 }
 
 TEST_CASE("a map ends by its deadline and outside of a peer", "[call][map]") {
-    group peers(2);
+    group peers(1);
     trap = peers.id(0).value;
     const outcome o = outcome_of(peers[0], [](peer_id) -> task<std::vector<int>> {
         co_return co_await map(numbers(200), fn<doubled_unless_trapped>, {.in_flight = 8, .deadline = 200ms});

@@ -38,4 +38,34 @@ private:
     std::size_t m_begin = 0;
 };
 
+/// A work_queue that also keeps priorities among the work that collects while no worker takes any.
+class injection_queue {
+public:
+    enum class position : unsigned char {
+        front,  ///< before other work, which still gets every ninth turn
+        back,
+        last  ///< behind everything that is pushed before the next pop
+    };
+
+    bool empty() const noexcept { return m_size == 0; }
+    std::size_t size() const noexcept { return m_size; }
+    void push(std::coroutine_handle<> work, position where = position::back) {
+        (where == position::back ? m_back : where == position::front ? m_front : m_last).push(work);
+        ++m_size;
+    }
+    /// Precondition: not empty.
+    std::coroutine_handle<> pop() {
+        if (m_size-- == m_back.size()) [[likely]]
+            return m_back.pop();
+        while (!m_last.empty()) m_back.push(m_last.pop());
+        const bool is_front = m_back.empty() || (!m_front.empty() && ++m_turn % 9 != 0);
+        return (is_front ? m_front : m_back).pop();
+    }
+
+private:
+    work_queue m_front, m_back, m_last;
+    std::size_t m_size = 0;
+    unsigned m_turn = 0;
+};
+
 }  // namespace covey::detail

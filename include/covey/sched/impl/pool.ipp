@@ -30,7 +30,7 @@ inline void pin(std::thread& thread, unsigned cpu) {
 COVEY_INLINE void pool::state::post(std::coroutine_handle<> work) noexcept {
     worker* const self = this_worker();
     if (self == nullptr || self == &standby || (self->looks_in && hungry.load(std::memory_order_relaxed) != 0)) {
-        post_last(work);
+        inject(work, position::back);
     } else if (self->looks_in) {
         self->brought.push_back(work);  // nobody would take it before it is shared
     } else if (self->in_reactor && !self->next) {
@@ -41,15 +41,20 @@ COVEY_INLINE void pool::state::post(std::coroutine_handle<> work) noexcept {
 }
 
 COVEY_INLINE void pool::state::post_last(std::coroutine_handle<> work) noexcept {
-    if (worker* const self = this_worker(); self != nullptr && self->looks_in && hungry.load(std::memory_order_relaxed) == 0) {
+    worker* const self = this_worker();
+    if (self != nullptr && self->looks_in && hungry.load(std::memory_order_relaxed) == 0) {
         self->brought_last.push_back(work);
         return;
     }
+    inject(work, self == &standby ? position::last : position::back);
+}
+
+COVEY_INLINE void pool::state::inject(std::coroutine_handle<> work, position where) noexcept {
     // What is posted may run, and whoever waits for it destroy the pool, before a thread of somebody else's is out of here.
     posting.fetch_add(1, std::memory_order_relaxed);
     {
         const std::lock_guard lock(injection_lock);
-        injection.push(work);
+        injection.push(work, where);
         injected.store(injection.size(), std::memory_order_relaxed);
     }
     full_fence();
@@ -396,6 +401,8 @@ COVEY_INLINE void pool::post_first(std::coroutine_handle<> work) noexcept {
     // Where a worker looks for events between other work, `post` would put it behind that.
     if (self != nullptr && self->looks_in) {
         if (const auto later = std::exchange(self->next, work)) self->push(later);
+    } else if (self == &m_state->standby) {
+        m_state->inject(work, state::position::front);
     } else {
         m_state->post(work);
     }

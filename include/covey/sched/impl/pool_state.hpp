@@ -126,6 +126,8 @@ struct pool::state {
 
     void post(std::coroutine_handle<> work) noexcept;
     void post_last(std::coroutine_handle<> work) noexcept;
+    using position = detail::injection_queue::position;
+    void inject(std::coroutine_handle<> work, position where) noexcept;
     /// What events have brought while this worker looked in goes to the common queue, all at once.
     void share_brought(worker& self) noexcept;
     bool post_after(std::coroutine_handle<> work) noexcept;
@@ -276,7 +278,7 @@ struct pool::state {
     unsigned most_searching = 1;
 
     detail::spin_lock injection_lock;
-    detail::work_queue injection;
+    detail::injection_queue injection;
     std::atomic<std::size_t> injected{0};
     std::atomic<unsigned> posting{0};  // threads that are inside post_last
 
