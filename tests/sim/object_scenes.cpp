@@ -218,7 +218,8 @@ TEST_CASE("an object is there when the network was cut between its peer and thos
 /// Takes a while.
 task<peer_id> where_it_is_read(context& ctx, object<numbers> o) {
     co_await last_of(std::move(o));
-    co_await schedule_after(10ms);
+    const task_context& here = co_await get_context();
+    co_await static_cast<sim::host&>(here.peer->env()).compute(1s);
     co_return ctx.self();
 }
 

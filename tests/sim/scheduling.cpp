@@ -2,9 +2,11 @@
 #include "started.hpp"
 
 #include <covey/covey.hpp>
+#include <covey/place/gang.hpp>
 
 #include <functional>
 #include <numeric>
+#include <ranges>
 
 namespace covey_test_sim_scheduling {
 
@@ -129,6 +131,10 @@ TEST_CASE("a peer returns the stolen calls that it has not started", "[place][sc
     CHECK(c.took < 22s);
 }
 
+using lazy_numbers = decltype(std::views::iota(0, 3) | std::views::transform(std::negate{}));
+static_assert(detail::plain_inputs<std::ranges::iota_view<int, int>> && detail::plain_inputs<std::span<const int>>);
+static_assert(!detail::plain_inputs<lazy_numbers> && !detail::plain_inputs<std::ranges::ref_view<lazy_numbers>>);
+
 TEST_CASE("maps keep feeding the mesh while their own peer is held", "[place][scheduling]") {
     cluster c(3);
     const std::vector<int> lengths(1000, 10);
@@ -242,11 +248,48 @@ TEST_CASE("an impossible wait for resources is reported, and a long one is not",
     CHECK(sum == 40'002);
 }
 
-task<int> large_request_later(duration* waited) {
+struct delegate {
+    task<int> run(std::string requests) { return remote(fn<chain>, requests); }
+};
+task<int> ask_delegate(actor_options options, std::string requests) {
+    const actor<delegate> made = co_await spawn_actor<delegate>(options);
+    const auto result = co_await detail::result_of(made.call<&delegate::run>(requests));
+    co_await made.stop();
+    co_return result.value();
+}
+task<int> ask_delegate_with_gpu() { return ask_delegate({.gpus = 1}, "c"); }
+task<int> use_gang() {
+    const gang slots = co_await make_gang(1, {.cores = 1});
+    co_return co_await remote(slots.at(0), fn<sleep>, 1);
+}
+
+future<int> escaped;
+task<int> spawn_on_gpu(bool awaits) {
+    escaped = spawn({.gpus = 1}, fn<sleep>, 1);
+    if (awaits) co_return co_await std::move(escaped);
+    co_return co_await sleep(10'000);
+}
+task<int> await_escaped() { co_return co_await std::move(escaped); }
+
+TEST_CASE("actors, gangs and spawned calls take part in lending and deadlock detection", "[place][scheduling]") {
+    peer_config config;
+    config.gpus = 1;
+    cluster c(1, 1, config);
+    CHECK(c.run(ask_delegate({.cores = 1}, "c")) == 1);
+    CHECK(c.run(ask_delegate({.cores = 1, .name = "cores"}, "c")) == 1);
+    CHECK_THAT(c.failure_of(ask_delegate({.gpus = 1, .name = "gpu"}, "g")), Catch::Contains("deadlock suspected"));
+    CHECK(c.run(remote({.cores = 1}, fn<ask_delegate_with_gpu>)) == 1);
+    CHECK(c.run(remote({.cores = 1}, fn<use_gang>)) == 1);
+    CHECK_THAT(c.failure_of(remote({.gpus = 1}, fn<spawn_on_gpu>, true)), Catch::Contains("deadlock suspected"));
+    CHECK(c.run(remote({.gpus = 1}, fn<spawn_on_gpu>, false)) == 10'000);
+    CHECK(c.run(await_escaped()) == 1);
+}
+
+task<int> large_request_later(peer_id target, duration* waited) {
     co_await schedule_after(1s);
     const task_context& here = co_await get_context();
     const time_point began = here.scheduler->now();
-    co_await remote({.gpus = 4}, fn<sleep>, 1);
+    co_await remote({.target = target, .gpus = 4}, fn<sleep>, 1);
     *waited = here.scheduler->now() - began;
     co_return 0;
 }
@@ -259,7 +302,8 @@ TEST_CASE("small requests do not starve a large one", "[place][scheduling]") {
     int number = 0;
     std::vector<task<int>> calls;
     calls.push_back(repeat(1000, [&number] { return remote({.gpus = 1}, fn<sleep>, 100 + ++number % 37); }));
-    calls.push_back(large_request_later(&waited));
+    const bool has_target = GENERATE(false, true);
+    calls.push_back(large_request_later(has_target ? c.id(0) : peer_id{}, &waited));
     c.run(sum_of(std::move(calls)));
     CHECK(waited < 5s);
 }

@@ -20,6 +20,7 @@ namespace detail {
 class resource_place;
 std::uint64_t devices_of(const resource_place& place) noexcept;
 std::uint64_t id_of(const resource_place& place) noexcept;
+void detach_from_caller(resource_place& place) noexcept;
 }  // namespace detail
 
 /// A function that other peers call may take one as its first parameter: `int f(covey::context& ctx, int x)`. The caller

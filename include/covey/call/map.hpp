@@ -125,11 +125,12 @@ private:
     std::optional<progress_bar> m_bar;
 };
 
-/// A range whose elements can be read and passed to calls as control work, because that runs no user code: an array or a range of integers.
+/// A range whose elements can be read and passed to calls as control work, because that runs no user code: an array or an iota view.
 template <class Range>
-concept plain_inputs = !is_stream<input_of<Range>> && requires(Range& r) { std::size(r); } && (requires(Range& r) {
-    std::data(r);
-} || (std::ranges::borrowed_range<Range> && std::is_integral_v<std::ranges::range_reference_t<Range>>));
+concept plain_inputs = !is_stream<input_of<Range>> && requires(Range& r) { std::size(r); } &&
+                       (requires(Range& r) { std::data(r); } ||
+                        (std::ranges::borrowed_range<Range> && std::is_integral_v<std::ranges::range_reference_t<Range>> &&
+                         std::is_constructible_v<Range, input_of<Range>, input_of<Range>>));
 
 /// What a map does with each result.
 enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
@@ -176,6 +177,7 @@ private:
                 ended = std::current_exception();
             }
             m_progress.show(ended.has_value());
+            if (!ended.has_value()) co_await schedule();  // a call may fail without suspending
             if (m_buffer) {
                 auto buffered = std::make_unique<indexed_result>(one->first, std::move(ended));
                 co_await m_buffer->send(std::move(buffered));
@@ -330,7 +332,7 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
     const auto all = std::make_shared<shared>(std::move(inputs), std::move(f), options, lanes);
     std::vector<future<void>> workers;
     for (std::size_t i = 0; i < lanes; ++i)
-        workers.push_back(detail::begin_beside(service, context, shared::work(all), detail::plain_inputs<Range>));
+        workers.push_back(detail::begin_beside(service, context, shared::work(all), detail::plain_inputs<Range>, true));
     while (std::optional<typename shared::item> one = co_await all->out.receive()) {
         std::pair<std::size_t, detail::value_or_monostate<value>> each(one->first, std::move(one->second).value());
         progress.show(true);

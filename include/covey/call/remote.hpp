@@ -35,7 +35,7 @@ struct awaited_call {
 
 /// A call that may be made again. `what`: see request_of. `Arguments`: see call_of.
 template <class Way, class F, class Arguments>
-task<typename Way::result> remote_call(call_options options, request_ptr what, const function_entry& entry, boxed<F> f,
+task<typename Way::result> remote_call(attempt_options options, request_ptr what, const function_entry& entry, boxed<F> f,
                                        Arguments arguments) {
     call_of<typename Way::signature, F, Arguments> call(f.value, arguments, Way::gives_result);
     co_await make_attempts(options, what.get(), entry, call);

@@ -21,15 +21,23 @@ struct begun_call : awaited_call<Signature> {
 /// Runs `t` beside `caller`, with its deadline and trace, until it has ended or the future is destroyed. The caller may end before: nothing
 /// of its context is used, and the end of the peer waits for t.
 /// `as_control`: t runs no user code, and begins even if the caller then holds the last worker.
+/// `is_part_of_caller`: the caller waits for t even without awaiting the future.
 template <class T>
-future<T> begin_beside(call_service& service, const task_context& caller, task<T> t, bool as_control) {
+future<T> begin_beside(call_service& service, const task_context& caller, task<T> t, bool as_control, bool is_part_of_caller = false) {
     task_context context = as_control ? service.services().control_context() : service.root_context();
     context.ancestry = caller.ancestry;
     context.deadline = caller.deadline;
     context.job = caller.job;
     if (caller.trace != nullptr) t = traced(std::move(t), *caller.trace);
+    const std::uint64_t parent = caller.ancestry.holder();
+    const bool is_linked = parent != 0 && !is_part_of_caller;
+    if (is_linked) context.ancestry.set_holder(new_holder_id(service));
     auto begun = make_future<T>(context);
-    service.run_detached(std::move(begun.second)(std::move(t)), context);
+    unique_function<bool()> is_awaited;
+    if (is_linked) is_awaited = [state = begun.second.state] { return state->is_awaited(); };
+    task<void> running = std::move(begun.second)(std::move(t));
+    if (is_linked) running = run_linked_to(parent, std::move(is_awaited), std::move(running));
+    service.run_detached(std::move(running), context);
     return std::move(begun.first);
 }
 

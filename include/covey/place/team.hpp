@@ -229,6 +229,8 @@ struct team_function<task<R> (*)(team&, Ps...)> {
     /// At the peer that has called run_team.
     template <auto F>
     static task<R> lead(team_options options, request_ptr what, arguments args) {
+        const task_context& caller = co_await get_context();
+        const core_loan loan(calls_of(caller), caller.ancestry.holder());
         team_leader leader(calls_of(co_await get_context()), options, std::move(what));
         for (;;) {
             const team_epoch epoch = co_await leader.next_epoch();

@@ -23,6 +23,8 @@ public:
     void request_stop() noexcept { m_stop.request_stop(); }
 
     bool is_ready() const noexcept { return m_phase.load(std::memory_order_acquire) == phase::ready; }
+    bool is_awaited() const noexcept { return m_phase.load(std::memory_order_relaxed) == phase::waited; }
+
     /// False when the result is already there.
     COVEY_NOINLINE bool wait(std::coroutine_handle<> waiter, scheduler* resume_on) noexcept {
         m_waiter = waiter;

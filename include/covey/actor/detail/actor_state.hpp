@@ -5,6 +5,7 @@
 #include <covey/actor/detail/actor_turn.hpp>
 #include <covey/actor/detail/mailbox.hpp>
 #include <covey/call/context.hpp>
+#include <covey/call/detail/call_start.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/task.hpp>
 
@@ -12,6 +13,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <typeinfo>
 #include <utility>
@@ -110,7 +112,19 @@ public:
     bool has_name() const noexcept { return (m_marks.load(std::memory_order_relaxed) & named) != 0; }
     void set_has_name() noexcept { m_marks.fetch_or(named, std::memory_order_relaxed); }
     /// What it takes of its peer as long as it lives.
-    void keep(std::shared_ptr<resource_place> resources) noexcept { m_resources = std::move(resources); }
+    void keep(std::shared_ptr<resource_place> resources) noexcept {
+        if (resources != nullptr) detach_from_caller(*resources);
+        m_resources = std::move(resources);
+    }
+    /// Makes this actor's resources, if it has any, those that a method's calls are nested in. The result lends the cores of a local caller.
+    std::optional<core_loan> nest_calls(task_context& method) const {
+        if (m_resources == nullptr) [[likely]]
+            return std::nullopt;
+        const std::uint64_t caller = method.ancestry.holder();
+        method.ancestry.set_holder(id_of(*m_resources));
+        if (method.peer == nullptr) return std::nullopt;
+        return std::optional<core_loan>(std::in_place, calls_of(method), caller);
+    }
     /// What its methods see.
     void show_resources(context& to) const noexcept {
         if (m_resources != nullptr) [[unlikely]]

@@ -65,7 +65,7 @@ task<typename unwrap_task<R>::type> use_in_turn(actor_state& a, Actor& instance,
     inner.turn = has_turn ? &turn : outer;
     covey::context about(caller, a.home().self(), inner);
     a.show_resources(about);
-    if (about.place() != nullptr) inner.ancestry.set_holder(id_of(*about.place()));
+    const std::optional<core_loan> loan = a.nest_calls(inner);
     try {
         R running = use(instance, about);
         co_return co_await with_context(running, inner);

@@ -282,6 +282,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     if (!beside) inner.turn = &mine;
     context about(caller, m_instance->home().self(), inner);
     m_instance->show_resources(about);
+    const std::optional<core_loan> loan = m_instance->nest_calls(inner);
     byte_buffer result;
     try {
         task<void> running = method(instance, about, result);

@@ -64,6 +64,7 @@ COVEY_INLINE task<void> named_actor::start_in_turn() {
     inner.turn = &mine;
     context about(m_instance->home().self(), m_instance->home().self(), inner);
     m_instance->show_resources(about);
+    const std::optional<core_loan> loan = m_instance->nest_calls(inner);
     task<void> starting = m_maker.start(m_instance->instance(), about, m_lease.token());
     co_await with_context(starting, inner);
 }

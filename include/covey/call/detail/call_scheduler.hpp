@@ -117,7 +117,7 @@ public:
     bool was_returned = false;  ///< it goes to the front of the queue
     bool runs_function = true;  ///< false: it only finds a peer, so its duration says nothing about `function`
     const resource_request* request = nullptr;
-    const placement_hints* hints = nullptr;
+    placement_hints* hints = nullptr;
     peer_id caller{};
 
     // Set by the scheduler.

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/locality.hpp>
 #include <covey/call/detail/outgoing.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/error.hpp>
@@ -25,10 +26,13 @@ call_service& calls_of(const task_context& context);
 /// Lends the cores of the enclosing call, if it holds any on this peer, for as long as this lives.
 class core_loan {
 public:
-    core_loan(call_service& service, const task_context& caller, const function_entry& child) noexcept {
-        if (caller.ancestry.holder() != 0) [[unlikely]]
-            begin(service, caller.ancestry.holder(), child);
+    core_loan(call_service& service, std::uint64_t holder) noexcept {
+        if (holder != 0) [[unlikely]]
+            begin(service, holder);
     }
+    /// For a call of `child`, unless that is a control function.
+    core_loan(call_service& service, const task_context& caller, const function_entry& child) noexcept
+        : core_loan(service, child.is_control.load(std::memory_order_relaxed) ? 0 : caller.ancestry.holder()) {}
     core_loan(const core_loan&) = delete;
     core_loan& operator=(const core_loan&) = delete;
     ~core_loan() {
@@ -37,19 +41,24 @@ public:
     }
 
 private:
-    void begin(call_service& service, std::uint64_t holder, const function_entry& child) noexcept;
+    void begin(call_service& service, std::uint64_t holder) noexcept;
     void end() noexcept;
 
     resource_ledger* m_ledger = nullptr;
     std::uint64_t m_holder = 0;
 };
 
+/// Runs a spawned call, whose context has a holder id of its own, on behalf of the holder `parent`. See resource_ledger::add_spawn. @{
+std::uint64_t new_holder_id(call_service& service) noexcept;
+task<void> run_linked_to(std::uint64_t parent, unique_function<bool()> is_awaited, task<void> call);
+/// @}
+
 /// Awaits pending_call::wait() as control work, and throws errc::timed_out or errc::deadlock_suspected if that is the outcome.
 task<void> wait_in_queue(call_service& service, pending_call& call, time_point deadline);
 
 /// What calls of all kinds begin with: the peer that the caller runs on, and what each attempt carries. Throws errc::no_peer.
 struct call_start {
-    call_start(const task_context& context, const call_options& options);
+    call_start(const task_context& context, const attempt_options& options);
 
     call_service& service;
     call_terms terms;

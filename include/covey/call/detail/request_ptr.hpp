@@ -34,6 +34,32 @@ private:
     const resource_request* m_what = nullptr;
 };
 
+/// The part of call_options that is not in the resource_request. It is less than half their size, and lives in the frame of every call.
+struct attempt_options {
+    attempt_options(const call_options& all) noexcept
+        : deadline(all.deadline),
+          retry_on(all.retry_on),
+          retry_if(all.retry_if),
+          target(all.target),
+          retries(all.retries),
+          idempotent(all.idempotent),
+          at_most_once(all.at_most_once),
+          priority(all.priority) {}
+
+    int retries_of(bool is_awaited) const noexcept {
+        return call_options{.retries = retries, .target = target, .at_most_once = at_most_once}.retries_of(is_awaited);
+    }
+
+    duration deadline;
+    error_set retry_on;
+    bool (*retry_if)(const remote_error&);
+    peer_id target;
+    int retries;
+    bool idempotent;
+    bool at_most_once;
+    covey::priority priority;
+};
+
 /// More than to run on any peer.
 inline bool asks_for_something(const call_options& options) noexcept {
     return !options.any_of.empty() || options.gpus != 0 || options.cores != 0 || options.memory_mib != 0 || !options.resources.empty() ||

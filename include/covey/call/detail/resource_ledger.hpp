@@ -4,12 +4,14 @@
 #include <covey/call/detail/resource_request.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/options.hpp>
+#include <covey/core/function.hpp>
 #include <covey/task/context.hpp>
 #include <covey/task/stop.hpp>
 
 #include <atomic>
 #include <coroutine>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -33,8 +35,9 @@ public:
     ~resource_place();
 
     /// True: it has it now, or had it.
-    /// `overtakes`: even past waiters that were overtaken often, which may wait for something that is never released.
-    bool take_now(bool overtakes = false);
+    bool take_now();
+    /// Its holder outlives the enclosing call, as an actor does.
+    void detach() noexcept;
     /// Identifies it across the mesh; see call_ancestry::holder.
     std::uint64_t id() const noexcept { return m_id; }
     /// The numbers of the GPUs that it has, as bits.
@@ -65,6 +68,8 @@ private:
     };
     bool enter_line(std::coroutine_handle<> self, const task_context& context);
     void leave_line();
+    /// For a waiter, with the mutex held. Returns true if it has been overtaken so often that competing calls must wait.
+    bool holds_back() noexcept;
 
     const std::shared_ptr<resource_ledger> m_keeper;
     resource_ledger& m_ledger;
@@ -73,13 +78,15 @@ private:
     const peer_id m_caller;
     const priority m_rank;
     const std::uint64_t m_id;
-    const std::uint64_t m_parent;
+    std::uint64_t m_parent;          // guarded by the ledger's mutex once it is taken
     stage m_stage = stage::outside;  // with the ledger's mutex held, as what follows
     unsigned m_passed = 0;           // how many that came later went before it
     unsigned m_children = 0;         // calls that its holder awaits; while there are any, its cores are lent
     std::uint64_t m_devices = 0;
     resource_place* m_next = nullptr;  // of those that settle() gives
     time_point m_since{};
+    time_point m_passed_since{};
+    time_point m_hold_until = never;  // while it holds back competing calls
     std::coroutine_handle<> m_waiter;
     const task_context* m_context = nullptr;
     std::optional<stop_callback<on_stop>> m_on_stop;
@@ -107,7 +114,15 @@ public:
     /// The holder of these resources begins (true) or ends (false) awaiting a child call. Returns false if they are not held here.
     bool lend_cores(std::uint64_t id, bool begins) noexcept;
     /// Ends the waits of calls nested in this holder with errc::deadlock_suspected.
-    void fail_waiters_of(std::uint64_t parent) noexcept;
+    void fail_waiters_of(std::uint64_t parent, const quantities& needs) noexcept;
+
+    /// Returns a new id; see call_ancestry::holder.
+    std::uint64_t new_id() noexcept;
+    /// Registers `id` as the holder of a spawned call. It blocks `parent` only while `is_awaited()`.
+    void add_spawn(std::uint64_t id, std::uint64_t parent, unique_function<bool()> is_awaited);
+    void remove_spawn(std::uint64_t id) noexcept;
+    /// Returns the id and parent of each spawned call that is being awaited.
+    std::vector<std::pair<std::uint64_t, std::uint64_t>> awaited_spawns() const;
     /// As much as it has, free or not.
     bool has(const quantities& what) const;
     /// Returns what is free; for a nested call that includes the cores that are lent.
@@ -162,8 +177,13 @@ private:
     std::vector<std::uint32_t> m_devices;  // what is free of each GPU, thousandths
     std::vector<resource_place*> m_line;   // the more urgent first, then first come first served
     std::vector<resource_place*> m_taken;
+    std::map<std::uint64_t, std::pair<std::uint64_t, unique_function<bool()>>> m_spawns;
     std::vector<std::pair<std::uint64_t, std::weak_ptr<resource_place>>> m_reserved;
 };
+
+/// Returns what a request lacks on this peer and who holds it, for `peerd why`. `entries` are those of the ledger.
+std::string describe_shortage(const resource_ledger& ledger, const quantities& needs, const std::vector<resource_ledger::entry>& entries,
+                              const mesh::view& members);
 
 }  // namespace covey::detail
 

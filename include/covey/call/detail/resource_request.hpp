@@ -28,6 +28,8 @@ struct quantities {
 
     static constexpr std::size_t named_max = 16;
 
+    friend bool operator==(const quantities&, const quantities&) = default;
+
     /// Nothing at all.
     bool empty() const noexcept { return cores == 0 && gpus == 0 && memory_mib == 0 && named.empty() && reservation == 0; }
     std::uint32_t of(std::string_view name) const noexcept;

@@ -47,7 +47,7 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
 class attempts : call_start {
 public:
     /// All arguments must outlive the task. `request` may be null.
-    static task<void> run(const call_options& options, const resource_request* request, const function_entry& entry, typed_call& call);
+    static task<void> run(const attempt_options& options, const resource_request* request, const function_entry& entry, typed_call& call);
 
 private:
     /// Retries that do not count against `retries`: no peer was reached, or the call is idempotent.
@@ -62,7 +62,7 @@ private:
         std::optional<held_place> reservation;
     };
 
-    attempts(const task_context& caller, const call_options& options, const resource_request* request, const function_entry& entry,
+    attempts(const task_context& caller, const attempt_options& options, const resource_request* request, const function_entry& entry,
              typed_call& call);
 
     history& past() {
@@ -91,7 +91,7 @@ private:
     /// Returns the pause before the next attempt; none: there is no next attempt.
     std::optional<duration> plan_retry(const std::exception& failure);
 
-    const call_options& m_options;
+    const attempt_options& m_options;
     const resource_request* const m_request;
     const function_entry& m_entry;
     typed_call& m_call;
@@ -107,7 +107,7 @@ private:
     std::optional<pending_call> m_pending;
 };
 
-inline attempts::attempts(const task_context& caller, const call_options& options, const resource_request* request,
+inline attempts::attempts(const task_context& caller, const attempt_options& options, const resource_request* request,
                           const function_entry& entry, typed_call& call)
     : call_start(caller, options),
       m_options(options),
@@ -126,7 +126,8 @@ inline attempts::attempts(const task_context& caller, const call_options& option
     if (options.target) return;
     if (locality near = call.near(); !near.all().empty()) past().hints.near = std::move(near);
     // If the function held the only worker here, the caller could not continue at the deadline.
-    if (options.deadline > duration::zero() && service.env().concurrency() == 1) past().hints.avoid_self = options.deadline / 4;
+    if (options.deadline > duration::zero() && caller.scheduler != m_control.scheduler && service.env().concurrency() == 1)
+        past().hints.avoid_self = options.deadline / 4;
 }
 
 inline void attempts::prepare_queueing() {
@@ -237,7 +238,7 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
     if (*pause != duration::zero()) co_await schedule_after(*pause);
 }
 
-inline task<void> attempts::run(const call_options& options, const resource_request* request, const function_entry& entry,
+inline task<void> attempts::run(const attempt_options& options, const resource_request* request, const function_entry& entry,
                                 typed_call& call) {
     const task_context& caller = co_await get_context();
     attempts self(caller, options, request, entry, call);
@@ -311,7 +312,7 @@ inline task<void> attempts::run(const call_options& options, const resource_requ
 }
 
 /// A single attempt on a named peer. Over an existing link it needs neither the scheduler nor control work.
-inline task<void> call_once(const call_options& options, const function_entry& entry, typed_call& call) {
+inline task<void> call_once(const attempt_options& options, const function_entry& entry, typed_call& call) {
     const task_context& caller = co_await get_context();
     const call_start start(caller, options);
     std::shared_ptr<call_channel> channel = options.target != start.service.self() ? start.service.find(options.target, entry) : nullptr;
@@ -323,7 +324,7 @@ inline task<void> call_once(const call_options& options, const function_entry& e
     co_await remote_awaiter(std::move(channel), entry, call, start.terms);
 }
 
-COVEY_INLINE task<void> make_attempts(const call_options& options, const resource_request* what, const function_entry& entry,
+COVEY_INLINE task<void> make_attempts(const attempt_options& options, const resource_request* what, const function_entry& entry,
                                       typed_call& call) {
     const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once;
     return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);

@@ -15,7 +15,7 @@ COVEY_INLINE call_service& calls_of(const task_context& context) {
     throw error(errc::no_peer, "remote call outside a peer: start the coroutine with covey::run(...) or peer.run(...)");
 }
 
-COVEY_INLINE call_start::call_start(const task_context& context, const call_options& options)
+COVEY_INLINE call_start::call_start(const task_context& context, const attempt_options& options)
     : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
     if (options.deadline > duration::zero()) terms.deadline = std::min(terms.deadline, after(service.env().now(), options.deadline));
 }
@@ -81,14 +81,29 @@ COVEY_INLINE task<void> single_start::take_place() {
 
 COVEY_INLINE task<void> single_start::run_here(function_run& run) { return run_here_in_time(service, m_entry, run, terms); }
 
-COVEY_INLINE void core_loan::begin(call_service& service, std::uint64_t holder, const function_entry& child) noexcept {
+COVEY_INLINE void core_loan::begin(call_service& service, std::uint64_t holder) noexcept {
     resource_ledger& ledger = service.records().resources;
-    if (child.is_control.load(std::memory_order_relaxed) || !ledger.lend_cores(holder, true)) return;
+    if (!ledger.lend_cores(holder, true)) return;
     m_ledger = &ledger;
     m_holder = holder;
 }
 
 COVEY_INLINE void core_loan::end() noexcept { m_ledger->lend_cores(m_holder, false); }
+
+COVEY_INLINE std::uint64_t new_holder_id(call_service& service) noexcept { return service.records().resources.new_id(); }
+
+COVEY_INLINE task<void> run_linked_to(std::uint64_t parent, unique_function<bool()> is_awaited, task<void> call) {
+    const task_context& here = co_await get_context();
+    call_service& service = calls_of(here);
+    const core_loan loan(service, parent);
+    try {
+        service.records().resources.add_spawn(here.ancestry.holder(), parent, std::move(is_awaited));
+    } catch (const std::bad_alloc&) {
+        // Only deadlock detection is lost.
+    }
+    co_await std::move(call);  // throws nothing
+    service.records().resources.remove_spawn(here.ancestry.holder());
+}
 
 inline task<void> wait_for_outcome(pending_call& call) {
     const task_context& here = co_await get_context();

@@ -19,7 +19,7 @@ COVEY_INLINE resource_place::resource_place(resource_ledger& at, quantities what
       m_function(for_what),
       m_caller(caller),
       m_rank(rank),
-      m_id(mix64(at.m_next_id.fetch_add(1, std::memory_order_relaxed)) % call_ancestry::max_holder + 1),
+      m_id(at.new_id()),
       m_parent(parent) {}
 
 COVEY_INLINE resource_place::~resource_place() {
@@ -46,14 +46,31 @@ COVEY_INLINE void resource_ledger::resume(resource_place* served) noexcept {
 COVEY_INLINE std::uint64_t devices_of(const resource_place& place) noexcept { return place.devices(); }
 COVEY_INLINE std::uint64_t id_of(const resource_place& place) noexcept { return place.id(); }
 
-COVEY_INLINE bool resource_place::take_now(bool overtakes) {
+COVEY_INLINE void detach_from_caller(resource_place& place) noexcept { place.detach(); }
+
+COVEY_INLINE void resource_place::detach() noexcept {
+    const std::lock_guard lock(m_ledger.m_mutex);
+    m_parent = 0;
+}
+
+COVEY_INLINE bool resource_place::holds_back() noexcept {
+    if (m_passed < resource_ledger::passed_max) return false;
+    // Long enough for the running calls to end. It is bounded because an actor may hold the resources forever.
+    const time_point now = m_context->scheduler->now();
+    if (m_hold_until == never) m_hold_until = now + (now - std::max(m_since, m_passed_since)) / 4;
+    if (now < m_hold_until) return true;
+    m_passed = 0;
+    m_passed_since = now;
+    m_hold_until = never;
+    return false;
+}
+
+COVEY_INLINE bool resource_place::take_now() {
     const std::lock_guard lock(m_ledger.m_mutex);
     if (m_stage == stage::taken) return true;
     // It may overtake calls that wait for something else, but not forever. A nested call always may: they could be waiting for its parent.
     for (resource_place* const other : m_ledger.m_line) {
-        if (!overtakes && m_parent == 0 && other->m_rank <= m_rank && other->m_passed >= resource_ledger::passed_max &&
-            m_what.competes_with(other->m_what))
-            return false;
+        if (m_parent == 0 && other->m_rank <= m_rank && m_what.competes_with(other->m_what) && other->holds_back()) return false;
     }
     if (!m_ledger.take(*this)) return false;
     for (resource_place* const other : m_ledger.m_line) {
@@ -149,12 +166,36 @@ COVEY_INLINE bool resource_ledger::lend_cores(std::uint64_t id, bool begins) noe
     return true;
 }
 
-COVEY_INLINE void resource_ledger::fail_waiters_of(std::uint64_t parent) noexcept {
+COVEY_INLINE std::uint64_t resource_ledger::new_id() noexcept {
+    return mix64(m_next_id.fetch_add(1, std::memory_order_relaxed)) % call_ancestry::max_holder + 1;
+}
+
+COVEY_INLINE void resource_ledger::add_spawn(std::uint64_t id, std::uint64_t parent, unique_function<bool()> is_awaited) {
+    const std::lock_guard lock(m_mutex);
+    m_spawns.try_emplace(id, parent, std::move(is_awaited));
+}
+
+COVEY_INLINE void resource_ledger::remove_spawn(std::uint64_t id) noexcept {
+    decltype(m_spawns)::node_type removed;  // destroyed without the mutex, because it may own the call's result
+    const std::lock_guard lock(m_mutex);
+    removed = m_spawns.extract(id);
+}
+
+COVEY_INLINE std::vector<std::pair<std::uint64_t, std::uint64_t>> resource_ledger::awaited_spawns() const {
+    std::vector<std::pair<std::uint64_t, std::uint64_t>> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [id, link] : m_spawns) {
+        if (link.second()) all.emplace_back(id, link.first);
+    }
+    return all;
+}
+
+COVEY_INLINE void resource_ledger::fail_waiters_of(std::uint64_t parent, const quantities& needs) noexcept {
     resource_place* failed = nullptr;
     {
         const std::lock_guard lock(m_mutex);
         std::erase_if(m_line, [&](resource_place* each) {
-            if (each->m_parent != parent || each->m_what.has_only_cores()) return false;
+            if (each->m_parent != parent || each->m_what != needs) return false;
             each->m_stage = resource_place::stage::deadlocked;
             each->m_next = std::exchange(failed, each);
             return true;

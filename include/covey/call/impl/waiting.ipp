@@ -36,6 +36,15 @@ inline std::string name_of(const mesh::view& members, peer_id who) {
     return m != nullptr ? m->name() : to_string(who);
 }
 
+COVEY_INLINE std::string describe_shortage(const resource_ledger& ledger, const quantities& needs,
+                                           const std::vector<resource_ledger::entry>& entries, const mesh::view& members) {
+    std::string text = concat({"for ", needs.text(), " at ", members.members.front().name(), ": ", ledger.shortage(needs)});
+    const auto holder = std::find_if(entries.begin(), entries.end(),
+                                     [&needs](const auto& each) { return !each.is_waiting && each.what.competes_with(needs); });
+    if (holder != entries.end()) text += concat({", by ", holder->function->readable_name(), " of ", name_of(members, holder->caller)});
+    return text;
+}
+
 }  // namespace detail
 
 COVEY_INLINE call_service::waiting_note::waiting_note(call_service& at, std::string function) : m_service(at), m_since(at.env().now()) {
@@ -67,13 +76,8 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
     const std::vector<detail::resource_ledger::entry> entries = m_state->records->resources.entries();
     for (const detail::resource_ledger::entry& each : entries) {
         if (!each.is_waiting) continue;
-        std::string text = detail::concat(
-            {"for ", each.what.text(), " at ", detail::name_of(*members, m_self), ": ", m_state->records->resources.shortage(each.what)});
-        const auto holder = std::find_if(entries.begin(), entries.end(), [](const auto& other) { return !other.is_waiting; });
-        if (holder != entries.end()) {
-            text += detail::concat({", by ", holder->function->readable_name(), " of ", detail::name_of(*members, holder->caller)});
-        }
-        sum.add(*each.function, each.since, reason::resources, m_self, text);
+        sum.add(*each.function, each.since, reason::resources, m_self,
+                detail::describe_shortage(m_state->records->resources, each.what, entries, *members));
     }
 
     std::vector<std::shared_ptr<call_channel>> channels;

@@ -27,8 +27,7 @@ public:
         if (now - std::exchange(m_last_free, now) > reset_after) m_window = m_workers;
         const bool is_probe = std::exchange(m_is_probing, false);
         if (free_tickets() != 0) return true;
-        const duration suspended = now - m_last_start;
-        if (m_fetches != 0 ? suspended >= fetch_grace : is_probe || suspended >= grace) {
+        if (m_fetches != 0 ? now - m_last_start >= fetch_grace : is_probe || now - std::max(m_last_start, m_last_fetch) >= grace) {
             m_tickets.clear();
             m_window = std::min(2 * m_window, limit());
             return true;
@@ -65,7 +64,7 @@ public:
     }
     void count_fetch(int change, time_point now) noexcept {
         m_fetches += change;
-        if (change < 0) m_last_start = now;  // the call continues
+        if (change < 0) m_last_fetch = now;  // the call continues
     }
 
 private:
@@ -79,6 +78,7 @@ private:
     bool m_is_probing = false;
     time_point m_last_free{};
     time_point m_last_start{};
+    time_point m_last_fetch{};
     time_point m_probe_time = never;
 };
 

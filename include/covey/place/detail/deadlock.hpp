@@ -29,9 +29,9 @@ struct resource_waits {
     std::vector<waiter> waiters;
 };
 
-/// Returns the holders that have a waiter which can never start. It assumes that every holder ends unless a waiter is nested in it, so a
+/// Returns the waiters that can never start. It assumes that every holder ends unless a waiter is nested in it, so a
 /// missing report hides a deadlock but never invents one. Cores do not count, because a waiting holder lends them.
-std::set<std::uint64_t> find_deadlocked(const std::vector<resource_waits>& reports, const std::vector<member>& members);
+std::vector<resource_waits::waiter> find_deadlocked(const std::vector<resource_waits>& reports, const std::vector<member>& members);
 
 /// While nested calls wait for resources on this peer, collects reports about once a second. Reports are not taken at the same instant,
 /// so a call fails with errc::deadlock_suspected only when two rounds in a row agree. Thread-safe.
@@ -49,7 +49,7 @@ private:
 
     task<void> run();
     task<void> check_until_quiet();
-    void fail_waiters_of(std::uint64_t holder);
+    void fail(const resource_waits::waiter& stuck);
 
     call_service& m_calls;
     pending_queue& m_queue;

@@ -63,6 +63,8 @@ public:
 
     /// Returns false if this peer is leaving or has too many. Throws errc::bad_message.
     bool accept(peer_id from, const invitation& what);
+    /// Returns true if the invitation with this local group id is still being renewed.
+    bool is_current(std::uint64_t id) const;
 
 private:
     static constexpr duration expire_after = std::chrono::seconds(10);
@@ -85,7 +87,7 @@ private:
     call_service& m_calls;
     pending_queue& m_queue;
     steal_function m_steal;
-    std::mutex m_mutex;
+    mutable std::mutex m_mutex;
     std::map<std::uint64_t, std::shared_ptr<entry>> m_entries;
     maintenance_timer& m_timer;
 };

@@ -9,7 +9,7 @@ COVEY_INLINE bool try_acquire(resource_ledger& ledger, pending_call& call) noexc
     try {
         auto resources = std::make_shared<resource_place>(ledger, call.request->needs, call.function, call.caller, call.rank,
                                                           call.context->ancestry.holder());
-        if (!resources->take_now(true)) return false;
+        if (!resources->take_now()) return false;
         call.resources = std::move(resources);
         return true;
     } catch (const std::bad_alloc&) {
@@ -59,7 +59,9 @@ COVEY_INLINE pending_call* group_queue::try_start(call_group& group, time_point 
         retry_at = std::min(retry_at, earliest);
         return nullptr;
     }
-    return try_acquire(*m_ledger, call) ? &call : nullptr;
+    if (try_acquire(*m_ledger, call)) return &call;
+    retry_at = std::min(retry_at, now + std::chrono::milliseconds(20));  // a starving call with a target holds it back for a limited time
+    return nullptr;
 }
 
 COVEY_INLINE pending_call* group_queue::pop(time_point now, filter which, time_point& retry_at) noexcept {

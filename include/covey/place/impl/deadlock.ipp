@@ -16,7 +16,8 @@ inline void subtract_except_cores(quantities& from, const quantities& held) noex
     for (auto& [name, count] : from.named) count -= std::min(count, held.of(name));
 }
 
-COVEY_INLINE std::set<std::uint64_t> find_deadlocked(const std::vector<resource_waits>& reports, const std::vector<member>& members) {
+COVEY_INLINE std::vector<resource_waits::waiter> find_deadlocked(const std::vector<resource_waits>& reports,
+                                                                 const std::vector<member>& members) {
     std::map<std::uint64_t, std::pair<peer_id, const resource_waits::holder*>> holders;
     std::vector<const resource_waits::waiter*> stuck;
     for (const resource_waits& report : reports) {
@@ -44,8 +45,9 @@ COVEY_INLINE std::set<std::uint64_t> find_deadlocked(const std::vector<resource_
         };
         has_changed = std::erase_if(stuck, can_start) != 0;
     }
-    std::set<std::uint64_t> result;
-    for (const resource_waits::waiter* waiter : stuck) result.insert(waiter->parent);
+    std::vector<resource_waits::waiter> result;
+    result.reserve(stuck.size());
+    for (const resource_waits::waiter* waiter : stuck) result.push_back(*waiter);
     return result;
 }
 
@@ -62,6 +64,7 @@ COVEY_INLINE resource_waits deadlock_detector::report() const {
             result.waiters.push_back({each.parent, {{result.peer}, std::move(each.what), {}}});
         }
     }
+    for (const auto& [id, parent] : m_calls.records().resources.awaited_spawns()) result.holders.push_back({id, parent, {}});
     m_queue.inspect([&result](const fair_queue&, const group_queue& groups) {
         for (const std::shared_ptr<call_group>& group : groups.all()) {
             if (!group->is_nested || group->is_invitation || group->request.needs.has_only_cores()) continue;
@@ -76,12 +79,13 @@ COVEY_INLINE resource_waits deadlock_detector::report() const {
     return result;
 }
 
-COVEY_INLINE void deadlock_detector::fail_waiters_of(std::uint64_t holder) {
-    m_calls.records().resources.fail_waiters_of(holder);
+COVEY_INLINE void deadlock_detector::fail(const resource_waits::waiter& stuck) {
+    const std::uint64_t holder = stuck.parent;
+    m_calls.records().resources.fail_waiters_of(holder, stuck.request.needs);
     const auto groups = m_queue.inspect([](const fair_queue&, const group_queue& all) { return all.all(); });
     const auto is_nested_in_it = [holder](const pending_call& call) { return call.context->ancestry.holder() == holder; };
     for (const std::shared_ptr<call_group>& group : groups) {
-        if (group->is_nested && !group->is_invitation && !group->request.needs.has_only_cores())
+        if (group->is_nested && !group->is_invitation && group->request.needs == stuck.request.needs)
             m_queue.resolve(group->id, pending_call::state::deadlocked, is_nested_in_it);
     }
 }
@@ -97,9 +101,11 @@ COVEY_INLINE task<void> deadlock_detector::check_until_quiet() {
         for (auto& each : answers) {
             if (each.has_value()) reports.push_back(std::move(*each));
         }
-        std::set<std::uint64_t> found = find_deadlocked(reports, m_calls.members()->members);
-        for (const std::uint64_t holder : found) {
-            if (suspects.contains(holder)) fail_waiters_of(holder);
+        const std::vector<resource_waits::waiter> stuck = find_deadlocked(reports, m_calls.members()->members);
+        std::set<std::uint64_t> found;
+        for (const resource_waits::waiter& each : stuck) {
+            if (suspects.contains(each.parent)) fail(each);
+            found.insert(each.parent);
         }
         suspects = std::move(found);
         co_await schedule_after(period + static_cast<std::int64_t>(peers.size()) * time_per_member);

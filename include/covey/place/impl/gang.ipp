@@ -23,7 +23,7 @@ inline covey::detail::quantities needs_from(const std::string& bytes) {
 /// How many places there is room for at the moment.
 inline task<std::uint32_t> room_for(std::string needs) {
     const task_context& here = co_await get_context();
-    const covey::detail::quantities free = covey::detail::calls_of(here).records().resources.free();
+    const covey::detail::quantities free = covey::detail::calls_of(here).records().resources.free(here.ancestry.holder() != 0);
     co_return static_cast<std::uint32_t>(needs_from(needs).times_in(free));
 }
 
@@ -46,6 +46,7 @@ inline const char* describe(gang_layout layout) noexcept {
 COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration limit, detail::request_ptr what) {
     const task_context& context = co_await get_context();
     call_service& service = detail::calls_of(context);
+    const detail::core_loan loan(service, context.ancestry.holder());
     static const detail::resource_request nothing;
     const detail::resource_request& asked = what != nullptr ? *what : nothing;
     const std::string each = asked.needs.empty() ? std::string("one core") : asked.needs.text();

@@ -170,6 +170,12 @@ COVEY_INLINE task<void> invitation_inbox::serve(std::shared_ptr<entry> accepted)
     }
 }
 
+COVEY_INLINE bool invitation_inbox::is_current(std::uint64_t id) const {
+    const std::lock_guard lock(m_mutex);
+    const auto at = m_entries.find(id);
+    return at != m_entries.end() && m_calls.env().now() < at->second->renewed_at + 2 * inviter::renew_after;
+}
+
 COVEY_INLINE void invitation_inbox::expire() {
     const time_point now = m_calls.env().now();
     const std::lock_guard lock(m_mutex);

@@ -94,6 +94,9 @@ inline bool peer_scheduler::assign_group(pending_call& call) {
     if (request.needs.reservation != 0 || (request.among.size() == 1 && request.needs.empty())) return false;
     if (eligible.empty() ? !m_calls.should_wait_for(request) : std::any_of(eligible.begin(), eligible.end(), runs_other_program))
         return false;
+    if (const duration typical = m_queue.typical(call.function); call.hints != nullptr && typical != duration::zero()) {
+        if (100 * typical < call.hints->avoid_self) call.hints->avoid_self = {};  // it is known to end long before its deadline
+    }
     call.group = make_group(call, eligible, *view, request.spread ? m_spread_turn.fetch_add(1, std::memory_order_relaxed) : 0);
     return true;
 }
@@ -134,17 +137,20 @@ inline void peer_scheduler::describe_waiting(std::vector<waiting_calls>& out) co
     m_queue.inspect([&](const fair_queue& calls, const group_queue& groups) {
         calls.for_each_list([&](std::uint64_t, const call_list& list) { list.for_each(add, max_per_list); });
         for (const std::shared_ptr<call_group>& group : groups.all()) {
-            if (!group->is_invitation && rows.size() < max_per_list) group->calls.for_each(add, max_per_list);
+            if (rows.size() < max_per_list) group->calls.for_each(add, max_per_list);
         }
     });
+    const resource_ledger& ledger = m_calls.records().resources;
+    const std::vector<resource_ledger::entry> entries = ledger.entries();
     for (const row& each : rows) {
-        const bool needs_resources = each.group != nullptr && !each.group->request.needs.empty();
-        out.push_back({each.function->readable_name(),
-                       each.count,
-                       (m_calls.env().now() - each.since).count(),
+        const call_group* const group = each.group.get();
+        const bool needs_resources = group != nullptr && !group->request.needs.empty();
+        const bool is_short_here = needs_resources && group->suits_self && !ledger.shortage(group->request.needs).empty();
+        if (group != nullptr && group->is_invitation && !(is_short_here && m_inbox.is_current(group->id))) continue;
+        out.push_back({each.function->readable_name(), each.count, (m_calls.env().now() - each.since).count(),
                        needs_resources ? waiting_calls::reason::resources : waiting_calls::reason::thread,
-                       {},
-                       describe(each.group.get())});
+                       is_short_here ? m_calls.self() : peer_id{},
+                       is_short_here ? describe_shortage(ledger, group->request.needs, entries, *m_calls.members()) : describe(group)});
     }
 }
 
