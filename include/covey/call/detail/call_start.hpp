@@ -4,6 +4,7 @@
 #include <covey/call/detail/locality.hpp>
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/call/function_table.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/error.hpp>
