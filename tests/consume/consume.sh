@@ -24,7 +24,7 @@ configure_project() {
         -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DCMAKE_CXX_COMPILER_LAUNCHER="${LAUNCHER:-}" "$@"
 }
 
-build() { "$cmake" --build "$work_dir/build" -j 2 --target "$@"; }
+build() { "$cmake" --build "$work_dir/build" -j "$(nproc)" --target "$@"; }
 
 # Builds and runs these programs. The project has `gpu` only where CUDA is installed.
 run_programs() {
