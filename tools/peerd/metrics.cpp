@@ -87,7 +87,7 @@ void add_latency(exposition& out, const std::string& function, const covey::late
         const bool is_last = b == bounds;
         const std::int64_t bound = std::int64_t{1} << (first_bound_bit + 2 * b);
         for (; bucket < times.counts.size() && (is_last || covey::latency_histogram::end_of(bucket).count() <= bound); ++bucket) {
-            const std::int64_t end = std::min(covey::latency_histogram::end_of(bucket).count(), times.longest_ns);
+            const std::int64_t end = std::min<std::int64_t>(covey::latency_histogram::end_of(bucket).count(), times.longest_ns);
             so_far += times.counts[bucket];
             sum += static_cast<double>(times.counts[bucket]) * (begin + static_cast<double>(end)) / 2e9;
             begin = static_cast<double>(end);
