@@ -30,10 +30,10 @@ namespace {
 // ---- loads
 
 task<void> joins_for_ever(const std::atomic<bool>& end) {
-    while (!end.load(std::memory_order_relaxed)) static_cast<void>(co_await fib(26));
+    while (!end.load(std::memory_order_relaxed)) static_cast<void>(co_await fib(COVEY_SANITIZED ? 18 : 26));
 }
 task<void> forks_for_ever(const std::atomic<bool>& end) {
-    while (!end.load(std::memory_order_relaxed)) static_cast<void>(co_await forked_fib(26));
+    while (!end.load(std::memory_order_relaxed)) static_cast<void>(co_await forked_fib(COVEY_SANITIZED ? 18 : 26));
 }
 task<void> computes_and_gives_way(const std::atomic<bool>& end) {
     while (!end.load(std::memory_order_relaxed)) {

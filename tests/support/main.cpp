@@ -62,8 +62,8 @@ void list_for_ctest(Catch::Session& session) {
     for (const auto& test : Catch::getAllTestCasesSorted(session.config())) {
         const Catch::TestCaseInfo& info = info_of(test);
         if (info.isHidden()) continue;
-        std::printf("covey_register_case([==[%s]==] [==[%s]==] [==[%s]==])\n", info.name.c_str(), filter_for(info.name).c_str(),
-                    info.tagsAsString().c_str());
+        std::printf("covey_register_case([==[%s]==] [==[%s]==] [==[%s]==] [==[%s]==])\n", info.name.c_str(), filter_for(info.name).c_str(),
+                    info.tagsAsString().c_str(), info.lineInfo.file);
     }
 }
 
