@@ -13,6 +13,18 @@
 
 namespace covey {
 
+namespace detail {
+
+inline void log_exception(environment& env, std::string_view prefix, const std::exception& e) noexcept {
+    try {
+        env.log(log_level::warning, concat({prefix, e.what()}));
+    } catch (const std::bad_alloc&) {
+        env.log(log_level::warning, e.what());
+    }
+}
+
+}  // namespace detail
+
 class service_host::timer_entry final : public maintenance_timer, timer {
 public:
     timer_entry(service_host& host, unique_function<void()> run, duration period)
@@ -69,7 +81,7 @@ private:
         try {
             if (guard) m_run();
         } catch (const std::exception& e) {
-            m_env->log(log_level::warning, e.what());
+            detail::log_exception(*m_env, "a maintenance callback failed: ", e);
         }
         return static_cast<bool>(guard);
     }
@@ -129,7 +141,7 @@ inline task<void> log_failure(environment* env, task<void> work) {
     } catch (const stopped&) {
         co_return;
     } catch (const std::exception& e) {
-        env->log(log_level::warning, e.what());
+        log_exception(*env, "a background task failed: ", e);
     }
 }
 
