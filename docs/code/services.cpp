@@ -6,8 +6,8 @@
 using namespace std::chrono_literals;
 
 // [service]
-struct uptime {
-    explicit uptime(covey::service_host& host) {
+struct ticker {
+    explicit ticker(covey::service_host& host) {
         host.add_maintenance([this] { ++ticks; }, 10ms);
     }
     std::atomic<int> ticks{0};
@@ -15,7 +15,7 @@ struct uptime {
 
 covey::task<int> read_ticks() {
     const covey::task_context& here = co_await covey::get_context();
-    co_return covey::service_host::of(here).get<uptime>()->ticks.load();
+    co_return covey::service_host::of(here).get<ticker>()->ticks.load();
 }
 // [/service]
 
