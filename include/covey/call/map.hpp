@@ -209,8 +209,8 @@ task<void> map_each(Range all, map_sink sink, F f, map_options options, Take tak
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
     const std::size_t lanes = options.lanes(service, inputs);
     map_run<keeps_errors, R, Range, F, Take> run(all, f, options, take);
-    task<void> calling = run.run_lanes(lanes);
-    if (plain_inputs<Range>) calling = starts_on(*service.services().control_context().scheduler, std::move(calling));
+    scheduler& control = *service.services().control_context().scheduler;
+    task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_lanes(lanes)) : run.run_lanes(lanes);
     if (!plain_inputs<Range> || (sink != map_sink::runs_user_code && !options.progress)) {
         co_await std::move(calling);
         co_return;

@@ -36,8 +36,7 @@ future<T> begin_beside(call_service& service, const task_context& caller, task<T
     unique_function<bool()> is_awaited;
     if (is_linked) is_awaited = [state = begun.second.state] { return state->is_awaited(); };
     task<void> running = std::move(begun.second)(std::move(t));
-    if (is_linked) running = run_linked_to(parent, std::move(is_awaited), std::move(running));
-    service.run_detached(std::move(running), context);
+    service.run_detached(is_linked ? run_linked_to(parent, std::move(is_awaited), std::move(running)) : std::move(running), context);
     return std::move(begun.first);
 }
 
