@@ -43,6 +43,7 @@ task<int> doubled_unless_trapped(context& ctx, int n) {
         trapped.add();
         co_await schedule_after(24h);
     }
+    if (trap.load() != 0) static_cast<void>(trapped.reaches(1));  // or this peer could steal every call
     co_return 2 * n;
 }
 

@@ -30,7 +30,7 @@ template struct covey::expose<covey_test_offers::slow>;
 namespace covey_test_offers {
 
 struct watcher final : covey::detail::queue_listener {
-    void on_running_low() noexcept override {}
+    void on_running_low(bool) noexcept override {}
     void on_unclaimed() noexcept override {}
     void on_new_group(const covey::detail::call_group&) noexcept override {}
     void schedule_maintenance(duration) noexcept override {}

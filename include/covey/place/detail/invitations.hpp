@@ -65,6 +65,8 @@ public:
     bool accept(peer_id from, const invitation& what);
     /// Returns true if the invitation with this local group id is still being renewed.
     bool is_current(std::uint64_t id) const;
+    /// Steals short calls ahead if exactly one group waits here and is an invitation. With more, stolen calls would starve the others.
+    void prefetch() noexcept;
 
 private:
     static constexpr duration expire_after = std::chrono::seconds(10);
@@ -75,13 +77,15 @@ private:
         peer_id from;
         std::uint64_t remote_group = 0;
         std::shared_ptr<call_group> group;
-        time_point renewed_at{};  // these two are guarded by the mutex
-        bool is_renewed = false;  // since the last steal request was sent
+        time_point renewed_at{};    // these three are guarded by the mutex
+        bool may_prefetch = false;  // its last steal got calls, and none is in flight
+        bool is_renewed = false;    // since the last steal request was sent
     };
 
     task<void> serve(std::shared_ptr<entry> accepted);
     /// Waits for capacity and steals once.
     task<place::answer> steal_once(entry* accepted);
+    task<void> steal_ahead(std::shared_ptr<entry> accepted);
     void expire();
 
     call_service& m_calls;

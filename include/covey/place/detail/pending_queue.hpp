@@ -19,8 +19,8 @@ public:
     virtual void on_turn(std::uint64_t job) noexcept = 0;
     virtual void on_backlog() noexcept = 0;
     /// @}
-    /// The stolen calls will run out within milliseconds.
-    virtual void on_running_low() noexcept = 0;
+    /// The stolen calls will run out within milliseconds. `needs_resources`: the one that has just started does.
+    virtual void on_running_low(bool needs_resources) noexcept = 0;
     /// Calls have been queued for a while. Repeated with back-off until there are none.
     virtual void on_unclaimed() noexcept = 0;
     /// These two are called with the queue locked. The first asks for a call of pending_queue::maintain. @{
@@ -107,6 +107,7 @@ private:
         bool free_worker = false;
         bool backlog = false;
         bool running_low = false;
+        bool needs_resources = false;
     };
 
     static void dispatch(work_item* self);

@@ -158,6 +158,10 @@ COVEY_INLINE task<void> invitation_inbox::serve(std::shared_ptr<entry> accepted)
         try {
             task<place::answer> stealing = steal_once(accepted.get());
             const place::answer reply = co_await with_context(stealing, context);
+            if (reply.has_more && reply.given != 0) {
+                const std::lock_guard lock(m_mutex);
+                accepted->may_prefetch = true;
+            }
             if (reply.has_more && reply.given == 0) co_await schedule_after(retry_delay);
             if (reply.has_more) continue;
         } catch (...) {
@@ -167,6 +171,32 @@ COVEY_INLINE task<void> invitation_inbox::serve(std::shared_ptr<entry> accepted)
         if (accepted->is_renewed && !has_failed) continue;
         m_entries.erase(accepted->group->id);
         co_return;
+    }
+}
+
+COVEY_INLINE void invitation_inbox::prefetch() noexcept {
+    const std::uint64_t id = m_queue.inspect(
+        [](const fair_queue&, const group_queue& groups) { return groups.all().size() == 1 ? groups.all().front()->id : 0; });
+    if (id == 0 || m_calls.records().leaves.load(std::memory_order_relaxed)) return;
+    const std::lock_guard lock(m_mutex);
+    const auto at = m_entries.find(id);
+    if (at == m_entries.end() || !at->second->may_prefetch) return;
+    try {
+        m_calls.services().spawn_control(steal_ahead(at->second));
+        at->second->may_prefetch = false;
+    } catch (const std::bad_alloc&) {
+        // The invitation steals when a worker is free.
+    }
+}
+
+COVEY_INLINE task<void> invitation_inbox::steal_ahead(std::shared_ptr<entry> accepted) {
+    const steal_request request{.prefetch = std::max(m_queue.capacity().prefetch, 1u), .group = accepted->remote_group};
+    try {
+        const place::answer reply = co_await m_steal(accepted->from, request);
+        const std::lock_guard lock(m_mutex);
+        accepted->may_prefetch = reply.given != 0 && reply.has_more;
+    } catch (const std::exception&) {
+        // The invitation's own next request handles that.
     }
 }
 

@@ -354,6 +354,7 @@ COVEY_INLINE void pending_queue::dispatch() {
             if (call->expected_ns >= ticket_call.count()) call->ticket = m_admission.start(now);
             started = call->waiter;
             ++m_started;
+            events.needs_resources = call->resources != nullptr;
             events.running_low =
                 call->from == pending_call::origin::stolen && m_fair.size() == 0 &&
                 2 * static_cast<double>(m_stolen.size) + 0.75 <= std::min<double>(recent_completions(now), steal_request::max_batch);
@@ -365,7 +366,7 @@ COVEY_INLINE void pending_queue::dispatch() {
     }
     if (events.turn != fair_queue::any_job) m_listener.on_turn(events.turn);
     if (events.free_worker) m_listener.on_free_worker();
-    if (events.running_low) m_listener.on_running_low();
+    if (events.running_low) m_listener.on_running_low(events.needs_resources);
     if (events.backlog) m_listener.on_backlog();
     if (events.running_low || events.backlog || events.turn != fair_queue::any_job) run_control_work_first();
     if (runs_again) {

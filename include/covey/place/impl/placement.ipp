@@ -64,7 +64,10 @@ private:
 
     void on_free_worker() noexcept override { m_stealer.search(fair_queue::any_job); }
     void on_turn(std::uint64_t job) noexcept override { m_stealer.search(job); }
-    void on_running_low() noexcept override { m_stealer.prefetch(); }
+    void on_running_low(bool needs_resources) noexcept override {
+        if (needs_resources) return m_inbox.prefetch();
+        m_stealer.prefetch();
+    }
     void on_backlog() noexcept override { m_stealer.announce(false); }
     void on_unclaimed() noexcept override { m_stealer.announce(true); }
     void schedule_maintenance(duration delay) noexcept override { m_timer.schedule(delay); }
