@@ -87,7 +87,8 @@ COVEY_INLINE void link_table::core::reject(errc why, endpoint from, const std::s
         }
         m_logged[key] = after(now, log_interval);
     }
-    m_env.log(why == errc::unreachable ? log_level::debug : log_level::warning, covey::detail::concat({what, ": ", text}));
+    m_env.log(why == errc::unreachable || why == errc::shut_down ? log_level::debug : log_level::warning,
+              covey::detail::concat({what, ": ", text}));
 }
 
 // ---- links that exist
