@@ -11,6 +11,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <random>
 #include <vector>
 
 namespace covey_test_references {
@@ -213,6 +214,24 @@ TEST_CASE("readers make a tree in which nobody gives to more than two", "[object
     CHECK(other != reader);
     std::vector<peer_id> everybody = all.who();
     CHECK_FALSE(all.source_for(reader, everybody));
+}
+
+TEST_CASE("readers never wait for each other in a cycle, even if releases arrive late", "[object][references]") {
+    for (unsigned seed = 1; seed <= 50; ++seed) {
+        CAPTURE(seed);
+        std::mt19937 random(seed);
+        spread tree(owner);
+        std::map<peer_id, peer_id> reads_from;
+        const auto any_reader = [&random] { return peer_id{10 + random() % 12}; };
+        for (int step = 0; step < 200; ++step) {
+            if (random() % 3 == 0) tree.remove(any_reader());  // it keeps reading
+            const peer_id reader = any_reader();
+            const std::vector<peer_id> failed{reads_from[reader] != owner ? reads_from[reader] : peer_id{}, any_reader()};
+            peer_id at = reads_from[reader] = tree.source_for(reader, failed);
+            while (at != owner && at != reader) at = reads_from.at(at);
+            REQUIRE(at == owner);
+        }
+    }
 }
 
 }  // namespace covey_test_references

@@ -29,6 +29,7 @@ private:
         peer_id who;
         peer_id source;
         std::uint32_t readers = 0;
+        bool is_removed = false;  // kept while others name it as their source
     };
     node* find(peer_id who) noexcept;
     bool is_below(const node& n, peer_id above) noexcept;
