@@ -89,11 +89,11 @@ def table(rows: list[Row]) -> str:
 
 
 def provenance(rows: list[Row]) -> str:
-    runs = grouped(rows, "commit", "date", "hardware", "note")
+    runs = grouped(rows, "commit", "hardware", "note")
     return "\n\n".join(
         ("All figures" if len(runs) == 1 else ", ".join(f"`{program}`" for (program,) in grouped(same, "program")))
-        + f": commit `{commit}`, {date}, on {hardware}. {note}".rstrip()
-        for (commit, date, hardware, note), same in runs.items()
+        + f": commit `{commit}`, on {hardware}. {note}".rstrip()
+        for (commit, hardware, note), same in runs.items()
     )
 
 
