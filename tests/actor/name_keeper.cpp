@@ -75,6 +75,38 @@ TEST_CASE("a keeper keeps what is newest", "[actor][names]") {
     CHECK(k.claim(name, {3, {1}}, {}, now).is_granted);
 }
 
+TEST_CASE("a record that arrives after the stop does not revive the actor", "[actor][names]") {
+    name_keeper k;
+    const time_point now{1000s};
+    k.see(peers(), now);
+    for (std::uint64_t term = 1; term <= 2; ++term) {
+        const tenure held{term, {term}};
+        REQUIRE(k.claim(name, held, {}, now).is_granted);
+        k.end(name, held, "done", now);
+        CHECK(k.put(record(held), now).has_ended());
+        CHECK(k.find(name, now).has_ended());
+    }
+}
+
+TEST_CASE("a claim on a stopped name is reported and outlives the old record", "[actor][names]") {
+    name_keeper k;
+    time_point now{1000s};
+    k.see(peers(), now);
+    k.end(name, {7, {1}}, "done", now);
+    now += name_keeper::held_for + name_keeper::term_grace - 1s;
+    k.forget(now);
+    CHECK(k.find(name, now).is == name_answer::state::unknown);
+    CHECK(k.claim(name, {1, {2}}, {}, now).known.held.term == 7);
+    REQUIRE(k.claim(name, {8, {2}}, {}, now).is_granted);
+    now += 2s;
+    k.forget(now);
+    CHECK(k.find(name, now).is == name_answer::state::wanted);
+    CHECK_FALSE(k.claim(name, {9, {3}}, {}, now).is_granted);
+    k.withdraw(name, {8, {2}});
+    k.forget(now);
+    CHECK(k.size() == 0);
+}
+
 /// A keeper that believes whoever speaks last.
 struct credulous_keeper : name_keeper {
     name_answer put(name_record r, time_point now) {

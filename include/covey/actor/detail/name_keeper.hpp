@@ -56,6 +56,8 @@ class name_keeper {
 public:
     /// A name whose holder died, and that nobody can go on with, is his for so long: he may come back. That one has ended is known for as long.
     static constexpr duration held_for = std::chrono::seconds(30);
+    /// A stopped actor's term is stored this much longer than it is reported, so that no peer still reports it when terms start again at 1.
+    static constexpr duration term_grace = std::chrono::seconds(15);
     /// Who claims a name and then says nothing loses it.
     static constexpr duration wanted_for = std::chrono::seconds(5);
     /// A holder that lives and does not speak of a name any more has other keepers.
@@ -77,7 +79,9 @@ public:
     /// `wanted.holder` wants to hold the name: as a new one (`after`: nobody's), or to go on after that tenure, the last that he knows of. From then on nobody can who came
     /// before, unless he is there. Throws errc::overloaded.
     claim_answer claim(const std::string& name, const tenure& wanted, const tenure& after, time_point now);
-    /// The actor has ended, or who has claimed the name does not want it any more.
+    /// Cancels a claim that was granted here.
+    void withdraw(const std::string& name, const tenure& wanted);
+    /// Records that the actor has ended. Its record may still be in flight.
     void end(const std::string& name, const tenure& held, std::string why, time_point now);
     name_answer find(const std::string& name, time_point now) const;
 
@@ -115,6 +119,7 @@ private:
     /// What a holder hears who speaks of his name.
     name_answer answer_to(const tenure& holder, const entry& e) const noexcept;
     name_answer answer(const entry& e, time_point now) const noexcept;
+    static bool is_claimed(const entry& e, time_point now) noexcept { return e.claimed > e.record.held && after(e.seen, wanted_for) > now; }
     bool is_due(entry& e, peer_id self, time_point now) const;
 
     std::vector<peer_id> m_members;   // in ascending order

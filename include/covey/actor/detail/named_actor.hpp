@@ -36,6 +36,8 @@ public:
 
     /// Tells the keepers, and makes the instance. Throws errc::actor_lost if somebody else holds the name, and what the constructor and on_start throw.
     task<void> begin(std::shared_ptr<actors> home);
+    /// Waits until the instance is constructed or the actor is over.
+    task<void> wait_for_instance();
     /// Gives how the call ended, once enough keepers know. Throws errc::actor_lost when the name is held by somebody else by now. Under the context of the peer, not of the caller.
     task<method_outcome> deliver(peer_id caller, delivery_number call, const std::type_info* type, method_kind kind,
                                  const named_method& method);
@@ -60,6 +62,8 @@ public:
 
     std::shared_ptr<const name_record> record() const;
     bool is_over() const;
+    /// True if it is over because of `end`, and so does not continue elsewhere.
+    bool is_stopped() const;
     /// For people; empty: it is about to begin.
     std::string type_name() const;
     /// From now on these keep the name, without this peer. `missed`: others who would perhaps, if they were seen. `may_run`: enough are; see split_policy.
@@ -133,6 +137,7 @@ private:
     std::size_t m_missed = 0;
     bool m_may_run = true;
     bool m_is_over = false;
+    bool m_is_stopped = false;
 };
 
 }  // namespace covey::detail

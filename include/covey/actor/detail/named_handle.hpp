@@ -37,6 +37,7 @@ public:
     peer_id holder() const;
     /// The same, after asking if need be. Throws errc::actor_lost when it has ended, or nobody has held it for too long, and errc::timed_out.
     static task<peer_id> find_holder(std::shared_ptr<named_handle> self, time_point deadline);
+    void set_holder(peer_id who);
     /// It was not there.
     void forget_holder(peer_id who);
 

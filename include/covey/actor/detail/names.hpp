@@ -83,6 +83,7 @@ public:
 
     name_answer put(name_record r);
     claim_answer claim(const std::string& name, const tenure& wanted, const tenure& after);
+    void withdraw(const std::string& name, const tenure& wanted);
     name_answer find(const std::string& name) const;
     void has_ended(const std::string& name, const tenure& held, std::string why);
     /// Those that are not as they should be, by their place in the list.
@@ -125,6 +126,8 @@ private:
     /// With the mutex held. Throws errc::shut_down.
     void check_open() const;
 
+    /// Adds the name to m_acquiring once this peer neither hosts nor is acquiring it. Throws errc::name_taken.
+    static task<void> start_acquiring(std::shared_ptr<names> self, std::string name);
     static task<tenure> claim_new(std::shared_ptr<names> self, std::string name);
     static task<void> begin(std::shared_ptr<names> self, name_record about, bool is_new, std::shared_ptr<resource_place> resources);
     static task<void> give_up(std::shared_ptr<names> self, std::shared_ptr<named_actor> actor);
@@ -156,7 +159,7 @@ private:
     std::unordered_map<std::string, std::weak_ptr<named_handle>> m_handles;
     std::size_t m_handles_alive = 64;  // when it last looked, or some more
     bool m_has_needs = false;          // some of these may be of made up names
-    std::set<std::string> m_taking_over;
+    std::set<std::string> m_acquiring;  // names that this peer is claiming or taking over
     std::map<std::string, time_point> m_placing;  // until when to leave them alone
     time_point m_confirmed{};
     bool m_is_maintenance_due = false;

@@ -80,8 +80,8 @@ COVEY_INLINE claim_answer name_keeper::claim(const std::string& name, const tenu
     const bool has_holder = e.record.held && !e.is_over;
     if (has_holder) look_for_holder(e, now);
     if (!last) {
-        const bool is_claimed = e.claimed && after(e.seen, wanted_for) > now && e.claimed.holder != wanted.holder;
-        if (has_holder || is_claimed) return refuse();
+        // A peer claims a name for one actor at a time (see names::hold), so its new claim replaces one that it has abandoned.
+        if (has_holder || (is_claimed(e, now) && e.claimed.holder != wanted.holder)) return refuse();
     } else if (e.record.held >= last) {
         // Of what came before that this peer may have missed the end.
         if (e.is_over || (has_holder && !e.is_gone && e.record.held.holder != wanted.holder)) return refuse();
@@ -102,20 +102,25 @@ COVEY_INLINE void name_keeper::learn(name_record r, time_point now) {
     m_has_some_to_watch = true;
 }
 
-COVEY_INLINE void name_keeper::end(const std::string& name, const tenure& held, std::string why, time_point now) {
+COVEY_INLINE void name_keeper::withdraw(const std::string& name, const tenure& wanted) {
     const auto at = m_all.find(name);
-    if (at == m_all.end()) return;
-    entry& e = at->second;
+    if (at == m_all.end() || at->second.claimed != wanted) return;
+    at->second.claimed = {};
+    if (!at->second.record.held) m_all.erase(at);
+}
+
+COVEY_INLINE void name_keeper::end(const std::string& name, const tenure& held, std::string why, time_point now) {
+    if (m_all.size() >= names_max && !m_all.contains(name)) return;
+    entry& e = enter(name);
+    const bool is_before_its_record = e.record.held < held && (!e.record.held || e.is_over || e.claimed == held);
     if (e.claimed == held) e.claimed = {};
-    if (e.record.held.is_earlier_of(held)) {
-        e.record.held = held;
-        e.is_over = e.is_stopped = true;
-        e.gone = now;
-        e.record.state = {};
-        e.record.why = std::move(why);
-    } else if (!e.record.held && !e.claimed) {
-        m_all.erase(at);
-    }
+    if (!is_before_its_record && !e.record.held.is_earlier_of(held)) return;
+    e.record = {};
+    e.record.name = name;
+    e.record.held = held;
+    e.record.why = std::move(why);
+    e.is_over = e.is_stopped = true;
+    e.gone = now;
 }
 
 // ---- who asks
@@ -123,6 +128,7 @@ COVEY_INLINE void name_keeper::end(const std::string& name, const tenure& held, 
 COVEY_INLINE name_answer name_keeper::answer(const entry& e, time_point now) const noexcept {
     using state = name_answer::state;
     const bool is_settled = after(m_changed, std::chrono::seconds(1)) <= now;
+    if (e.is_over && is_claimed(e, now)) return {state::wanted, e.claimed, is_settled, {}};
     if (e.is_over) return {e.is_stopped ? state::over : state::failed, e.record.held, is_settled, e.record.why};
     if (!e.record.held) return {e.claimed ? state::wanted : state::unknown, e.claimed, is_settled, {}};
     return {e.is_gone ? state::vacant : state::held, e.record.held, is_settled, {}};
@@ -130,7 +136,10 @@ COVEY_INLINE name_answer name_keeper::answer(const entry& e, time_point now) con
 
 COVEY_INLINE name_answer name_keeper::find(const std::string& name, time_point now) const {
     const auto at = m_all.find(name);
-    return answer(at != m_all.end() ? at->second : entry{}, now);
+    if (at == m_all.end()) return answer({}, now);
+    const entry& e = at->second;
+    if (e.is_stopped && !is_claimed(e, now) && after(e.gone, held_for) <= now) return answer({}, now);
+    return answer(e, now);
 }
 
 // ---- to go on without the holder
@@ -202,7 +211,7 @@ COVEY_INLINE void name_keeper::forget(const std::string& name, const tenure& hel
 COVEY_INLINE void name_keeper::forget(time_point now) {
     std::erase_if(m_all, [&](const auto& each) {
         const entry& e = each.second;
-        if (e.is_over) return after(e.gone, held_for) <= now;
+        if (e.is_over) return !is_claimed(e, now) && after(e.gone, e.is_stopped ? held_for + term_grace : held_for) <= now;
         if (!e.record.held) return after(e.seen, wanted_for) <= now;
         return !e.is_gone && after(e.seen, silent_for) <= now;
     });

@@ -33,6 +33,11 @@ COVEY_INLINE bool named_actor::is_over() const {
     return m_is_over;
 }
 
+COVEY_INLINE bool named_actor::is_stopped() const {
+    const std::lock_guard lock(m_mutex);
+    return m_is_stopped;
+}
+
 COVEY_INLINE void named_actor::check_held() const {
     if (!m_is_over) return;
     throw refusal(errc::actor_lost, concat({"the actor \"", m_record->name, "\" is no longer here: ", m_record->why}),
@@ -258,6 +263,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     bool fails = false;
     {
         const std::lock_guard lock(m_mutex);
+        check_held();
         if (m_record->plan.replicas != 0) check_generation(generation);
         check_lease();
         fails = m_record->plan.fails_on_exception && has_own_turn && kind != method_kind::reads_beside;
@@ -308,6 +314,17 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     generation = m_generation;
 }
 
+/// Asks the caller which calls it still waits for. A previous actor of this name may have answered those that are missing here.
+inline task<std::uint64_t> ask_first_open(peer_id caller, std::string name, delivery_number call) {
+    try {
+        const std::uint64_t current =
+            co_await remote(on(caller, {.deadline = std::chrono::seconds(1)}), control_fn<first_open_call>(), name, call);
+        co_return std::max(current, call.first_open);
+    } catch (const std::exception&) {
+        co_return call.first_open;
+    }
+}
+
 COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_number call, const std::type_info* type, method_kind kind,
                                                        const named_method& method) {
     const task_context& around = co_await get_context();
@@ -322,8 +339,10 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
         }
         semaphore* from = nullptr;
     } room;
+    time_point next_inquiry = never;  // checked at least whenever set_keepers runs
     while (!runs) {
         std::shared_ptr<event> change;
+        bool is_out_of_order = false;
         {
             const std::lock_guard lock(m_mutex);
             check_held();
@@ -336,8 +355,9 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 room.from = &m_instance->room();
             }
             using verdict = deliveries::verdict;
-            const verdict is =
-                m_instance != nullptr && m_may_run && has_lease() ? m_calls.arrive(call, around.scheduler->now()) : verdict::early;
+            const bool is_ready = m_instance != nullptr && m_may_run && has_lease();
+            const verdict is = is_ready ? m_calls.arrive(call, around.scheduler->now()) : verdict::early;
+            is_out_of_order = is_ready && is == verdict::early;
             if (is == verdict::given_up)
                 throw refusal(errc::link_lost, "an actor call arrived after its caller had abandoned it", m_record->held.holder);
             if (is == verdict::answered && kind == method_kind::changes) {
@@ -352,7 +372,14 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 change = next_change();
             }
         }
-        if (change != nullptr) co_await change->wait();
+        if (is_out_of_order && next_inquiry == never) next_inquiry = after(around.scheduler->now(), std::chrono::milliseconds(500));
+        if (is_out_of_order && next_inquiry <= around.scheduler->now()) {
+            const std::string name = record()->name;
+            call.first_open = co_await ask_first_open(caller, name, call);
+            next_inquiry = never;
+        } else if (change != nullptr) {
+            co_await change->wait();
+        }
     }
     if (runs) {
         has_changed();  // who comes next may stand in line

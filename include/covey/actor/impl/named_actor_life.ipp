@@ -57,6 +57,18 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
     }
 }
 
+COVEY_INLINE task<void> named_actor::wait_for_instance() {
+    for (;;) {
+        std::shared_ptr<event> change;
+        {
+            const std::lock_guard lock(m_mutex);
+            if (m_is_over || m_instance != nullptr) co_return;
+            change = next_change();
+        }
+        co_await change->wait();
+    }
+}
+
 COVEY_INLINE task<void> named_actor::start_in_turn() {
     if (m_maker.start == nullptr) co_return;
     const actor_turn mine{.outer = nullptr, .actor = m_instance.get(), .number = m_instance->begin_turn(), .before = nullptr};
@@ -242,10 +254,11 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
         const std::lock_guard lock(m_mutex);
         if (!std::exchange(m_is_over, true)) {
             change([&](name_record& r) { r.why = why; });
-            for (const auto& [who, has] : m_keepers) keepers.push_back(who);
+            m_is_stopped = true;
             m_keepers.clear();
         }
         last = m_record;
+        if (m_is_stopped) keepers = last->keepers;  // no concurrent stop returns before they know
     };
     {
         const std::lock_guard lock(m_mutex);
@@ -264,7 +277,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
     has_changed();
     co_await give_lease_back();
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
-    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, why);
+    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, last->why);
 }
 
 COVEY_INLINE task<bool> named_actor::fail(std::string why) {

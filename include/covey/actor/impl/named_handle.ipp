@@ -24,6 +24,11 @@ COVEY_INLINE peer_id named_handle::holder() const {
     return m_holder;
 }
 
+COVEY_INLINE void named_handle::set_holder(peer_id who) {
+    const std::lock_guard lock(m_mutex);
+    m_holder = who;
+}
+
 COVEY_INLINE void named_handle::forget_holder(peer_id who) {
     const std::lock_guard lock(m_mutex);
     if (m_holder == who) m_holder = {};

@@ -9,6 +9,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
@@ -23,6 +24,9 @@ namespace covey::detail {
 COVEY_INLINE task<name_answer> put_name(name_record r) { co_return names::of(calls_of(co_await get_context()))->put(std::move(r)); }
 COVEY_INLINE task<claim_answer> claim_name(std::string name, tenure wanted, tenure after) {
     co_return names::of(calls_of(co_await get_context()))->claim(name, wanted, after);
+}
+COVEY_INLINE task<void> withdraw_name(std::string name, tenure wanted) {
+    names::of(calls_of(co_await get_context()))->withdraw(name, wanted);
 }
 COVEY_INLINE task<name_answer> find_name(std::string name) { co_return names::of(calls_of(co_await get_context()))->find(name); }
 COVEY_INLINE task<void> end_name(std::string name, tenure held, std::string why) {
@@ -41,12 +45,24 @@ COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint
     found.term = term;
     names::begin_take_over(names::of(calls_of(co_await get_context())), std::move(found), ctx.place());
 }
-COVEY_INLINE task<void> end_held(std::string name) {
+COVEY_INLINE task<bool> end_held(std::string name) {
     const std::shared_ptr<names> all = names::of(calls_of(co_await get_context()));
     const std::shared_ptr<named_actor> here = all->find_here(name);
-    if (here == nullptr) co_return;
+    if (here == nullptr) co_return false;
+    try {
+        co_await timeout(here->wait_for_instance(), std::chrono::seconds(2));  // so that a concurrent spawn does not fail
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+    }
     co_await here->end("it was stopped");
+    if (!here->is_stopped()) co_return false;
     all->drop(here, true);
+    co_return true;
+}
+COVEY_INLINE task<std::uint64_t> first_open_call(std::string name, delivery_number call) {
+    const std::shared_ptr<names> all = names::of(calls_of(co_await get_context()));
+    if (all->sender() != call.sender) co_return call.first_open;
+    co_return all->handle_of(name)->number_of(call.number).first_open;
 }
 COVEY_INLINE task<std::vector<std::string>> need_names(std::vector<std::string> all) {
     co_return names::of(calls_of(co_await get_context()))->need(all);
@@ -135,7 +151,10 @@ COVEY_INLINE std::shared_ptr<named_handle> names::handle_of(const std::string& n
     const std::lock_guard lock(m_mutex);
     std::weak_ptr<named_handle>& known = m_handles[name];
     std::shared_ptr<named_handle> handle = known.lock();
-    if (handle != nullptr) return handle;
+    if (handle != nullptr) {
+        if (holder) handle->set_holder(holder);
+        return handle;
+    }
     handle = std::make_shared<named_handle>(shared_from_this(), name, holder);
     known = handle;
     if (is_made_up(name)) m_has_needs = true;
@@ -185,6 +204,11 @@ COVEY_INLINE claim_answer names::claim(const std::string& name, const tenure& wa
     return said;
 }
 
+COVEY_INLINE void names::withdraw(const std::string& name, const tenure& wanted) {
+    const std::lock_guard lock(m_mutex);
+    m_keeper.withdraw(name, wanted);
+}
+
 COVEY_INLINE name_answer names::find(const std::string& name) const {
     const std::shared_ptr<named_actor> here = find_here(name);
     if (here != nullptr && !here->is_over()) return {name_answer::state::held, here->record()->held, true, {}};
@@ -195,6 +219,7 @@ COVEY_INLINE name_answer names::find(const std::string& name) const {
 COVEY_INLINE void names::has_ended(const std::string& name, const tenure& held, std::string why) {
     const std::lock_guard lock(m_mutex);
     m_keeper.end(name, held, std::move(why), now());
+    look_later();
 }
 
 COVEY_INLINE std::vector<std::pair<std::uint32_t, name_answer>> names::confirm(const std::vector<name_stamp>& all) {
@@ -227,7 +252,10 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
         keepers = self->others_keeping(name);
     }
     name_answer best = self->find(name);
-    if (best.is == name_answer::state::held && best.held.holder == self->m_here) co_return best;
+    if (best.is == name_answer::state::held && best.held.holder == self->m_here) {
+        const std::shared_ptr<named_actor> here = self->find_here(name);
+        if (here != nullptr && !here->is_over()) co_return best;
+    }
     std::vector<task<name_answer>> asked;
     for (const peer_id who : keepers) asked.push_back(ask_keeper(who, name));
     const std::vector<name_answer> said = co_await when_all(std::move(asked));
@@ -249,6 +277,42 @@ inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keepe
     } catch (const std::exception&) {
         co_return claim_answer{};
     }
+}
+
+[[noreturn]] inline void throw_name_taken(const std::string& name, peer_id holder) {
+    throw refusal(errc::name_taken, concat({"the name \"", name, "\" is taken by an actor on peer ", to_string(holder)}), holder);
+}
+
+[[noreturn]] inline void throw_name_contended(const std::string& name) {
+    throw refusal(errc::name_taken,
+                  concat({"the name \"", name, "\" cannot be registered: it is contended, or its directory replicas do not answer"}));
+}
+
+COVEY_INLINE task<void> names::start_acquiring(std::shared_ptr<names> self, std::string name) {
+    constexpr int max_attempts = 100;
+    call_service& calls = calls_of(co_await get_context());
+    for (int attempt = 1; attempt <= max_attempts; ++attempt) {
+        std::shared_ptr<named_actor> previous;
+        {
+            const std::lock_guard lock(self->m_mutex);
+            if (!self->m_acquiring.contains(name)) {
+                const auto at = self->m_hosted.find(name);
+                if (at == self->m_hosted.end()) {
+                    self->m_acquiring.insert(name);
+                    co_return;
+                }
+                previous = at->second.actor;
+            }
+        }
+        if (previous != nullptr && previous->is_over()) {
+            calls.run_detached(end_lost(self, previous), calls.root_context());
+        } else {
+            const name_answer known = co_await locate(self, name);
+            if (known.is == name_answer::state::held) throw_name_taken(name, known.held.holder);
+        }
+        co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));
+    }
+    throw_name_contended(name);
 }
 
 COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::string name) {
@@ -275,18 +339,18 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         if (refused.is == name_answer::state::unknown && 2 * granted.size() > keepers.size()) co_return wanted;
         if (!granted.empty()) {
             const call_options soon{.deadline = std::chrono::seconds(1)};
-            const std::string why;
-            co_await on_every(soon, granted, control_fn<end_name>(), name, wanted, why);
+            co_await on_every(soon, granted, control_fn<withdraw_name>(), name, wanted);
         }
         if (refused.is == name_answer::state::held || refused.is == name_answer::state::vacant) {
-            const std::string what = concat({"the name \"", name, "\" is taken by an actor on peer ", to_string(refused.held.holder)});
-            throw refusal(errc::name_taken, what, refused.held.holder);
+            // This keeper may be the last to learn that the actor was stopped.
+            const name_answer known = co_await locate(self, name);
+            const bool is_outdated = known.held >= refused.held && (known.has_ended() || known.is == name_answer::state::wanted);
+            if (!is_outdated) throw_name_taken(name, refused.held.holder);
         }
         term = std::max(term, refused.held.term);
         if (!refused.has_ended()) co_await schedule_after(retry_pause(std::min(attempt, 5), calls.env().random()));
     }
-    throw refusal(errc::name_taken,
-                  concat({"the name \"", name, "\" cannot be registered: it is contended, or its directory replicas do not answer"}));
+    throw_name_contended(name);
 }
 
 }  // namespace covey::detail

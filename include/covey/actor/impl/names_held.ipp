@@ -48,10 +48,20 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
 COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
                                     std::shared_ptr<resource_place> resources) {
     self->see_members(calls_of(co_await get_context()));
+    // A tenure names only the peer, so keepers cannot tell two of its claims apart.
+    co_await start_acquiring(self, name);
+    struct acquiring {
+        ~acquiring() {
+            const std::lock_guard lock(all.m_mutex);
+            all.m_acquiring.erase(key);
+        }
+        names& all;
+        const std::string& key;
+    } const guard{*self, name};
     name_record about;
     about.held = {1, self->m_here};
     if (plan.has_given_name) about.held = co_await claim_new(self, name);
-    about.name = std::move(name);
+    about.name = name;
     about.version = 1;
     about.plan = std::move(plan);
     co_await begin(self, std::move(about), true, std::move(resources));
@@ -116,6 +126,9 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
     }
     bool is_known = !keepers.empty();  // to somebody else
     if (is_new) {
+        const std::shared_ptr<const name_record> last = actor->record();
+        if (actor->is_over() && !actor->is_stopped() && last->vacant == name_record::vacancy::none && last->plan.has_given_name)
+            failure = std::make_exception_ptr(refusal(errc::name_taken, concat({"the name \"", name, "\" is taken: ", last->why})));
         co_await actor->end(why);
     } else {
         const auto set_fails = [&](bool fails) {
@@ -147,7 +160,7 @@ COVEY_INLINE void names::begin_take_over(const std::shared_ptr<names>& self, orp
     self->check_open();
     // If it has not ended here yet, or begins already, or this peer is about to leave, the keeper tries again.
     if (self->m_calls->records().leaves) return;
-    if (self->m_hosted.contains(found.last.name) || !self->m_taking_over.insert(found.last.name).second) return;
+    if (self->m_hosted.contains(found.last.name) || !self->m_acquiring.insert(found.last.name).second) return;
     self->m_calls->run_detached(take_over(self, std::move(found), std::move(resources)), self->m_calls->root_context());
 }
 
@@ -243,7 +256,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
         // This peer closes, or it threw no std::exception, which its record says.
     }
     const std::lock_guard lock(self->m_mutex);
-    self->m_taking_over.erase(name);
+    self->m_acquiring.erase(name);
 }
 
 // ---- its end
@@ -255,8 +268,8 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
         if (known.has_ended() || (known.is == name_answer::state::unknown && known.is_settled)) co_return;
         if (known.is == name_answer::state::held) {
             try {
-                co_await remote(on(known.held.holder), fn<end_held>, name);
-                co_return;
+                const bool is_stopped = co_await remote(on(known.held.holder), fn<end_held>, name);
+                if (is_stopped) co_return;
             } catch (const error& e) {
                 if (!call_options().retry_on.contains(e.code()) || attempt >= 20) throw;
             }

@@ -44,7 +44,7 @@ COVEY_INLINE void names::maintain(call_service& calls) {
                 if (until > now()) continue;
                 until = never;
                 calls.services().spawn_control(place_elsewhere(shared_from_this(), std::move(each)));
-            } else if (!m_hosted.contains(last.name) && m_taking_over.insert(last.name).second) {
+            } else if (!m_hosted.contains(last.name) && m_acquiring.insert(last.name).second) {
                 calls.run_detached(take_over(shared_from_this(), std::move(each), {}), calls.root_context());
             }
         }
@@ -76,7 +76,7 @@ inline task<void> rest_one(std::shared_ptr<named_actor> actor) {
 
 inline task<void> end_unneeded(std::string name) {
     try {
-        co_await end_held(std::move(name));
+        static_cast<void>(co_await end_held(std::move(name)));
     } catch (const std::exception&) {
         // It has ended all the same.
     } catch (const stopped&) {}
@@ -88,7 +88,7 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
         const std::shared_ptr<const name_record> r = each.actor->record();
         if (each.actor->is_over()) {
             if (each.fails) continue;
-            const bool has_lost_its_name = r->vacant == name_record::vacancy::none;
+            const bool has_lost_its_name = r->vacant == name_record::vacancy::none && !each.actor->is_stopped();
             if (has_lost_its_name) calls.env().log(log_level::warning, concat({"the actor \"", r->name, "\" ends at this peer: ", r->why}));
             calls.run_detached(end_lost(shared_from_this(), each.actor), calls.root_context());
             continue;
@@ -250,6 +250,10 @@ COVEY_INLINE stream<name_event> names::follow(std::shared_ptr<names> self, std::
 
 /// The name is somebody else's.
 COVEY_INLINE task<void> names::end_lost(std::shared_ptr<names> self, std::shared_ptr<named_actor> lost) {
+    if (lost->is_stopped()) {
+        co_await give_up(self, lost);  // completes a stop whose caller may have been cancelled
+        co_return;
+    }
     if (!self->drop(lost, false)) co_return;
     try {
         co_await lost->end(lost->record()->why);
