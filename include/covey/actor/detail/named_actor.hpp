@@ -100,7 +100,8 @@ private:
     /// With the mutex held.
     void read(const name_answer& said, const tenure& told);
     /// Until `wanted` keepers have this version, or all if there are fewer. An actor that pauses while the mesh is cut waits for those that are missed, too.
-    task<void> spread(std::uint64_t version, std::size_t wanted);
+    /// Throws errc::actor_lost once the actor is over here, unless `is_last` says that this version reports its end.
+    task<void> spread(std::uint64_t version, std::size_t wanted, bool is_last = false);
     /// The same for what calls have changed until then.
     task<void> keep(std::uint64_t changes);
     task<void> run(peer_id caller, delivery_number call, method_kind kind, const named_method& method, method_outcome& how,

@@ -123,6 +123,8 @@ private:
     time_point now() const { return m_calls->env().now(); }
     /// With the mutex held: its keepers but for this peer.
     std::vector<peer_id> others_keeping(const std::string& name) const;
+    /// With the mutex held: the missing peers that replication waits for. None on a majority side, because no other side can run.
+    std::size_t awaited_peers() const noexcept { return m_may_keep.size() > m_missed ? 0 : m_missed; }
     /// With the mutex held. Throws errc::shut_down.
     void check_open() const;
 

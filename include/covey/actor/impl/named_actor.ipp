@@ -199,13 +199,13 @@ COVEY_INLINE void named_actor::has_lasted() {
     if (!m_is_over && plan.restarts_left != plan.restarts) change([](name_record& r) { r.plan.restarts_left = r.plan.restarts; });
 }
 
-COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t wanted) {
+COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t wanted, bool is_last) {
     call_service& calls = calls_of(co_await get_context());
     for (;;) {
         std::shared_ptr<event> change;
         {
             const std::lock_guard lock(m_mutex);
-            if (m_keepers.empty()) check_held();
+            if (!is_last || m_keepers.empty()) check_held();
             tell_keepers(calls);
             const auto has_it = [version](const auto& each) { return each.second.version >= version; };
             const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));

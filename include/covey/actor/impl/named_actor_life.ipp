@@ -304,7 +304,7 @@ COVEY_INLINE task<bool> named_actor::fail(std::string why) {
     co_await give_lease_back();
     if (!has_keepers) co_return false;
     try {
-        co_await timeout(spread(version, 1), std::chrono::seconds(5));
+        co_await timeout(spread(version, 1, true), std::chrono::seconds(5));
     } catch (const error& e) {
         if (e.code() != errc::timed_out) throw;
         has_keepers = false;  // they are gone, perhaps: of one that is over here nobody says so
@@ -350,7 +350,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     give_resources_back();
     has_changed();
     co_await give_lease_back();
-    co_await spread(version, 1);
+    co_await spread(version, 1, true);
 }
 
 COVEY_INLINE std::string named_actor::encode_state(bytes_view instance) const {

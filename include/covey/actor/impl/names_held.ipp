@@ -48,6 +48,11 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
 COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
                                     std::shared_ptr<resource_place> resources) {
     self->see_members(calls_of(co_await get_context()));
+    if (plan.on_split == split_policy::end) {
+        const std::lock_guard lock(self->m_mutex);
+        if (!plan.may_run(self->m_members.size(), self->m_sees_half))
+            throw refusal(errc::actor_lost, "spawn_actor: this peer has no quorum; retry later, or use split_policy::pause to wait");
+    }
     // A tenure names only the peer, so keepers cannot tell two of its claims apart.
     co_await start_acquiring(self, name);
     struct acquiring {
@@ -93,7 +98,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         self->m_actors = home;
         keepers = self->others_keeping(name);
         may_run = about.plan.may_run(self->m_members.size(), self->m_sees_half);
-        missed = self->m_missed;
+        missed = self->awaited_peers();
         self->m_hosted[name] = {actor, self->now(), self->now()};
         about.state = {};
         static_cast<void>(self->m_keeper.put(std::move(about), self->now()));

@@ -106,7 +106,7 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
             const std::lock_guard lock(m_mutex);
             keepers = others_keeping(r->name);
             may_run = r->plan.may_run(m_members.size(), m_sees_half);
-            missed = m_missed;
+            missed = awaited_peers();
         }
         each.actor->set_keepers(calls, keepers, missed, may_run);
         for (const peer_id who : keepers) {
