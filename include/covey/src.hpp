@@ -26,6 +26,7 @@
 #include <covey/actor/impl/names.ipp>
 #include <covey/actor/impl/names_held.ipp>
 #include <covey/actor/impl/names_watch.ipp>
+#include <covey/actor/impl/saved_objects.ipp>
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>

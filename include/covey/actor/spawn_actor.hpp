@@ -82,8 +82,8 @@ task<actor<T>> spawn_actor(actor_options options, std::tuple<Args...> args) {
     }
 }
 
-/// Throws errc::bad_argument for options that cannot be meant. `has_handles`: there are some among the arguments.
-actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments, bool has_handles);
+/// Throws errc::bad_argument for options that cannot be meant.
+actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments);
 
 /// Makes an actor with a name at `target`; empty: one is made up. Throws as spawn_actor.
 task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target);
@@ -95,7 +95,8 @@ task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<A
         byte_buffer arguments;
         const writing_handles inner;
         std::apply([&](const auto&... each) { wire::encode(arguments, each...); }, args);
-        plan = plan_of(options, name, maker_of<T, Args...>::entry, arguments, !inner.written().empty());
+        plan = plan_of(options, name, maker_of<T, Args...>::entry, arguments);
+        add_objects(plan.objects, inner.written());
     }
     std::shared_ptr<named_handle> made = co_await hold_named(std::move(name), std::move(plan), options.target);
     co_return actor<T>(std::move(made));

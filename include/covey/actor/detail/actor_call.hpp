@@ -50,7 +50,7 @@ public:
     /// Then only `deliver` is to be used.
     bool is_named() const noexcept { return m_number == 0; }
     /// See named_actor. Throws what the method has thrown, and gives its result as bytes if it did not run this time. See method_kind.
-    task<std::string> deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method);
+    task<method_outcome> deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method);
     /// Nothing happens in its place.
     task<void> skip(peer_id caller);
 

@@ -39,7 +39,7 @@ public:
     /// Makes its instance, instead of one that it has. `state`: empty: from the arguments alone. Throws what the constructor throws.
     using fill_function = void (*)(actor_state& made, bytes_view arguments, bytes_view state);
     using start_function = task<void> (*)(void* instance, context& about, std::uint64_t token);
-    using save_function = void (*)(const void* instance, byte_buffer& out);
+    using save_function = void (*)(const void* instance, encoded_value& out);
 
     actor_maker(const char* mangled, make_function make_it, fill_function fill_it, start_function start_it, save_function save_it) noexcept
         : name(mangled), make(make_it), fill(fill_it), start(start_it), save(save_it), m_next(std::exchange(first, this)) {}
@@ -67,9 +67,6 @@ private:
     const actor_maker* const m_next;
 };
 
-/// What is to be kept refers to what ends with its peer.
-[[noreturn]] void throw_keeps_handles(const std::type_info& type);
-
 template <class T, class... Args>
 struct maker_of {
     static std::shared_ptr<actor_state> make(std::shared_ptr<actors> home, std::size_t mailbox) {
@@ -78,11 +75,13 @@ struct maker_of {
     static void fill(actor_state& made, bytes_view arguments, bytes_view state) {
         auto& cell = static_cast<actor_cell<T>&>(made);
         if (!state.empty() && restore(cell, state)) return;
+        const reading_handles inner(nullptr);
         std::tuple<Args...> values;
         std::apply([&](auto&... each) { wire::decode_into(arguments, each...); }, values);
         std::apply([&](auto&... each) { cell.construct(std::move(each)...); }, values);
     }
     static bool restore([[maybe_unused]] actor_cell<T>& cell, [[maybe_unused]] bytes_view state) {
+        const reading_handles inner(nullptr);
         if constexpr (has_snapshot<T>) {
             using kept = std::decay_t<decltype(std::declval<const T&>().snapshot())>;
             cell.construct(T::restore(wire::decode<kept>(state)));
@@ -94,15 +93,15 @@ struct maker_of {
     static task<void> start(void* instance, context& about, std::uint64_t token) {
         return run_on_start(*static_cast<T*>(instance), about, token);
     }
-    static void save(const void* instance, byte_buffer& out) {
+    static void save(const void* instance, encoded_value& out) {
         const T& t = *static_cast<const T*>(instance);
         const writing_handles inner;
         if constexpr (has_snapshot<T>) {
-            wire::encode(out, t.snapshot());
+            wire::encode(out.bytes, t.snapshot());
         } else {
-            wire::encode(out, t);
+            wire::encode(out.bytes, t);
         }
-        if (!inner.written().empty()) throw_keeps_handles(typeid(T));
+        out.inner = inner.written();
     }
 
     static constexpr actor_maker::start_function start_or_null() noexcept {

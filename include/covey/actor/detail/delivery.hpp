@@ -1,6 +1,8 @@
 // What a call that may come more than once says of itself, and what is said to it.
 #pragma once
 
+#include <covey/actor/detail/saved_objects.hpp>
+
 #include <cstdint>
 #include <string>
 
@@ -17,9 +19,10 @@ struct delivery_number {
 struct method_outcome {
     enum class outcome : std::uint8_t { value, exception, refusal };
     outcome how = outcome::value;
-    std::uint16_t code = 0;  ///< of a refusal: an errc
-    std::string bytes;       ///< the value; or what the exception says
-    std::string type;        ///< of the exception
+    std::uint16_t code = 0;   ///< of a refusal: an errc
+    std::string bytes;        ///< the value; or what the exception says
+    std::string type;         ///< of the exception
+    saved_objects objects{};  ///< in the value
 };
 
 }  // namespace covey::detail

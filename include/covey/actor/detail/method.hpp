@@ -44,13 +44,17 @@ constexpr bool find_beside() {
 template <class Actor, auto M>
 inline constexpr bool runs_beside = find_beside<Actor, M>();
 
-[[noreturn]] void throw_gives_handles();
-/// What others may ask for again. Throws errc::bad_argument for handles that would not outlive this peer.
+/// Encodes a result for a caller that asks again.
 template <class T>
-void write_answer(byte_buffer& out, const T& value) {
+void write_answer(encoded_value& out, const T& value) {
     const writing_handles inner;
-    wire::encode(out, value);
-    if (!inner.written().empty()) throw_gives_handles();
+    wire::encode(out.bytes, value);
+    out.inner = inner.written();
+}
+template <class T>
+T read_answer(const method_outcome& saved) {
+    const reading_handles inner(nullptr);
+    return wire::decode<T>(as_bytes_view(saved.bytes));
 }
 
 /// In a handler: what a method threw, as its caller gets it. `is_here`: he runs on the same peer, and sees what he would of another one.
@@ -79,7 +83,7 @@ template <class Actor, class R, method_kind Kind, class Use>
 task<std::decay_t<typename unwrap_task<R>::type>> serve_named(peer_id caller, actor_call& call, const Use& use) {
     using result = std::decay_t<typename unwrap_task<R>::type>;
     std::optional<value_or_monostate<result>> value;  // if it runs this time
-    const auto run = [&](void* instance, covey::context& about, [[maybe_unused]] byte_buffer& written) -> task<void> {
+    const auto run = [&](void* instance, covey::context& about, [[maybe_unused]] encoded_value& written) -> task<void> {
         if constexpr (is_task<R> && std::is_void_v<result>) {
             co_await use(*static_cast<Actor*>(instance), about);
         } else if constexpr (is_task<R>) {
@@ -92,10 +96,10 @@ task<std::decay_t<typename unwrap_task<R>::type>> serve_named(peer_id caller, ac
         if constexpr (Kind == method_kind::changes && !std::is_void_v<result>) write_answer(written, *value);
         co_return;
     };
-    const std::string before = co_await call.deliver(caller, typeid(Actor), Kind, named_method(run));
+    const method_outcome before = co_await call.deliver(caller, typeid(Actor), Kind, named_method(run));
     if constexpr (!std::is_void_v<result>) {
         if (value) co_return std::move(*value);
-        co_return wire::decode<result>(as_bytes_view(before));
+        co_return read_answer<result>(before);
     }
 }
 

@@ -92,8 +92,8 @@ private:
     /// With the mutex held: a new version, which `edit` makes of the last one.
     template <class Edit>
     std::uint64_t change(Edit edit);
-    /// With the mutex held: what is to be kept.
-    std::string encode_state(bytes_view instance) const;
+    /// With the mutex held: stores the instance and the saved replies in a record.
+    void store_state(name_record& to, const encoded_value& instance) const;
     /// With the mutex held.
     void tell_keepers(call_service& calls);
     static task<void> tell(std::shared_ptr<named_actor> self, peer_id keeper);

@@ -4,6 +4,7 @@
 #include <covey/call/context.hpp>
 #include <covey/core/bytes.hpp>
 #include <covey/core/function.hpp>
+#include <covey/object/detail/handle.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -17,6 +18,6 @@ enum class method_kind : std::uint8_t {
 };
 
 /// Runs it on the instance, and writes what it gives if others may ask for that again.
-using named_method = unique_function<task<void>(void* instance, context& about, byte_buffer& result)>;
+using named_method = unique_function<task<void>(void* instance, context& about, encoded_value& result)>;
 
 }  // namespace covey::detail

@@ -159,9 +159,9 @@ private:
     name_keeper m_keeper;
     std::unordered_map<std::string, hosted> m_hosted;
     std::unordered_map<std::string, std::weak_ptr<named_handle>> m_handles;
-    std::size_t m_handles_alive = 64;  // when it last looked, or some more
-    bool m_has_needs = false;          // some of these may be of made up names
-    std::set<std::string> m_acquiring;  // names that this peer is claiming or taking over
+    std::size_t m_handles_alive = 64;             // when it last looked, or some more
+    bool m_has_needs = false;                     // some of these may be of made up names
+    std::set<std::string> m_acquiring;            // names that this peer is claiming or taking over
     std::map<std::string, time_point> m_placing;  // until when to leave them alone
     time_point m_confirmed{};
     bool m_is_maintenance_due = false;

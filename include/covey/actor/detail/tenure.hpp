@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/actor_options.hpp>
+#include <covey/actor/detail/saved_objects.hpp>
 #include <covey/call/detail/resource_request.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/hash.hpp>
@@ -48,6 +49,7 @@ struct actor_plan {
     bool has_given_name = false;  ///< and so lives until it is stopped
     bool fails_on_exception = false;
     resource_request request;
+    saved_objects objects;  ///< in `arguments`
 
     /// At a peer that sees so many of its program, and at least half of the mesh or not.
     bool may_run(std::size_t members, bool sees_half) const noexcept {
@@ -64,6 +66,7 @@ struct name_record {
     actor_plan plan;
     std::uint64_t starts = 0;  ///< how often it has begun, anywhere
     std::string state;         ///< of the actor and its calls; empty: it begins from its arguments
+    saved_objects objects;     ///< in `state`
     enum class vacancy : std::uint8_t {
         none,
         left,   ///< its holder has left, and wants somebody to go on

@@ -59,15 +59,15 @@ COVEY_INLINE void actor_call::arrive(std::uint32_t links_lost) {
     m_actor = std::move(to);
 }
 
-COVEY_INLINE task<std::string> actor_call::deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method) {
-    const method_outcome how = co_await deliver_here(caller, &type, kind, method);
+COVEY_INLINE task<method_outcome> actor_call::deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method) {
+    method_outcome how = co_await deliver_here(caller, &type, kind, method);
     if (how.how == method_outcome::outcome::exception) throw carried_exception(how.type, how.bytes);
     if (how.how == method_outcome::outcome::refusal) throw refusal(errc_from(how.code, errc::deadlock_suspected), how.bytes);
-    co_return how.bytes;
+    co_return how;
 }
 
 COVEY_INLINE task<void> actor_call::skip(peer_id caller) {
-    const named_method nothing = [](void*, context&, byte_buffer&) -> task<void> { co_return; };
+    const named_method nothing = [](void*, context&, encoded_value&) -> task<void> { co_return; };
     static_cast<void>(co_await deliver_here(caller, nullptr, method_kind::reads, nothing));
 }
 

@@ -3,7 +3,6 @@
 #include <covey/actor/detail/actor_maker.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
-#include <covey/wire/demangle.hpp>
 
 #include <chrono>
 
@@ -34,13 +33,6 @@ COVEY_INLINE actor_plan actor_maker::find_virtual(std::string_view name) {
         return plan;
     }
     throw error(errc::build_mismatch, concat({"this program cannot construct the actor \"", name, "\""}));
-}
-
-COVEY_INLINE void throw_keeps_handles(const std::type_info& type) {
-    throw error(
-        errc::bad_argument,
-        concat({demangle(type.name()),
-                " must survive its peer, but holds a handle to an object or an unnamed actor; store the value or use a named actor"}));
 }
 
 }  // namespace covey::detail

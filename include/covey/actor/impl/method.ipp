@@ -6,12 +6,6 @@
 
 namespace covey::detail {
 
-COVEY_INLINE void throw_gives_handles() {
-    throw error(errc::bad_argument,
-                "a non-const method of a named actor cannot return a handle to an object or an unnamed actor, because its result is "
-                "replicated: return it from a const method");
-}
-
 COVEY_INLINE void rethrow_from_method(peer_id self, bool is_here) {
     try {
         throw;

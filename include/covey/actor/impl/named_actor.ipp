@@ -232,11 +232,16 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
     std::uint64_t kept = 0;
     {
         const held_turn turn(*m_instance);
-        byte_buffer bytes;
-        if (!m_rests) m_maker.save(m_instance->instance(), bytes);
+        encoded_value saved;
+        if (!m_rests) m_maker.save(m_instance->instance(), saved);
+        if (!saved.inner.empty()) {
+            saved_objects held;
+            add_objects(held, saved.inner);
+            co_await replicate_local_objects(std::move(held), replicas);
+        }
         const std::lock_guard lock(m_mutex);
         kept = m_changes;
-        version = m_rests ? m_record->version : change([&](name_record& r) { r.state = encode_state(bytes); });
+        version = m_rests ? m_record->version : change([&](name_record& r) { store_state(r, saved); });
     }
     co_await spread(version, replicas);
     const std::lock_guard lock(m_mutex);
@@ -289,11 +294,12 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     context about(caller, m_instance->home().self(), inner);
     m_instance->show_resources(about);
     const std::optional<core_loan> loan = m_instance->nest_calls(inner);
-    byte_buffer result;
+    encoded_value result;
     try {
         task<void> running = method(instance, about, result);
         co_await with_context(running, inner);
-        how.bytes = as_text(result.view());
+        how.bytes = as_text(result.bytes.view());
+        add_objects(how.objects, result.inner);
     } catch (const stopped&) {
         throw;  // the peer closes
     } catch (...) {

@@ -23,6 +23,13 @@ struct kept_state {
     std::vector<deliveries::sender_record> calls;
 };
 
+inline kept_state load_state(const name_record& from) {
+    kept_state all;
+    const reading_handles inner(nullptr);
+    if (!from.state.empty()) wire::decode_into(as_bytes_view(from.state), all);
+    return all;
+}
+
 COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
     std::shared_ptr<const name_record> about = record();
     const std::size_t copies = std::max<std::size_t>(about->plan.replicas, 1);
@@ -32,8 +39,7 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
         about = record();
         co_await spread(about->version, copies);
     }
-    kept_state before;
-    if (!about->state.empty()) wire::decode_into(as_bytes_view(about->state), before);
+    kept_state before = load_state(*about);
     const std::shared_ptr<actor_state> made = m_maker.make(std::move(home), about->plan.mailbox);
     m_maker.fill(*made, as_bytes_view(about->plan.arguments), as_bytes_view(before.instance));
     made->set_has_name();
@@ -164,7 +170,7 @@ COVEY_INLINE task<void> named_actor::begin_anew(std::string why) {
             ++m_changes;
             if (!may_begin) m_is_over = true;
             if (about->plan.replicas != 0) {
-                if (!about->state.empty()) wire::decode_into(as_bytes_view(about->state), before);
+                before = load_state(*about);
                 m_calls.restore(std::move(before.calls), calls.env().now());
             }
         }
@@ -217,18 +223,22 @@ COVEY_INLINE task<void> named_actor::rest() {
     const task_context& context = co_await get_context();
     if (m_rests || m_instance->has_ended() || !may_rest(context.scheduler->now())) co_return;
     co_await m_instance->wait_for_company();
-    byte_buffer bytes;
-    m_maker.save(m_instance->instance(), bytes);
+    encoded_value saved;
+    m_maker.save(m_instance->instance(), saved);
+    if (record()->plan.restarts != 0) {
+        saved_objects held;  // a restart elsewhere uses this state too
+        add_objects(held, saved.inner);
+        co_await replicate_local_objects(std::move(held), 1);
+    }
     co_await m_instance->stop();
     const std::lock_guard lock(m_mutex);
-    change([&](name_record& r) { r.state = encode_state(bytes); });
+    change([&](name_record& r) { store_state(r, saved); });
     m_rests = true;
 }
 
 COVEY_INLINE task<void> named_actor::wake() {
     const std::shared_ptr<const name_record> about = record();
-    kept_state before;
-    wire::decode_into(as_bytes_view(about->state), before);
+    const kept_state before = load_state(*about);
     m_maker.fill(*m_instance, as_bytes_view(about->plan.arguments), as_bytes_view(before.instance));
     m_rests = false;
     co_await start_in_turn();
@@ -326,14 +336,14 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         co_await end("its peer has left");
         co_return;
     }
-    byte_buffer bytes;
+    encoded_value saved;
     const auto leave = [&] {
         const std::lock_guard lock(m_mutex);
         m_is_over = true;
         return change([&](name_record& r) {
             r.vacant = name_record::vacancy::left;
             r.why = "its peer has left";
-            if (!bytes.empty()) r.state = encode_state(bytes);
+            if (!saved.bytes.empty()) store_state(r, saved);
         });
     };
     std::uint64_t version = 0;
@@ -343,7 +353,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place));
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
-        if (m_maker.save != nullptr && !instance->has_ended()) m_maker.save(instance->instance(), bytes);
+        if (m_maker.save != nullptr && !instance->has_ended()) m_maker.save(instance->instance(), saved);
         instance->destroy();
         version = leave();
     }
@@ -353,11 +363,15 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     co_await spread(version, 1, true);
 }
 
-COVEY_INLINE std::string named_actor::encode_state(bytes_view instance) const {
-    const kept_state all{std::string(as_text(instance)), m_calls.save()};
+COVEY_INLINE void named_actor::store_state(name_record& to, const encoded_value& instance) const {
+    const kept_state all{std::string(as_text(instance.bytes.view())), m_calls.save()};
     byte_buffer out;
+    const writing_handles in_replies;
     wire::encode(out, all);
-    return std::string(as_text(out.view()));
+    to.state = as_text(out.view());
+    to.objects.clear();
+    add_objects(to.objects, instance.inner);
+    add_objects(to.objects, in_replies.written());
 }
 
 }  // namespace covey::detail

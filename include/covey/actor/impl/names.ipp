@@ -80,10 +80,12 @@ COVEY_INLINE const std::shared_ptr<names>& names::of(call_service& calls) { retu
 
 COVEY_INLINE void names::on_close() noexcept {
     std::unordered_map<std::string, hosted> last;
+    name_keeper records;  // they refer to objects
     {
         const std::lock_guard lock(m_mutex);
         m_calls = nullptr;
         last.swap(m_hosted);
+        std::swap(records, m_keeper);
     }
     m_log.close();
     if (m_actors != nullptr) m_actors->on_close();  // nothing runs any more, on_stop neither

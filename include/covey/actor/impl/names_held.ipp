@@ -8,6 +8,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
 
@@ -53,6 +54,7 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
         if (!plan.may_run(self->m_members.size(), self->m_sees_half))
             throw refusal(errc::actor_lost, "spawn_actor: this peer has no quorum; retry later, or use split_policy::pause to wait");
     }
+    if (plan.restarts != 0) co_await replicate_local_objects(plan.objects, std::max<std::size_t>(plan.replicas, 1));
     // A tenure names only the peer, so keepers cannot tell two of its claims apart.
     co_await start_acquiring(self, name);
     struct acquiring {
@@ -101,6 +103,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         missed = self->awaited_peers();
         self->m_hosted[name] = {actor, self->now(), self->now()};
         about.state = {};
+        about.objects.clear();
         static_cast<void>(self->m_keeper.put(std::move(about), self->now()));
         self->look_later();
     }
@@ -308,6 +311,10 @@ COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
         for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(all[k]));
         co_await when_all(std::move(some));
     }
+    // The objects may have been handed off before other peers referred to those in the final states.
+    call_service& calls = calls_of(co_await get_context());
+    const bool has_objects = std::any_of(all.begin(), all.end(), [](const auto& each) { return !each->record()->objects.empty(); });
+    if (has_objects) co_await objects::of(calls)->on_drain();
 }
 
 }  // namespace covey::detail

@@ -14,8 +14,7 @@
 
 namespace covey::detail {
 
-COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments,
-                                bool has_handles) {
+COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments) {
     constexpr std::size_t name_most = 200;
     constexpr std::uint32_t restarts_of_replicated = 3;
     const auto refuse = [](std::string_view why) { throw error(errc::bad_argument, concat({"spawn_actor: ", why})); };
@@ -25,8 +24,6 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
         refuse(
             "an actor with replicas must be serializable or have `S snapshot() const` and `static T restore(S)`; add these or remove "
             "`replicas`");
-    if (has_handles)
-        refuse("a restartable actor cannot be constructed from a handle to an object or an unnamed actor; pass the value or a named actor");
     actor_plan plan;
     plan.maker = how.name;
     plan.arguments = as_text(arguments);
