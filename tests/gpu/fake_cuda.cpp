@@ -342,7 +342,13 @@ cudaError_t CUDARTAPI cudaMalloc(void** memory, std::size_t bytes) {
     return allocate(r, memory, bytes, t_device, 4096);  // large ones have pages of their own
 }
 cudaError_t CUDARTAPI cudaFree(void* memory) {
-    ENTER("cudaFree");
+    runtime& r = runtime::get();
+    std::unique_lock lock(r.mutex);
+    if (const cudaError_t entered = r.enter("cudaFree"); entered != cudaSuccess) return entered;
+    // It may synchronize the device, so here it always does.
+    const auto is_busy = [&](const CUstream_st* s) { return s->device == r.memory.device_of(memory) && (s->is_busy || !s->queue.empty()); };
+    while (r.poison == cudaSuccess && std::any_of(r.streams.begin(), r.streams.end(), is_busy))
+        r.news.wait_for(lock, std::chrono::milliseconds(1));
     if (r.blocks.erase(static_cast<std::byte*>(memory)) == 0) r.violate("device memory was given back twice");
     return cudaSuccess;
 }

@@ -45,7 +45,7 @@ private:
 /// `gpu::arena a(std::size_t{1} << 30);  gpu::buffer<float> b = s.allocate<float>(n, a);`
 ///
 /// The memory that `stream::allocate` gives otherwise comes from the driver's pool, which is quicker and cannot be exported. Making an arena takes
-/// milliseconds, and so does its end, which waits for the device; buffers in it keep it. Thread-safe; copies are the same arena.
+/// milliseconds. Its memory is freed in the background after its last copy and buffer. Thread-safe; copies are the same arena.
 class arena {
 public:
     /// Throws errc::overloaded where the device has no such piece, errc::no_gpu.

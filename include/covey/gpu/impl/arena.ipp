@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/gpu/arena.hpp>
+#include <covey/gpu/detail/allocation.hpp>
 
 #include <algorithm>
 
@@ -12,12 +13,20 @@ COVEY_INLINE region::region(device on, std::size_t bytes) : m_device(on), m_size
     const capture_guard captures;
     void* all = nullptr;
     constexpr std::size_t page = 65536;  // of hosts, at most: network cards are given whole ones
-    check(cudaMalloc(&all, (m_size + page - 1) / page * page),
+    check(allocate_after_frees([&] { return cudaMalloc(&all, (m_size + page - 1) / page * page); }),
           [&] { return covey::detail::concat({"an arena of ", m_size, " bytes on device ", on.index}); });
     m_data = static_cast<std::byte*>(all);
+    cleanup_threads<region>::wait_at_exit();
 }
 
-COVEY_INLINE region::~region() { static_cast<void>(cudaFree(m_data)); }
+/// cudaFree may wait for the whole device, and the last owner can be the reactor or control work.
+COVEY_INLINE region::~region() {
+    cleanup_threads<region>::start([on = m_device, memory = m_data] {
+        static_cast<void>(cudaSetDevice(on.index));
+        const capture_guard captures;
+        static_cast<void>(cudaFree(memory));
+    });
+}
 
 COVEY_INLINE std::size_t region::largest_free() const {
     const std::lock_guard lock(m_mutex);

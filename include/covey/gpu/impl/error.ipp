@@ -12,7 +12,10 @@ namespace covey::gpu {
 
 COVEY_INLINE bool ends_context(cudaError_t result) noexcept {
     // Those of which the runtime's documentation says that the process must be ended.
-    constexpr int contained = 721, tensor_memory_leak = 226;  // which CUDA before 12.8 has no names for
+    constexpr int contained = 226, tensor_memory_leak = 721;  // which CUDA before 12.8 has no names for
+#if CUDART_VERSION >= 12080
+    static_assert(contained == cudaErrorContained && tensor_memory_leak == cudaErrorTensorMemoryLeak);
+#endif
     if (result == contained || result == tensor_memory_leak) return true;
     switch (result) {
         case cudaErrorIllegalAddress:

@@ -3,6 +3,7 @@
 #include <covey/call/context.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/gpu/detail/allocation.hpp>
 #include <covey/gpu/detail/driver.hpp>
 #include <covey/gpu/detail/pinned.hpp>
 #include <covey/gpu/detail/reactor.hpp>
@@ -267,13 +268,13 @@ COVEY_INLINE void* allocate_in_order(stream_state& in, std::size_t count, std::s
     const device_guard guard(in.on());
     in.charge(bytes);
     void* memory = nullptr;
-    cudaError_t result = cudaMallocAsync(&memory, bytes, in.handle());
+    cudaError_t result = allocate_after_frees([&] { return cudaMallocAsync(&memory, bytes, in.handle()); });
     const auto make_room = makes_room.load(std::memory_order_acquire);
     while (result == cudaErrorMemoryAllocation && make_room != nullptr) {
         static_cast<void>(cudaGetLastError());
         // Others may take what was freed, but there are only so many objects.
         if (bytes > memory_of_device(in.on()) || !make_room(in.on(), bytes)) break;
-        result = cudaMallocAsync(&memory, bytes, in.handle());
+        result = allocate_after_frees([&] { return cudaMallocAsync(&memory, bytes, in.handle()); });
     }
     if (result != cudaSuccess) in.discharge(bytes);
     check(result, [&] { return covey::detail::concat({bytes, " bytes of memory on device ", in.on().index}); });
