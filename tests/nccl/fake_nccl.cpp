@@ -44,6 +44,9 @@ struct settings {
     std::size_t living = 0;
     bool connects = true;
     bool aborts = true;
+    bool launches = true;
+    std::size_t accepted = 0, launched = 0;
+    int version = 22800;
     int error = ncclSuccess;
 };
 settings& all() {
@@ -59,6 +62,15 @@ struct ncclComm {
     std::uint64_t collectives = 0;
     std::map<std::pair<int, int>, std::uint64_t> messages;
     std::shared_ptr<bool> is_aborted = std::make_shared<bool>(false);
+    // As in a non-blocking communicator, a group reaches its stream some time after ncclGroupEnd: here at the second poll.
+    std::function<void()> pending{};
+    bool is_polled = false;
+
+    void launch() {
+        if (!pending) return;
+        std::exchange(pending, nullptr)();
+        ++all().launched;
+    }
 };
 
 namespace {
@@ -74,12 +86,11 @@ struct part {
 thread_local int t_depth = 0;
 thread_local std::vector<part> t_parts;
 thread_local cudaStream_t t_stream = nullptr;
-thread_local std::shared_ptr<bool> t_is_aborted;
+thread_local ncclComm_t t_communicator = nullptr;
 
 /// Everybody's elements are there first; then the results are written, for they may lie in the same place.
 void put(std::vector<part> parts, cudaStream_t stream, const std::shared_ptr<bool>& is_aborted) {
     runtime& r = runtime::get();
-    const std::lock_guard lock(r.mutex);
     const auto work = std::make_shared<std::vector<part>>(std::move(parts));
     r.put(stream, {.run = [work] {
               const std::lock_guard inner(runtime::get().mutex);
@@ -98,6 +109,17 @@ void put(std::vector<part> parts, cudaStream_t stream, const std::shared_ptr<boo
                            return *is_aborted ||
                                   std::all_of(work->begin(), work->end(), [](const part& p) { return p.at->from.size() == p.at->needed; });
                        }});
+}
+
+ncclResult_t end_group() {
+    if (t_parts.empty()) return ncclSuccess;
+    const std::lock_guard lock(runtime::get().mutex);
+    t_communicator->pending = [parts = std::exchange(t_parts, {}), stream = t_stream, is_aborted = t_communicator->is_aborted] {
+        put(parts, stream, is_aborted);
+    };
+    t_communicator->is_polled = false;
+    ++all().accepted;
+    return ncclInProgress;
 }
 
 std::size_t size_of(ncclDataType_t type) {
@@ -164,15 +186,15 @@ ncclResult_t add(ncclComm_t c, cudaStream_t stream, int first, int second, const
     part p;
     {
         const std::lock_guard lock(runtime::get().mutex);
+        if (c->pending) return ncclInvalidArgument;
         const std::uint64_t number = is_collective ? c->collectives++ : c->messages[{first, second}]++;
         p = {c->with->at(first, second, number, is_collective ? static_cast<std::size_t>(c->with->ranks) : 2), c->rank,
              in != nullptr ? there(in) : nullptr, in_bytes, std::move(finish)};
     }
     t_parts.push_back(std::move(p));
     t_stream = stream;
-    t_is_aborted = c->is_aborted;
-    if (t_depth == 0) put(std::exchange(t_parts, {}), stream, c->is_aborted);
-    return ncclSuccess;
+    t_communicator = c;
+    return t_depth == 0 ? end_group() : ncclSuccess;
 }
 
 }  // namespace
@@ -192,6 +214,23 @@ void set_aborts(bool it_does) {
     all().aborts = it_does;
     runtime::get().news.notify_all();
 }
+void set_launches(bool it_does) {
+    const std::lock_guard lock(runtime::get().mutex);
+    all().launches = it_does;
+    runtime::get().news.notify_all();
+}
+std::size_t accepted() {
+    const std::lock_guard lock(runtime::get().mutex);
+    return all().accepted;
+}
+std::size_t launched() {
+    const std::lock_guard lock(runtime::get().mutex);
+    return all().launched;
+}
+void set_version(int code) {
+    const std::lock_guard lock(runtime::get().mutex);
+    all().version = code;
+}
 void set_error(int result) {
     const std::lock_guard lock(runtime::get().mutex);
     all().error = result;
@@ -204,6 +243,11 @@ extern "C" {
 const char* ncclGetErrorString(ncclResult_t) { return "what went wrong"; }
 const char* ncclGetLastError(ncclComm_t) { return "the last error"; }
 
+ncclResult_t ncclGetVersion(int* code) {
+    const std::lock_guard lock(runtime::get().mutex);
+    *code = all().version;
+    return ncclSuccess;
+}
 ncclResult_t ncclGetUniqueId(ncclUniqueId* id) {
     const std::lock_guard lock(runtime::get().mutex);
     std::memset(id, 0, sizeof *id);
@@ -228,9 +272,10 @@ ncclResult_t ncclCommGetAsyncError(ncclComm_t c, ncclResult_t* now) {
     for (const auto& [rank, device] : c->with->devices) devices.insert(device);
     *now = static_cast<ncclResult_t>(all().error);
     if (*now != ncclSuccess) return ncclSuccess;
+    if (std::exchange(c->is_polled, true) && all().launches) c->launch();
     if (devices.size() != c->with->devices.size()) {
         *now = ncclInvalidUsage;
-    } else if (!all().connects || c->with->devices.size() != static_cast<std::size_t>(c->with->ranks)) {
+    } else if (c->pending || !all().connects || c->with->devices.size() != static_cast<std::size_t>(c->with->ranks)) {
         *now = ncclInProgress;
     }
     return ncclSuccess;
@@ -244,7 +289,8 @@ ncclResult_t ncclCommDestroy(ncclComm_t c) {
 }
 ncclResult_t ncclCommAbort(ncclComm_t c) {
     std::unique_lock lock(runtime::get().mutex);
-    runtime::get().news.wait(lock, [] { return all().aborts; });
+    runtime::get().news.wait(lock, [c] { return all().aborts && (all().launches || !c->pending); });
+    c->launch();  // the real one joins the launching thread
     *c->is_aborted = true;
     --all().living;
     delete c;
@@ -256,10 +302,7 @@ ncclResult_t ncclGroupStart() {
     ++t_depth;
     return ncclSuccess;
 }
-ncclResult_t ncclGroupEnd() {
-    if (--t_depth == 0 && !t_parts.empty()) put(std::exchange(t_parts, {}), t_stream, t_is_aborted);
-    return ncclSuccess;
-}
+ncclResult_t ncclGroupEnd() { return --t_depth == 0 ? end_group() : ncclSuccess; }
 
 ncclResult_t ncclAllReduce(const void* from, void* to, size_t count, ncclDataType_t type, ncclRedOp_t op, ncclComm_t c, cudaStream_t s) {
     return add(c, s, -1, -1, from, count * size_of(type), [=](const auto& all_in) { combine(there(to), all_in, 0, count, type, op); });

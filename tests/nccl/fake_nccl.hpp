@@ -11,6 +11,13 @@ std::size_t living();
 void set_connects(bool it_does);
 /// False: an abort blocks until it is true again, as with a network that hangs.
 void set_aborts(bool it_does);
+/// False: operations stay pending after ncclGroupEnd, and an abort waits for their launch.
+void set_launches(bool it_does);
+/// Returns the number of groups that NCCL has accepted, and of those that it has put into a stream.
+std::size_t accepted();
+std::size_t launched();
+/// Sets what ncclGetVersion reports.
+void set_version(int code);
 /// All communicators report this from now on; 0: nothing is wrong.
 void set_error(int result);
 

@@ -4,10 +4,12 @@
 
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <call/support.hpp>
 #include <gpu/support.hpp>
 
+#include <atomic>
 #include <latch>
 #include <numeric>
 #include <string>
@@ -234,6 +236,69 @@ TEST_CASE("an abort that hangs holds up the others no longer than they said", "[
         fake_nccl::set_aborts(true);
     }
     gpu::set_patience(10s);
+}
+
+task<void> until_reaches(std::size_t (*counter)(), std::size_t n) {
+    while (counter() < n) co_await schedule_after(1ms);
+}
+task<void> stop_when(task<void> operation, task<void> condition) { co_await when_any(std::move(operation), std::move(condition)); }
+task<bool> breaks(task<void> operation) {
+    try {
+        co_await std::move(operation);
+    } catch (const error& e) {
+        co_return e.code() == errc::group_broken;
+    }
+    co_return false;
+}
+
+TEST_CASE("a collective fails when another one aborts the communicator", "[nccl]") {
+    const connected_devices d(2);
+    covey_test_call::group peers(2);
+    const std::size_t before = fake_nccl::launched();
+    event done;
+    bool has_failed = false;
+    check_all_ended(each(peers, 2, {}, [&](gpu::group g) -> task<void> {
+        if (g.rank() == 1) co_return co_await done.wait();  // joins neither operation
+        const gpu::stream s(g.on());
+        const gpu::buffer<int> a = s.allocate<int>(100), b = s.allocate<int>(100);
+        task<bool> first = breaks(g.all_reduce(a, gpu::sum));
+        task<void> second = stop_when(g.all_reduce(b, gpu::sum), until_reaches(fake_nccl::launched, before + 2));
+        const auto both = co_await when_all(std::move(first), std::move(second));
+        has_failed = std::get<0>(both);
+        done.set();
+    }));
+    CHECK(has_failed);
+}
+
+TEST_CASE("a collective that is stopped during its launch ends after the launch", "[nccl]") {
+    const connected_devices d(1);
+    covey_test_call::group peers(1);
+    const std::size_t accepted = fake_nccl::accepted(), launched = fake_nccl::launched();
+    fake_nccl::set_launches(false);
+    const auto launch_later = [&]() -> task<void> {
+        co_await until_reaches(fake_nccl::accepted, accepted + 1);
+        co_await schedule_after(50ms);
+        fake_nccl::set_launches(true);
+    };
+    std::size_t launched_at_end = 0;
+    const auto reduce = [&](gpu::group g) -> task<void> {
+        const gpu::stream s(g.on());
+        const gpu::buffer<int> b = s.allocate<int>(100);
+        co_await stop_when(g.all_reduce(b, gpu::sum), until_reaches(fake_nccl::accepted, accepted + 1));
+        launched_at_end = fake_nccl::launched();
+    };
+    check_all_ended(each(peers, 1, {}, [&](gpu::group g) -> task<void> { co_await when_all(reduce(std::move(g)), launch_later()); }));
+    CHECK(launched_at_end == launched + 1);
+}
+
+TEST_CASE("NCCL before 2.27 is refused", "[nccl]") {
+    const connected_devices d(1);
+    covey_test_call::group peers(1);
+    fake_nccl::set_version(22606);
+    const outcome joined = each(peers, 1, {}, [](gpu::group) -> task<void> { co_return; })[0];
+    fake_nccl::set_version(22800);
+    CHECK(joined.code == errc::gpu_failed);
+    CHECK_THAT(joined.text, Catch::Contains("NCCL 2.26") && Catch::Contains("install NCCL 2.27"));
 }
 
 }  // namespace covey_test_nccl

@@ -5,6 +5,8 @@
 
 #include <nccl.h>
 
+#include <atomic>
+#include <memory>
 #include <mutex>
 #include <string_view>
 #include <utility>
@@ -36,6 +38,8 @@ public:
     ncclResult_t state() const;
     /// Devices leave off what they do for it.
     void abort() noexcept { end(true); }
+    /// True once an abort has finished. Until then NCCL may still launch kernels.
+    bool has_aborted() const noexcept { return m_has_aborted->load(); }
 
 private:
     void end(bool at_once) noexcept;
@@ -43,6 +47,7 @@ private:
     const device m_device;
     mutable std::mutex m_mutex;
     ncclComm_t m_handle = nullptr;
+    const std::shared_ptr<std::atomic<bool>> m_has_aborted = std::make_shared<std::atomic<bool>>(false);
 };
 
 }  // namespace covey::gpu::detail

@@ -57,6 +57,10 @@ private:
     static task<void> run_all(std::shared_ptr<epoch> self, bundle b);
     /// Gives the place behind it.
     task<std::shared_ptr<const recorded_event>> put(bundle& b);
+    /// Passes the operations to NCCL, and ends when they are in the lane's stream.
+    task<void> launch(bundle* b);
+    /// Aborts a failed launch, and waits until NCCL has stopped using the buffers. Throws errc::timed_out after gpu::set_patience.
+    task<void> abort_launch(const bundle* b);
     /// Ends when the device cannot be expected to get on, for that leaves off then; gives why.
     task<failure> trouble(const task_context& caller);
     /// Why what has been under way for so long will not end; none: it may.

@@ -1,11 +1,11 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/gpu/detail/cleanup_threads.hpp>
 #include <covey/nccl/detail/communicator.hpp>
 
 #include <atomic>
 #include <chrono>
-#include <system_error>
 #include <thread>
 
 namespace covey::gpu::detail {
@@ -17,41 +17,14 @@ COVEY_INLINE void check_nccl(ncclResult_t result, std::string_view what) {
                                        std::string_view(ncclGetLastError(nullptr)), " (NCCL_DEBUG=WARN tells more)"}));
 }
 
-/// Threads that end communicators. The process waits for them before it ends, though not for ever: NCCL may hang with a network that does.
-class partings {
-public:
-    static constexpr std::chrono::seconds at_most{10};
-
-    static partings& of_process() {
-        static partings all;
-        return all;
-    }
-    partings(const partings&) = delete;
-    partings& operator=(const partings&) = delete;
-    ~partings() {
-        const auto end = std::chrono::steady_clock::now() + at_most;
-        while (m_count.load(std::memory_order_acquire) != 0 && std::chrono::steady_clock::now() < end)
-            std::this_thread::sleep_for(std::chrono::milliseconds(1));
-    }
-
-    template <class F>
-    void begin(F f) noexcept {
-        m_count.fetch_add(1, std::memory_order_relaxed);
-        try {
-            std::thread([this, f] {
-                f();
-                m_count.fetch_sub(1, std::memory_order_release);
-            }).detach();
-        } catch (const std::system_error&) {
-            // No thread is to be had: then it is never ended, which costs the device some memory.
-            m_count.fetch_sub(1, std::memory_order_relaxed);
-        }
-    }
-
-private:
-    partings() = default;
-    std::atomic<int> m_count{0};
-};
+/// Before 2.27 a pending job lives in the calling thread, where another communicator on the same worker would overwrite it.
+inline void check_nccl_version() {
+    int version = 0;
+    check_nccl(ncclGetVersion(&version), "reading the version");
+    if (version >= NCCL_VERSION(2, 27, 0)) return;
+    throw error(errc::gpu_failed, covey::detail::concat({"connecting GPUs: NCCL ", version / 10000, ".", version / 100 % 100,
+                                                         " cannot share threads between groups; install NCCL 2.27 or later"}));
+}
 
 COVEY_INLINE ncclUniqueId communicator::make_id() {
     ncclUniqueId id{};
@@ -60,8 +33,9 @@ COVEY_INLINE ncclUniqueId communicator::make_id() {
 }
 
 COVEY_INLINE communicator::communicator(device on, const ncclUniqueId& id, int ranks, int rank) : m_device(on) {
-    partings::of_process();  // so that it goes after this
+    check_nccl_version();
     const device_guard guard(on);
+    cleanup_threads<communicator>::wait_at_exit();
     ncclConfig_t config = NCCL_CONFIG_INITIALIZER;
     config.blocking = 0;
     check_nccl(ncclCommInitRankConfig(&m_handle, ranks, id, rank, &config), "connecting GPUs");
@@ -82,12 +56,12 @@ COVEY_INLINE void communicator::end(bool at_once) noexcept {
         handle = std::exchange(m_handle, nullptr);
     }
     if (handle == nullptr) return;
-    partings::of_process().begin([handle, at_once, on = m_device] {
+    cleanup_threads<communicator>::start([handle, at_once, on = m_device, has_aborted = m_has_aborted] {
         static_cast<void>(cudaSetDevice(on.index));
         if (!at_once) {
             // The others may still need what this rank has promised. If they are gone that would never end.
             ncclResult_t now = ncclCommFinalize(handle);
-            const auto limit = std::chrono::steady_clock::now() + partings::at_most / 2;
+            const auto limit = std::chrono::steady_clock::now() + cleanup_threads<communicator>::max_wait / 2;
             while (now == ncclInProgress && std::chrono::steady_clock::now() < limit) {
                 std::this_thread::sleep_for(std::chrono::milliseconds(1));
                 if (ncclCommGetAsyncError(handle, &now) != ncclSuccess) break;
@@ -98,6 +72,7 @@ COVEY_INLINE void communicator::end(bool at_once) noexcept {
             }
         }
         static_cast<void>(ncclCommAbort(handle));
+        has_aborted->store(true);
     });
 }
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/gpu/detail/reactor.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/nccl/detail/epoch.hpp>
 #include <covey/task/schedule.hpp>
@@ -9,6 +10,7 @@
 
 #include <array>
 #include <chrono>
+#include <exception>
 #include <utility>
 
 namespace covey::gpu::detail {
@@ -72,6 +74,8 @@ COVEY_INLINE task<void> epoch::run_all(std::shared_ptr<epoch> self, bundle b) {
     }
     const auto first = co_await when_any(pass(std::move(end)), self->trouble(co_await get_context()));
     if (first.index() == 1) throw error(errc::group_broken, std::get<1>(first).why, std::get<1>(first).who);
+    // Aborted kernels exit normally, so their event passes too.
+    if (const ncclResult_t now = self->m_devices->state(); now != ncclSuccess && now != ncclInProgress) self->check_devices(now);
 }
 
 COVEY_INLINE task<std::shared_ptr<const recorded_event>> epoch::put(bundle& b) {
@@ -79,12 +83,44 @@ COVEY_INLINE task<std::shared_ptr<const recorded_event>> epoch::put(bundle& b) {
     co_await turn.wait();
     stream_state& in = *m_lane->stream;
     for (stream_state* home : b.homes) in.follow(*home);
+    std::exception_ptr thrown;
+    try {
+        co_await launch(&b);
+        for (stream_state* home : b.homes) home->follow_or_block(in);
+        co_return std::make_shared<const recorded_event>(recorded_event{m_lane->stream, in.record()});
+    } catch (...) {
+        thrown = std::current_exception();
+    }
+    task_context unstoppable = co_await get_context();
+    unstoppable.stop = {};
+    task<void> aborting = abort_launch(&b);
+    co_await covey::detail::with_context(aborting, unstoppable);
+    std::rethrow_exception(thrown);
+}
+
+COVEY_INLINE task<void> epoch::abort_launch(const bundle* b) {
+    m_devices->abort();
+    const auto begun = std::chrono::steady_clock::now();
+    const auto has_time = [begun] { return std::chrono::steady_clock::now() - begun < reactor::of_process().patience(); };
+    constexpr std::chrono::milliseconds pause{1};
+    while (!m_devices->has_aborted() && has_time()) co_await schedule_after(pause);
+    const bool has_aborted = m_devices->has_aborted();
+    for (stream_state* home : b->homes) home->follow_or_block(*m_lane->stream);
+    // Views have no stream to order, so the caller also waits for the device.
+    const recorded_event end{m_lane->stream, m_lane->stream->record()};
+    while (!end.has_passed() && has_time()) co_await schedule_after(pause);
+    if (!has_aborted || !end.has_passed())
+        throw error(errc::timed_out, "aborting a collective: NCCL has not stopped and may still use its buffers; restart this process");
+}
+
+COVEY_INLINE task<void> epoch::launch(bundle* b) {
+    const stream_state& in = *m_lane->stream;
     {
         const device_guard guard(m_options.on);
         check_devices(m_devices->use([&](ncclComm_t handle) {
             // Begun and ended by one thread, and only together do they run side by side.
             ncclResult_t result = ncclGroupStart();
-            for (bundle::function& each : b.all) {
+            for (bundle::function& each : b->all) {
                 if (result == ncclSuccess || result == ncclInProgress) result = each(handle, in.handle());
             }
             const ncclResult_t ended = ncclGroupEnd();
@@ -98,9 +134,6 @@ COVEY_INLINE task<std::shared_ptr<const recorded_event>> epoch::put(bundle& b) {
         if (const auto why = reason_to_give_up(took)) throw error(errc::group_broken, why->why, why->who);
         co_await schedule_after(pause);
     }
-    auto end = std::make_shared<const recorded_event>(recorded_event{m_lane->stream, in.record()});
-    for (stream_state* home : b.homes) home->follow_or_block(in);
-    co_return end;
 }
 
 COVEY_INLINE task<epoch::failure> epoch::trouble(const task_context& caller) {
