@@ -3,14 +3,11 @@
 
 #include <covey/core/environment.hpp>
 #include <covey/sched/concurrency.hpp>
+#include <covey/sched/detail/asio_fwd.hpp>
 #include <covey/sched/memory_watch.hpp>
 
 #include <memory>
 #include <span>
-
-namespace asio {
-class io_context;
-}
 
 namespace covey {
 
