@@ -2,6 +2,7 @@
 
 #include <catch2/catch.hpp>
 
+#include <covey/sched/detail/gpu_devices.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/sched/pool.hpp>
 #if __has_include(<covey/sched/detail/cgroup.hpp>)
@@ -192,6 +193,20 @@ TEST_CASE("the GPUs that a process may use are those that CUDA shows it", "[sche
     CHECK(with("0,-1,1") == names{"0"});
     CHECK(with("").empty());
     CHECK(with("-1").empty());
+}
+
+TEST_CASE("GPUs without an accessible device file are not counted", "[sched]") {
+    const groups_folder root;
+    CHECK(detail::count_accessible_gpus(root.path(), true) == 0);
+    for (const std::string n : {"0", "3", "12"})
+        root.write("proc/driver/nvidia/gpus/0000:" + n + ":00.0/information", "Model: \t\t A GPU\nDevice Minor: \t " + n);
+    CHECK(detail::count_accessible_gpus(root.path(), false) == 0);  // PrivateDevices=yes
+    CHECK(detail::count_accessible_gpus(root.path(), true) == 3);   // a host before its first CUDA program
+    root.write("dev/nvidiactl", "");
+    root.write("dev/nvidia12", "");
+    CHECK(detail::count_accessible_gpus(root.path(), true) == 1);  // a container with one GPU
+    root.write("dev/nvidia3", "");
+    CHECK(detail::count_accessible_gpus(root.path(), false) == 2);
 }
 
 TEST_CASE("the tightest limit between a process's group and the root counts", "[sched]") {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/sched/detail/cgroup.hpp>
+#include <covey/sched/detail/gpu_devices.hpp>
 #include <covey/sched/machine.hpp>
 
 #include <algorithm>
@@ -8,7 +9,7 @@
 #include <fstream>
 #include <utility>
 
-#include <dirent.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 namespace covey {
@@ -41,12 +42,10 @@ COVEY_INLINE std::vector<std::string> machine_gpus() {
             if (*text == '\0') return all;
         }
     }
-    DIR* const folder = opendir("/proc/driver/nvidia/gpus");
-    if (folder == nullptr) return all;
-    while (const dirent* const each = readdir(folder)) {
-        if (each->d_name[0] != '.') all.push_back(std::to_string(all.size()));
-    }
-    closedir(folder);
+    const bool may_create_nodes =
+        ::access("/usr/bin/nvidia-modprobe", X_OK) == 0 && prctl(PR_GET_NO_NEW_PRIVS, 0L, 0L, 0L, 0L) == 0;  // setuid
+    const std::size_t count = detail::count_accessible_gpus("", may_create_nodes);
+    while (all.size() < count) all.push_back(std::to_string(all.size()));
     return all;
 }
 
