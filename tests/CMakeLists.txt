@@ -219,6 +219,9 @@ endforeach()
 add_test(NAME sources.src_header COMMAND ${CMAKE_COMMAND} -DCHECK=ON -P ${PROJECT_SOURCE_DIR}/cmake/source_header.cmake)
 set_tests_properties(sources.src_header PROPERTIES LABELS unit TIMEOUT 60)
 
+add_test(NAME deploy.launchers COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/deploy/launchers.sh)
+set_tests_properties(deploy.launchers PROPERTIES LABELS unit TIMEOUT 60)
+
 # Every public name has a comment. Once is enough, so not again with sanitizers.
 if(COVEY_SANITIZE STREQUAL "none")
   add_test(NAME docs.reference

@@ -167,4 +167,9 @@ TEST_CASE("several addresses, and one that is written wrong", "[peer][seeds]") {
     }
 }
 
+TEST_CASE("an IPv4 bind address may have brackets, as the Kubernetes manifest writes it", "[peer]") {
+    const covey::peer self({.bind = "[127.0.0.1]:0", .threads = 1});
+    CHECK(to_string(self.address()).starts_with("127.0.0.1:"));
+}
+
 }  // namespace covey_test_peer_seeds

@@ -4,9 +4,9 @@
 #   kubectl apply -f kubernetes.yaml
 #   kubectl logs -f job/covey-main
 #
-# Yours to set: the image and /app, the program in it, which are named twice; replicas; resources. The image has a shell and `install`.
+# Yours to set: the image and /app, the program in it, which are named twice; replicas and COVEY_PEERS; resources. The image has a shell and `install`.
 #
-# Tested: the API server of Kubernetes 1.34 takes it, with strict validation; the commands ran outside of Kubernetes. No pod has run.
+# Tested: the commands and addresses ran outside of Kubernetes. No pod has run.
 apiVersion: v1
 kind: List
 items:
@@ -49,7 +49,9 @@ items:
               env:
                 - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
                 - {name: COVEY_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-                - {name: COVEY_BIND, value: "$(POD_IP):7400"}
+                - {name: COVEY_BIND, value: "[$(POD_IP)]:7400"}    # IPv6 needs the brackets, and IPv4 allows them
+                - {name: COVEY_THREADS, valueFrom: {resourceFieldRef: {resource: requests.cpu}}}
+                - {name: COVEY_PEERS, value: "5"}                  # replicas + 1: the main peer waits for all
                 - {name: COVEY_JOIN, value: "covey:7400"}
                 - {name: COVEY_KEY_FILE, value: /key/cluster.key}
               resources: {requests: {cpu: "2", memory: 2Gi}, limits: {memory: 2Gi}}
