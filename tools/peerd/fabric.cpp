@@ -5,6 +5,7 @@
 
 #ifdef COVEY_HAVE_FABRIC
 #include <covey/core/error.hpp>
+#include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/objects.hpp>
 #include <covey/fabric/provider.hpp>
 #include <covey/sched/machine.hpp>
@@ -60,6 +61,7 @@ int run_fabric(bool json) {
     print_columns(rows);
     const std::string why = why_not_gpudirect();
     std::printf("\nGPUDirect: %s%s\n", why.empty() ? "on" : "off: ", why.c_str());
+    std::printf("Locked memory: %s\n", covey::detail::describe_locked_memory().c_str());
     return 0;
 }
 #else

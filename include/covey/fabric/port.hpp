@@ -57,6 +57,8 @@ struct port_options {
     std::string provider;  ///< its name; empty: the first that can be taken, hardware first
     std::string
         address;  ///< of this machine, to listen on; empty: that of the hardware, and of TCP loopback, for who reaches a port needs but a key
+    std::string device{};        ///< the card, as `peerd fabric` lists it; empty: the first that opens
+    bool hardware_only = false;  ///< throw instead of using TCP when no card opens
 };
 
 /// Where this process takes part in a fabric: one for all peers that it talks to, with a thread of its own that sleeps while nothing is under
@@ -77,9 +79,13 @@ public:
     bool is_hardware() const noexcept;
     /// Its name, device and address.
     const std::string& description() const noexcept;
+    /// Returns the errors of preferred providers and cards that did not open; empty if the first choice did.
+    const std::string& open_errors() const noexcept;
 
     /// `keeper` is kept as long as the device may use the memory. Throws errc::out_of_memory.
     std::shared_ptr<const region> share(std::span<std::byte> memory, access others, std::shared_ptr<const void> keeper = nullptr) const;
+    /// Shares memory that nobody writes, such as a read-only mapping. The region cannot be the destination of `read`.
+    std::shared_ptr<const region> share_read_only(std::span<const std::byte> memory, std::shared_ptr<const void> keeper = nullptr) const;
     /// GPUDirect: the same of memory of a GPU, which the host must not touch. Throws errc::unreachable where `why_no_gpus` says why.
     std::shared_ptr<const region> share(const device_memory& memory, access others, std::shared_ptr<const void> keeper = nullptr) const;
     /// Why its device does not reach the memory of GPUs. Empty: it says that it does.
@@ -90,6 +96,7 @@ public:
     /// All of `to` gets what is in `from`, from `at` on. When it ends that is there.
     task<void> write(std::shared_ptr<const region> from, remote_memory to, std::size_t at = 0) const;
     /// The same of at most a MiB; when the bytes are there the other port gets the number.
+    /// Throws errc::unreachable if the provider has no such operation, as on cxi.
     task<void> write_with_immediate(std::shared_ptr<const region> from, remote_memory to, std::uint32_t immediate,
                                     std::size_t at = 0) const;
     /// The next number that somebody has sent here, in the order in which they came; at most 4096 wait, further ones are lost.
@@ -103,7 +110,7 @@ private:
     struct state;
     /// `on_gpu`: what is known of the memory if it is there; null: it is not.
     std::shared_ptr<const region> share(std::span<std::byte> memory, const device_memory* on_gpu, access others,
-                                        std::shared_ptr<const void> keeper) const;
+                                        std::shared_ptr<const void> keeper, bool is_writable = true) const;
 
     std::shared_ptr<state> m_state;
 };

@@ -9,6 +9,7 @@
 #include <pthread.h>
 #include <sys/random.h>
 
+#include <algorithm>
 #include <atomic>
 #include <mutex>
 #include <thread>
@@ -16,32 +17,52 @@
 
 namespace covey::fabric {
 
-COVEY_INLINE void port::state::open(const port_options& options) {
-    infos = find_infos(options.provider, options.address);
-    std::size_t best = known_providers.size();
+/// Returns the entries that match the options, best first. Throws errc::unreachable if there is none.
+inline std::vector<const fi_info*> candidates_of(const fi_info* all, const port_options& options) {
+    std::vector<const fi_info*> candidates;
     std::string refused;
-    for (const fi_info* each = infos.get(); each != nullptr; each = each->next) {
+    for (const fi_info* each = all; each != nullptr; each = each->next) {
         const auto p = describe(*each);
-        const std::size_t rank = rank_of(p.name);
-        // Who opens one to a whole network names the address.
-        if (options.address.empty() && p.name == "tcp;ofi_rxm" && p.address != "127.0.0.1") continue;
-        if (!p.refused.empty()) {
-            if (refused.find(p.name) == std::string::npos) refused += detail::concat({"; ", p.name, " ", p.refused});
-        } else if (rank < best) {
-            best = rank;
-            info = each;
-            provider_name = p.name;
-            description = detail::concat({p.name, " on ", p.device, p.address.empty() ? "" : ", ", p.address});
+        if (!options.device.empty() && p.device != options.device) continue;
+        // TCP listens beyond loopback only where the caller names an address or a device.
+        const bool is_named = !options.address.empty() || !options.device.empty();
+        if (p.name == "tcp;ofi_rxm" && (options.hardware_only || (!is_named && p.address != "127.0.0.1"))) continue;
+        if (p.refused.empty()) {
+            const auto is_worse = [&](const fi_info* other) { return rank_of(other->fabric_attr->prov_name) > rank_of(p.name); };
+            candidates.insert(std::find_if(candidates.begin(), candidates.end(), is_worse), each);
+        } else if (!options.hardware_only && refused.find(p.name) == std::string::npos) {
+            refused += detail::concat({"; ", p.name, " ", p.refused});
         }
     }
-    if (info == nullptr) {
-        throw error(errc::unreachable,
-                    detail::concat({"libfabric has no ", options.provider.empty() ? "provider" : options.provider, " that covey supports",
-                                    options.address.empty() ? "" : " at ", options.address, refused}));
+    if (!candidates.empty()) return candidates;
+    throw error(errc::unreachable,
+                detail::concat({"libfabric has no ", options.hardware_only ? "hardware " : "",
+                                options.provider.empty() ? "provider" : options.provider, " that covey supports",
+                                options.device.empty() ? "" : " on ", options.device, options.address.empty() ? "" : " at ",
+                                options.address, refused, "; see `peerd fabric`"}));
+}
+
+COVEY_INLINE void port::state::open(const port_options& options) {
+    infos = find_infos(options.provider, options.address);
+    for (const fi_info* each : candidates_of(infos.get(), options)) {
+        const auto p = describe(*each);
+        info = each;
+        provider_name = p.name;
+        description = detail::concat({p.name, " on ", p.device, p.address.empty() ? "" : ", ", p.address});
+        why_no_gpus.clear();
+        try {
+            if (!open_for_gpus(options)) open_endpoint();
+        } catch (const error& e) {
+            close_endpoint();
+            if (open_errors.find(e.what()) == std::string::npos) open_errors += detail::concat({open_errors.empty() ? "" : "; ", e.what()});
+            continue;
+        }
+        thread = std::thread([this] { run(); });
+        ::pthread_setname_np(thread.native_handle(), "covey-fabric");
+        return;
     }
-    if (!open_for_gpus(options)) open_endpoint();
-    thread = std::thread([this] { run(); });
-    ::pthread_setname_np(thread.native_handle(), "covey-fabric");
+    throw error(errc::unreachable,
+                detail::concat({"cannot open a fabric port: ", open_errors, " (locked memory: ", detail::describe_locked_memory(), ")"}));
 }
 
 /// False: nothing is open, for the reason that `why_no_gpus` gives.
@@ -69,14 +90,31 @@ COVEY_INLINE bool port::state::open_for_gpus([[maybe_unused]] const port_options
     } catch (const error& e) {
         why_no_gpus = e.what();
     }
+    close_endpoint();
+    info = without;
+#endif
+    return false;
+}
+
+COVEY_INLINE void port::state::close_endpoint() noexcept {
     ep.reset();
     completions.reset();
     addresses.reset();
     domain.reset();
     fabric.reset();
-    info = without;
-#endif
-    return false;
+}
+
+/// Returns false if the provider refuses a wait descriptor, as efa does.
+COVEY_INLINE bool port::state::open_completions() {
+    fi_cq_attr cq{};
+    cq.format = FI_CQ_FORMAT_DATA;
+    cq.wait_obj = FI_WAIT_FD;
+    fid_cq* c = nullptr;
+    const bool can_wait = fi_cq_open(domain.get(), &cq, &c, nullptr) == 0;
+    cq.wait_obj = FI_WAIT_NONE;
+    if (!can_wait) check_fabric(fi_cq_open(domain.get(), &cq, &c, nullptr), description);
+    completions.reset(c);
+    return can_wait;
 }
 
 COVEY_INLINE void port::state::open_endpoint() {
@@ -91,19 +129,15 @@ COVEY_INLINE void port::state::open_endpoint() {
     fid_av* a = nullptr;
     check_fabric(fi_av_open(d, &av, &a, nullptr), description);
     addresses.reset(a);
-    fi_cq_attr cq{};
-    cq.format = FI_CQ_FORMAT_DATA;
-    cq.wait_obj = FI_WAIT_FD;
-    fid_cq* c = nullptr;
-    check_fabric(fi_cq_open(d, &cq, &c, nullptr), description);
-    completions.reset(c);
+    const bool can_wait = open_completions();
+    fid_cq* const c = completions.get();
     fid_ep* e = nullptr;
     check_fabric(fi_endpoint(d, const_cast<fi_info*>(info), &e, nullptr), description);
     ep.reset(e);
     check_fabric(fi_ep_bind(e, &a->fid, 0), description);
     check_fabric(fi_ep_bind(e, &c->fid, FI_TRANSMIT | FI_RECV), description);
     check_fabric(fi_enable(e), description);
-    check_fabric(fi_control(&c->fid, FI_GETWAIT, &completions_fd), description);
+    if (!can_wait || fi_control(&c->fid, FI_GETWAIT, &completions_fd) != 0) completions_fd = -1;  // opx accepts FI_WAIT_FD but has none
     std::size_t size = 256;
     own_address.resize(size);
     check_fabric(fi_getname(&e->fid, own_address.data(), &size), description);
@@ -112,13 +146,13 @@ COVEY_INLINE void port::state::open_endpoint() {
 
 COVEY_INLINE void port::state::start(const std::shared_ptr<transfer>& t) {
     // Mostly the thread sleeps, and need not be woken for this: it will be by the first bytes that come.
-    if (const std::unique_lock mine(progress, std::try_to_lock); mine.owns_lock()) {
+    if (const std::unique_lock mine(progress, std::try_to_lock); mine.owns_lock() && !has_backlog) {
         if (is_closed) return fail(*t, errc::shut_down, "this port was closed");
         begin(*t);
         const bool is_waiting = push(*t);
-        if (t->done.is_set()) return;
+        if (t->done.is_set() && t->under_way == 0) return;
         running.push_back(t);
-        if (is_waiting) ring();
+        if (is_waiting || completions_fd < 0) ring();
         return;
     }
     {
@@ -136,6 +170,7 @@ COVEY_INLINE region::registration::~registration() {
     if (of == nullptr) return;
     const std::lock_guard mine(of->progress);
     memory.reset();
+    if (is_exposed) --of->exposed_regions;
 }
 
 COVEY_INLINE region::region(std::span<std::byte> bytes, std::unique_ptr<registration> registered) noexcept
@@ -173,6 +208,10 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
                                                        std::shared_ptr<const void> keeper) const {
     return share(memory, nullptr, others, std::move(keeper));
 }
+COVEY_INLINE std::shared_ptr<const region> port::share_read_only(std::span<const std::byte> memory,
+                                                                 std::shared_ptr<const void> keeper) const {
+    return share({const_cast<std::byte*>(memory.data()), memory.size()}, nullptr, access::read, std::move(keeper), false);
+}
 COVEY_INLINE std::shared_ptr<const region> port::share(const device_memory& memory, access others,
                                                        std::shared_ptr<const void> keeper) const {
     if (!m_state->why_no_gpus.empty()) throw error(errc::unreachable, m_state->why_no_gpus);
@@ -180,8 +219,8 @@ COVEY_INLINE std::shared_ptr<const region> port::share(const device_memory& memo
 }
 
 COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memory, const device_memory* on_gpu, access others,
-                                                       std::shared_ptr<const void> keeper) const {
-    std::uint64_t may = FI_READ | FI_WRITE;
+                                                       std::shared_ptr<const void> keeper, bool is_writable) const {
+    std::uint64_t may = FI_WRITE | (is_writable ? FI_READ : 0);  // the source of writes, and the destination of reads
     if (others == access::read) may |= FI_REMOTE_READ;
     if (others == access::write) may |= FI_REMOTE_READ | FI_REMOTE_WRITE;
     const int mode = m_state->info->domain_attr->mr_mode;
@@ -196,14 +235,21 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
     if (on_gpu != nullptr) {
         check_fabric(register_on_gpu(domain, *on_gpu, may, key, &made), "libfabric cannot register GPU memory; it must be built with CUDA",
                      errc::out_of_memory);
-    } else {
-        check_fabric(fi_mr_reg(domain, memory.data(), memory.size(), may, 0, key, 0, &made, nullptr), "memory cannot be shared",
-                     errc::out_of_memory);
+    } else if (const int outcome = fi_mr_reg(domain, memory.data(), memory.size(), may, 0, key, 0, &made, nullptr); outcome != 0) {
+        // A card cannot pin a read-only mapping for writing.
+        if (outcome == -FI_EFAULT && is_writable && others != access::write)
+            return share(memory, nullptr, others, std::move(keeper), false);
+        throw error(errc::out_of_memory,
+                    detail::concat({"cannot register ", memory.size(), " bytes with ", m_state->description, ": ", fi_strerror(-outcome),
+                                    " (locked memory: ", detail::describe_locked_memory(), ")"}));
     }
     auto registered = std::make_unique<region::registration>();
     registered->memory.reset(made);
     registered->of = m_state;
     registered->keeper = std::move(keeper);
+    registered->is_writable = is_writable;
+    registered->is_exposed = others != access::none;
+    if (registered->is_exposed && ++m_state->exposed_regions == 1 && m_state->completions_fd < 0) m_state->ring();
     if ((mode & FI_MR_ENDPOINT) != 0) {
         check_fabric(fi_mr_bind(made, &m_state->ep->fid, 0), "memory cannot be shared", errc::out_of_memory);
         check_fabric(fi_mr_enable(made), "memory cannot be shared", errc::out_of_memory);
@@ -218,6 +264,7 @@ COVEY_INLINE port::~port() { m_state->close(); }
 COVEY_INLINE const std::string& port::provider() const noexcept { return m_state->provider_name; }
 COVEY_INLINE bool port::is_hardware() const noexcept { return m_state->provider_name != "tcp;ofi_rxm"; }
 COVEY_INLINE const std::string& port::description() const noexcept { return m_state->description; }
+COVEY_INLINE const std::string& port::open_errors() const noexcept { return m_state->open_errors; }
 COVEY_INLINE const std::string& port::why_no_gpus() const noexcept { return m_state->why_no_gpus; }
 
 /// Whoever is asked to stop leaves at once; what is under way keeps what it needs.
@@ -248,6 +295,7 @@ inline std::shared_ptr<transfer> make_transfer(transfer::kind what, remote_memor
 }
 
 COVEY_INLINE task<void> port::read(remote_memory from, std::shared_ptr<const region> to, std::size_t at) const {
+    if (!to->m_registered->is_writable) throw error(errc::bad_argument, "cannot read into a read-only region: share writable memory");
     const auto bytes = static_cast<std::size_t>(from.bytes);
     return run_transfer(m_state, make_transfer(transfer::kind::read, std::move(from), std::move(to), at, bytes));
 }
@@ -260,6 +308,10 @@ COVEY_INLINE task<void> port::write_with_immediate(std::shared_ptr<const region>
     const auto bytes = static_cast<std::size_t>(to.bytes);
     if (bytes > transfer::piece_bytes)
         throw error(errc::bad_argument, "write_with_immediate is limited to 1 MiB: send the rest with write() first");
+    // cxi reports completion data, but its fi_writemsg rejects it.
+    if (provider() == "cxi" || m_state->info->domain_attr->cq_data_size < sizeof immediate)
+        throw error(errc::unreachable,
+                    detail::concat({provider(), " has no write_with_immediate: use write(), then send the number in a call"}));
     return run_transfer(m_state, make_transfer(transfer::kind::write_with_immediate, std::move(to), std::move(from), at, bytes, immediate));
 }
 

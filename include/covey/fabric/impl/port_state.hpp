@@ -42,6 +42,8 @@ struct region::registration {
     std::shared_ptr<port::state> of;
     std::shared_ptr<const void> keeper;
     fid_handle<fid_mr> memory;
+    bool is_writable = true;
+    bool is_exposed = false;  // counted in `exposed_regions`
 
     registration() = default;
     registration(const registration&) = delete;
@@ -83,7 +85,8 @@ public:
     std::vector<piece*> idle, waiting;  // those of `waiting` are to be given to libfabric
     std::size_t begun = 0;
     std::size_t under_way = 0;
-    clock::time_point since{};  // when the last piece was taken or done
+    clock::time_point since{};      // when libfabric last accepted, refused or completed a piece
+    clock::duration refused_for{};  // time of refusals that a full queue does not explain
 };
 
 /// A mutex that whoever asks gets next, though its holder takes it again at once.
@@ -105,7 +108,7 @@ private:
 struct port::state {
     info_list infos;
     const fi_info* info = nullptr;
-    std::string provider_name, description;
+    std::string provider_name, description, open_errors;
     std::string why_no_gpus;
     fid_handle<fid_fabric> fabric;
     fid_handle<fid_domain> domain;
@@ -113,7 +116,8 @@ struct port::state {
     fid_handle<fid_cq> completions;
     fid_handle<fid_ep> ep;
     std::vector<std::byte> own_address;
-    int completions_fd = -1;
+    int completions_fd = -1;  // -1: the provider has none, and the thread polls
+    std::atomic<std::size_t> exposed_regions{0};
     detail::descriptor bell{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
 
     std::mutex mutex;
@@ -124,8 +128,11 @@ struct port::state {
 
     // For who has `progress`: the thread, but for moments in which others begin something or take memory back.
     turn_mutex progress;
-    bool is_closed = false;  // needs `mutex` as well to be changed
-    std::list<std::shared_ptr<transfer>> running;
+    bool is_closed = false;                         // needs `mutex` as well to be changed
+    std::list<std::shared_ptr<transfer>> running;   // the one that posted last is at the back
+    std::map<fi_addr_t, std::size_t> in_flight_to;  // pieces, by destination
+    std::size_t in_flight = 0;
+    bool has_backlog = false;  // some transfer has pieces to post
     static constexpr std::size_t given_up_max = 4096;
     std::map<std::vector<std::byte>, fi_addr_t> known;  // FI_ADDR_UNSPEC: given up
     std::deque<std::vector<std::byte>> given_up;
@@ -150,13 +157,16 @@ struct port::state {
     void open(const port_options& options);
     bool open_for_gpus(const port_options& options);
     void open_endpoint();
+    bool open_completions();
+    void close_endpoint() noexcept;
     void ring() const noexcept { ::eventfd_write(bell.get(), 1); }
     void start(const std::shared_ptr<transfer>& t);
     void run() noexcept;
     bool work(std::vector<std::shared_ptr<transfer>>& ended);
     bool look_at_orders();
     void begin(transfer& t);
-    bool push(transfer& t);
+    bool push(transfer& t, bool is_behind_others = false);
+    void refused(transfer& t, transfer::clock::time_point now, bool is_behind_others);
     ssize_t give(transfer& t, transfer::piece& p);
     bool drain();
     void ended(transfer::piece& p, int why);

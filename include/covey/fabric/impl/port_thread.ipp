@@ -37,23 +37,38 @@ COVEY_INLINE void port::state::run() noexcept {
 
 /// Does what there is to do, or sleeps until there is something. False: it is closing.
 COVEY_INLINE bool port::state::work(std::vector<std::shared_ptr<transfer>>& ended) {
-    bool is_waiting = false;
+    long sleep_us = 0;  // 0: until woken
     {
         const std::lock_guard mine(progress);
         if (!look_at_orders()) return false;
-        for (auto at = running.begin(); at != running.end();) {
+        has_backlog = false;
+        std::list<std::shared_ptr<transfer>> served;
+        for (auto next = running.begin(); next != running.end();) {
+            const auto at = next++;
             transfer& t = **at;
-            is_waiting |= push(t);
-            const bool has_ended = t.under_way == 0 && (t.done.is_set() || !t.is_wanted.load(std::memory_order_relaxed));
-            if (has_ended) ended.push_back(std::move(*at));
-            at = has_ended ? running.erase(at) : std::next(at);
+            const std::size_t before = t.under_way;
+            has_backlog |= push(t, !served.empty());
+            if (t.under_way > before) {
+                served.splice(served.end(), running, at);
+            } else if (t.under_way == 0 && (t.done.is_set() || !t.is_wanted.load(std::memory_order_relaxed))) {
+                ended.push_back(std::move(*at));
+                running.erase(at);
+            }
         }
+        running.splice(running.end(), served);
         if (drain() || !ended.empty()) return true;
-        fid* const all[] = {&completions->fid};
-        if (fi_trywait(fabric.get(), const_cast<fid**>(all), 1) != FI_SUCCESS) return true;
+        if (completions_fd < 0) {
+            // Remote access to a region may need this side to make progress, and produces no completion.
+            sleep_us = !running.empty() ? 20 : exposed_regions != 0 ? 200 : 100'000;
+        } else {
+            fid* const all[] = {&completions->fid};
+            if (fi_trywait(fabric.get(), const_cast<fid**>(all), 1) != FI_SUCCESS) return true;
+            if (has_backlog) sleep_us = 1000;
+        }
     }
     pollfd wakes[] = {{bell.get(), POLLIN, 0}, {completions_fd, POLLIN, 0}};
-    ::poll(wakes, 2, is_waiting ? 1 : -1);
+    const timespec limit{0, sleep_us * 1000};
+    ::ppoll(wakes, 2, sleep_us != 0 ? &limit : nullptr, nullptr);
     eventfd_t n = 0;
     if (wakes[0].revents != 0) ::eventfd_read(bell.get(), &n);
     return true;
@@ -84,8 +99,11 @@ COVEY_INLINE bool port::state::look_at_orders() {
         }
         if (is_new) continue;
         for (const std::shared_ptr<transfer>& t : running) {
-            if (t->to == at->second) fail(*t, errc::peer_lost, "the other process is gone");
+            if (t->to != at->second) continue;
+            fail(*t, errc::peer_lost, "the other process is gone");
+            t->to = FI_ADDR_UNSPEC;  // the number will be reused
         }
+        in_flight_to.erase(at->second);
         fi_av_remove(addresses.get(), &at->second, 1, 0);
         at->second = FI_ADDR_UNSPEC;
     }
@@ -96,7 +114,8 @@ COVEY_INLINE void port::state::begin(transfer& t) {
     auto at = known.find(t.remote.address);
     if (at == known.end()) {
         fi_addr_t to = FI_ADDR_UNSPEC;
-        if (fi_av_insert(addresses.get(), t.remote.address.data(), 1, &to, 0, nullptr) != 1)
+        if (t.remote.address.size() != own_address.size() ||
+            fi_av_insert(addresses.get(), t.remote.address.data(), 1, &to, 0, nullptr) != 1)
             return fail(t, errc::bad_argument, "invalid fabric address");
         at = known.emplace(t.remote.address, to).first;
     }
@@ -110,9 +129,19 @@ COVEY_INLINE void port::state::begin(transfer& t) {
     }
 }
 
+/// FI_EAGAIN means a full queue or no connection, and a process that is gone causes it forever. Fails the transfer after 3 s of refusals
+/// that a full queue cannot explain.
+COVEY_INLINE void port::state::refused(transfer& t, transfer::clock::time_point now, bool is_behind_others) {
+    constexpr transfer::clock::duration limit = std::chrono::seconds(3), max_step = std::chrono::milliseconds(100);
+    const bool may_be_full = is_behind_others || in_flight_to[t.to] != 0 || (in_flight != 0 && in_flight >= info->tx_attr->size);
+    // A long step means that this thread did not run.
+    t.refused_for = may_be_full ? transfer::clock::duration{} : t.refused_for + std::min(now - t.since, max_step);
+    t.since = now;
+    if (t.refused_for > limit) fail(t, errc::link_lost, "no connection to the other process");
+}
+
 /// Gives libfabric as many pieces as it takes. True: there are more, which it does not take now.
-COVEY_INLINE bool port::state::push(transfer& t) {
-    constexpr std::chrono::seconds patience{3};
+COVEY_INLINE bool port::state::push(transfer& t, bool is_behind_others) {
     if (t.done.is_set() || !t.is_wanted.load(std::memory_order_relaxed)) return false;
     while (!t.idle.empty() && (t.begun < t.bytes || (t.bytes == 0 && t.begun == 0 && t.under_way == 0 && t.waiting.empty()))) {
         transfer::piece& p = *t.idle.back();
@@ -133,10 +162,13 @@ COVEY_INLINE bool port::state::push(transfer& t) {
         const ssize_t outcome = give(t, **at);
         if (outcome == 0) {
             ++t.under_way;
+            ++in_flight;
+            ++in_flight_to[t.to];
+            t.refused_for = {};
             t.since = now;
             at = t.waiting.erase(at);
-        } else if (outcome == -FI_EAGAIN || outcome == -FI_ENOTCONN) {  // so it answers a process that is gone for ever
-            if (now - t.since > patience) fail(t, errc::link_lost, "no connection to the other process");
+        } else if (outcome == -FI_EAGAIN || outcome == -FI_ENOTCONN) {
+            refused(t, now, is_behind_others);
             break;
         } else {
             fail(t, errc::link_lost, fi_strerror(static_cast<int>(-outcome)));
@@ -196,6 +228,8 @@ COVEY_INLINE void port::state::ended(transfer::piece& p, int why) {
     constexpr int failures_max = 2;
     transfer& t = *p.of;
     --t.under_way;
+    --in_flight;
+    if (t.to != FI_ADDR_UNSPEC) --in_flight_to[t.to];
     t.since = transfer::clock::now();
     const bool is_cut_off = why == FI_ECANCELED || why == FI_ENOTCONN;
     if (is_cut_off && ++p.failures <= failures_max && t.what != transfer::kind::write_with_immediate) {

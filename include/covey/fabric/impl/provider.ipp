@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
+#include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
 #include <covey/fabric/provider.hpp>
 
@@ -26,6 +27,8 @@ using info_list = std::unique_ptr<fi_info, info_deleter>;
 inline info_list find_infos(const std::string& name, const std::string& address, bool reaches_gpus = false) {
     // Without this libfabric 1.17 leaves reads from a process that is gone where they are; see fi_av_remove below.
     ::setenv("FI_AV_REMOVE_CLEANUP", "1", 0);
+    // Turns the registration cache off. That of verbs grants remote writes to every region, and keeps closed regions accessible.
+    if (!detail::needs_memory_monitor()) ::setenv("FI_MR_CACHE_MONITOR", "disabled", 0);
     const info_list hints(fi_allocinfo());
     if (hints == nullptr) throw std::bad_alloc();
     hints->caps = FI_MSG | FI_RMA;
@@ -41,7 +44,8 @@ inline info_list find_infos(const std::string& name, const std::string& address,
     fi_info* all = nullptr;
     const char* const node = address.empty() ? nullptr : address.c_str();
     const std::uint32_t version = reaches_gpus ? FI_VERSION(1, 20) : FI_VERSION(1, 17);  // which has dma-bufs
-    const int outcome = fi_getinfo(version, node, node != nullptr ? "0" : nullptr, node != nullptr ? FI_SOURCE : 0, hints.get(), &all);
+    // No service: cxi reads "0" as a fixed endpoint number, not as any free one.
+    const int outcome = fi_getinfo(version, node, nullptr, node != nullptr ? FI_SOURCE : 0, hints.get(), &all);
     if (outcome != 0 && outcome != -FI_ENODATA)
         throw error(errc::unreachable, detail::concat({"libfabric cannot list its providers: ", fi_strerror(-outcome)}));
     return info_list(all);
@@ -52,12 +56,13 @@ struct known_provider {
     std::string_view name;
     std::string_view refused;
 };
-inline constexpr std::array<known_provider, 13> known_providers{{
+inline constexpr std::array<known_provider, 14> known_providers{{
     {"cxi", ""},
     {"efa", ""},
     {"verbs;ofi_rxm", ""},
     {"opx", ""},
     {"tcp;ofi_rxm", ""},
+    {"efa-direct", "requires the owner of the memory to know each reader's address"},
     {"net", "spins while idle (before libfabric 1.18.1)"},
     {"net;ofi_rxm", "spins while idle (before libfabric 1.18.1)"},
     {"sockets", "takes milliseconds for an operation"},
@@ -89,6 +94,8 @@ inline std::string address_of(const fi_info& info) {
 
 inline provider describe(const fi_info& info) {
     provider p{.name = info.fabric_attr->prov_name, .device = info.domain_attr->name, .address = address_of(info), .refused = {}};
+    // efa has a second fabric under the same provider name.
+    if (const char* const kind = info.fabric_attr->name; kind != nullptr && std::string_view(kind) == "efa-direct") p.name = kind;
     const std::size_t rank = rank_of(p.name);
     p.refused = rank < known_providers.size() ? known_providers[rank].refused : "is not known to covey";
     return p;
