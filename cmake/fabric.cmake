@@ -26,6 +26,8 @@ add_library(covey::fabric ALIAS covey_fabric)
 set_target_properties(covey_fabric PROPERTIES POSITION_INDEPENDENT_CODE ON EXCLUDE_FROM_ALL ON)
 target_include_directories(covey_fabric SYSTEM PUBLIC ${COVEY_FABRIC_INCLUDE_DIR})
 target_link_libraries(covey_fabric PUBLIC covey::covey ${COVEY_FABRIC_LIBRARY})
+# Linking is enough for objects to use RDMA: this keeps the code that registers the transport.
+target_link_options(covey_fabric INTERFACE LINKER:--undefined=covey_fabric_linked)
 if(COMMAND covey_own_target)
   covey_own_target(covey_fabric)
 endif()

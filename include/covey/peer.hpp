@@ -12,6 +12,7 @@
 #include <covey/mesh/member.hpp>
 #include <covey/mesh/rejections.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/object/rdma_statistics.hpp>
 #include <covey/peer_config.hpp>
 #include <covey/place/statistics.hpp>
 #include <covey/task/stream.hpp>
@@ -112,6 +113,10 @@ public:
     covey::placement_statistics placement_statistics() const;
     /// The same of another peer of the mesh. Throws as `remote` does.
     task<covey::placement_statistics> placement_statistics_of(peer_id id);
+    /// Returns how many objects this peer fetched over RDMA, and why other transfers did not use it.
+    covey::rdma_statistics rdma_statistics() const;
+    /// The same for another peer of the mesh. Throws as `remote` does.
+    task<covey::rdma_statistics> rdma_statistics_of(peer_id id);
     /// The spans kept here (see peer_config::spans_max), of calls that have ended. For chrome_trace.hpp.
     span_list spans() const;
     /// The same of another peer of the mesh. Throws as `remote` does.

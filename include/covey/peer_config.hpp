@@ -82,6 +82,10 @@ struct peer_config {
     bool log_refusal = true;
     /// What `args()` gives.
     std::vector<std::string> args{};
+    /// Lets a peer with a key or certificate transfer objects over RDMA, which is not encrypted (COVEY_ALLOW_UNENCRYPTED_RDMA).
+    bool allow_unencrypted_rdma = false;
+    /// The RDMA card, as `peerd fabric` lists it (COVEY_RDMA_DEVICE). Empty: the first that opens; "none": no RDMA.
+    std::string rdma_device{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

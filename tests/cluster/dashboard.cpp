@@ -1,5 +1,6 @@
 // `peerd dashboard`: what the page and Prometheus are told of a mesh, also when peers die.
 #include <cluster/agent.hpp>
+#include <support/skip.hpp>
 
 #include <catch2/catch.hpp>
 
@@ -28,8 +29,6 @@
 #if __has_include(<nlohmann/json.hpp>)
 #include <nlohmann/json.hpp>
 #define COVEY_TEST_JSON 1
-#else
-#include <support/skip.hpp>
 #endif
 
 namespace covey_test_cluster_dashboard {  // so that test files can be compiled together
@@ -158,6 +157,14 @@ TEST_CASE("peerd dashboard: what Prometheus reads is well formed and counts memb
     CHECK(threads == 6);
     CHECK(count >= 20);
     CHECK(buckets == count);
+}
+
+TEST_CASE("peerd dashboard: RDMA fallbacks are counted by reason") {
+    if (::access(program("fabric_linked").c_str(), X_OK) != 0) return skip("libfabric is not installed");
+    process linked({program("fabric_linked")});
+    const dashboard d(linked.expect("ready ", 30s));
+    CHECK(until(20s, [&] { return has(d.get("/metrics"), ",reason=\"open_failed\"} 2\n"); }));
+    CHECK(metrics(d.get("/metrics")).types.at("covey_rdma_fallbacks_total") == "counter");
 }
 
 #ifdef COVEY_TEST_JSON

@@ -10,3 +10,13 @@ add_executable(fabric_sharer programs/sharer.cpp)
 target_link_libraries(fabric_sharer PRIVATE covey::fabric)
 covey_test_code(fabric_sharer)
 add_dependencies(test_fabric fabric_sharer)
+
+# See fake_cards.cpp. libfabric's macros stay out of the other files.
+target_link_options(test_fabric PRIVATE LINKER:--wrap=fi_getinfo,--wrap=fi_fabric,--wrap=glob)
+set_source_files_properties(fake_cards.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+
+add_executable(fabric_linked ../consume/project/fabric.cpp)
+target_link_libraries(fabric_linked PRIVATE covey::fabric)
+covey_test_code(fabric_linked)
+add_dependencies(test_fabric fabric_linked)
+add_dependencies(test_cluster fabric_linked)

@@ -70,6 +70,13 @@ TEST_CASE("objects come over a carrier, and in parts where that fails", "[object
         CHECK(peers[0].run(sum_of(made)) == 1'000'000L * 1'000'001 / 2);
         CHECK(by->reads == (what == porter::fault::cannot_share ? 0 : 1));
     }
+    const rdma_statistics counted = peers[1].run(peers[1].rdma_statistics_of(peers.id(0)));
+    CHECK(counted.reads == 1);
+    CHECK(counted.bytes >= 4'000'000);
+    CHECK(counted.fallback_count("share_failed") == 1);
+    CHECK(counted.fallback_count("read_failed") == 2);
+    REQUIRE(counted.fallbacks.size() == 2);
+    CHECK_THAT(counted.fallbacks[0].message, Catch::Contains("as it was told"));
 }
 
 TEST_CASE("what was read counts only if it was kept all the time", "[object][carrier]") {

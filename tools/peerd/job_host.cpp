@@ -28,7 +28,8 @@ constexpr std::uint32_t peers_max = 1024;
 
 /// Of this process, about itself: a program that it starts is no part of its mesh. What says how the machine is stays.
 std::vector<std::string> without_own_variables() {
-    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_THREADS"};
+    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
+                                                      "COVEY_THREADS"};
     std::vector<std::string> changes;
     for (char** entry = environ; *entry != nullptr; ++entry) {
         const std::string_view text = *entry;

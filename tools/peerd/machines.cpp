@@ -32,7 +32,8 @@ using namespace std::chrono_literals;
 constexpr std::size_t piece_bytes = std::size_t{64} << 10;
 
 /// What the program of a peer has to be told by its launcher here, and would otherwise be as it is on the other machine.
-constexpr const char* variables_of_a_job[] = {"COVEY_LOG", "COVEY_PROFILE", "COVEY_MEMBERSHIP", "COVEY_BUSY_POLL"};
+constexpr const char* variables_of_a_job[] = {"COVEY_ALLOW_UNENCRYPTED_RDMA", "COVEY_LOG", "COVEY_PROFILE", "COVEY_MEMBERSHIP",
+                                              "COVEY_BUSY_POLL"};
 
 /// "10.0.0.1:7400" without the port; "[::1]" keeps its brackets.
 std::string host_of(const covey::endpoint& e) {

@@ -196,6 +196,7 @@ int run_up(const up_options& options) {
     set_trust(config, options.mesh);
     config.name = options.name;
     config.role = covey::member_role::serve;
+    config.rdma_device = "none";  // a daemon holds no objects
     for (const std::string& label : options.labels) config.add_label(label);
     for (const std::string& resource : options.resources) config.add_resource(resource);
     config.gpus = static_cast<std::uint16_t>(options.gpus);

@@ -160,6 +160,16 @@ std::string picture::metrics() const {
                 [](const one_member& m) { return std::uint64_t{m.what.memory_mib()} << 20; });
     each_number("covey_actors", "Named actors on a member.", [](const one_member& m) { return m.actors.size(); });
 
+    out.begin("covey_rdma_reads_total", "counter", "Objects that a member fetched over RDMA.");
+    for (const auto& [id, m] : m_members) out.add({{"peer", to_string(id)}}, m.rdma.reads);
+    out.begin("covey_rdma_read_bytes_total", "counter", "Bytes that a member fetched over RDMA.");
+    for (const auto& [id, m] : m_members) out.add({{"peer", to_string(id)}}, m.rdma.bytes);
+    out.begin("covey_rdma_fallbacks_total", "counter", "Large objects that a member fetched without RDMA, by reason.");
+    for (const auto& [id, m] : m_members) {
+        for (const covey::rdma_fallback& each : m.rdma.fallbacks)
+            out.add({{"peer", to_string(id)}, {"reason", clean(each.reason)}}, each.count);
+    }
+
     struct wait {
         std::uint64_t calls = 0;
         std::int64_t longest_ns = 0;

@@ -193,6 +193,7 @@ void picture::hear(const member_news& news) {
     }
     m.waiting = news.waiting;
     m.actors = news.actors;
+    if (news.rdma) m.rdma = *news.rdma;
     m.is_heard = true;
     m_has_news = true;
 }

@@ -5,6 +5,7 @@
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/object/rdma_statistics.hpp>
 
 #include <nlohmann/json_fwd.hpp>
 
@@ -32,7 +33,8 @@ struct member_news {
     covey::call_statistics calls;
     std::vector<covey::waiting_calls> waiting;
     std::vector<covey::name_info> actors;
-    bool has_actors = true;  ///< its program may have some
+    bool has_actors = true;                        ///< its program may have some
+    std::optional<covey::rdma_statistics> rdma{};  ///< empty: its build has none
 };
 
 /// Counts of calls only grow: what a member has counted stays in the sums when it goes. Every list has a bound, and what is beyond is left out.
@@ -90,6 +92,7 @@ private:
         std::array<std::uint64_t, covey::call_counts::exception> refused{};
         std::vector<covey::waiting_calls> waiting;
         std::vector<covey::name_info> actors;
+        covey::rdma_statistics rdma;
     };
     struct one_function {
         covey::call_counts made, served;

@@ -9,6 +9,7 @@ namespace covey::fabric {
 
 /// From now on large objects come over this port from other processes that have called this as well, with the same provider; from others as before.
 /// Called once, before there are objects. Null: no longer.
+/// A program that links covey::fabric needs this only to choose the port itself, which also allows unencrypted transfers.
 void carry_objects(std::shared_ptr<const port> over);
 
 }  // namespace covey::fabric

@@ -143,6 +143,12 @@ COVEY_INLINE task<placement_statistics> peer::placement_statistics_of(peer_id id
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<&place::placement::tell_statistics>());
 }
 
+COVEY_INLINE rdma_statistics peer::rdma_statistics() const { return detail::rdma_service::of(*m_state->calls).statistics(); }
+
+COVEY_INLINE task<rdma_statistics> peer::rdma_statistics_of(peer_id id) {
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_rdma_statistics>());
+}
+
 COVEY_INLINE span_list peer::spans() const { return m_state->calls->spans(); }
 
 COVEY_INLINE task<span_list> peer::spans_of(peer_id id) {

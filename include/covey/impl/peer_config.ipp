@@ -78,6 +78,9 @@ COVEY_INLINE peer_config peer_config::from_environment() {
     if (const char* text = std::getenv("COVEY_GPU_PROCESSES")) c.gpu_processes = detail::parse_switch(text, "GPU processes");
     const char* const memory = std::getenv("COVEY_MEMORY_MIB");
     c.memory_mib = memory != nullptr ? detail::parse_memory(memory) : machine_memory_mib();
+    if (const char* text = std::getenv("COVEY_ALLOW_UNENCRYPTED_RDMA"))
+        c.allow_unencrypted_rdma = detail::parse_switch(text, "unencrypted RDMA");
+    if (const char* text = std::getenv("COVEY_RDMA_DEVICE")) c.rdma_device = text;
     if (const char* text = std::getenv("COVEY_PROFILE")) c.profile = text;
     if (const char* text = std::getenv("COVEY_MEMBERSHIP")) c.settings = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_TRACE")) c.trace_file = text;

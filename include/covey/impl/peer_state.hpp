@@ -16,6 +16,7 @@
 #include <covey/net/asio_environment.hpp>
 #include <covey/net/key.hpp>
 #include <covey/net/link_table.hpp>
+#include <covey/object/detail/rdma_service.hpp>
 #include <covey/peer.hpp>
 #include <covey/place/placement.hpp>
 #include <covey/sched/pool.hpp>
@@ -107,6 +108,10 @@ struct peer::state final : net::link_events {
         check_description(info);
         const mesh::config numbers = config.membership_numbers(wanted);
 
+        detail::rdma_setup rdma;
+        if (config.role != member_role::observer && dynamic_cast<asio_environment*>(&env) != nullptr)  // a simulated peer has no card
+            rdma = detail::open_rdma(env, config.rdma_device, config.allow_unencrypted_rdma || (ring.empty() && !certificate));
+
         // One port for both: with port 0, TCP picks one that UDP may not get.
         for (int tries = 8;; --tries) {
             links.emplace(env, config.links, hello, link_key, *this, config.link_limits);
@@ -146,6 +151,7 @@ struct peer::state final : net::link_events {
         if (config.spans_max == 0 && !config.trace_file.empty()) config.spans_max = peer_config::spans_ordinary;
         if (config.spans_max != 0) calls->keep_spans(config.name, config.spans_max);
         work = &calls->part<place::placement>();
+        detail::rdma_service::of(*calls).setup = std::move(rdma);
         calls->records().resources.set_total(detail::quantities::of(info));
     }
 

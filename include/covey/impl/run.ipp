@@ -109,6 +109,8 @@ inline constexpr const char* flags_help =
     "  --covey-resource NAME=N   custom resource and its count; may be repeated\n"
     "  --covey-gpus N            GPUs to offer\n"
     "  --covey-gpu-processes     one process per GPU, restarted when its GPU fails\n"
+    "  --covey-allow-unencrypted-rdma\n"
+    "                            use RDMA for large objects although the cluster has a key\n"
     "  --covey-memory-mib N      memory to offer\n"
     "  --covey-profile NAME      membership timing: local, lan or wan (default: local on loopback, else lan)\n"
     "  --covey-membership S=V    one setting, e.g. probe_interval=200ms; may be repeated (see peerd settings)\n"
@@ -135,6 +137,10 @@ inline peer_config parse_program_arguments(int argc, char** argv) {
         }
         if (flag == "--covey-busy-poll") {
             config.busy_poll = true;
+            continue;
+        }
+        if (flag == "--covey-allow-unencrypted-rdma") {
+            config.allow_unencrypted_rdma = true;
             continue;
         }
         if (flag == "--covey-gpu-processes") {

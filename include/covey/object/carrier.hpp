@@ -39,7 +39,7 @@ public:
 
     /// That of this process; null: none.
     static std::shared_ptr<carrier> of_process();
-    /// From now on objects of this process come by it; null: by calls alone.
+    /// From now on objects of this process come by it; null: by each peer's default transport.
     static void set(std::shared_ptr<carrier> all);
 };
 

@@ -7,7 +7,7 @@ if(CONSUME STREQUAL "fetch_content")
   FetchContent_Declare(covey GIT_REPOSITORY ${COVEY_URL} GIT_TAG main)
   FetchContent_MakeAvailable(covey)
 else()
-  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu)
+  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric)
 endif()
 
 add_executable(app app/main.cpp app/square.cpp app/print.cpp)
@@ -20,6 +20,11 @@ add_executable(header_only main.cpp)
 target_link_libraries(header_only PRIVATE covey::header_only)
 add_executable(compiled main.cpp)
 target_link_libraries(compiled PRIVATE covey::compiled)
+
+if(TARGET covey::fabric)
+  add_executable(fabric fabric.cpp)
+  target_link_libraries(fabric PRIVATE covey::fabric)
+endif()
 
 # Where there is CUDA.
 if(TARGET covey::gpu)

@@ -4,6 +4,7 @@
 #include <covey/gpu/detail/driver.hpp>
 #include <covey/gpu/direct.hpp>
 #include <covey/gpu/stream.hpp>
+#include <covey/object/detail/rdma_service.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/timeout.hpp>
 
@@ -69,7 +70,13 @@ inline task<void> try_direct(carrier& by) {
 
 COVEY_INLINE task<std::string> why_not_direct(std::shared_ptr<carrier> by) {
     detail::direct_trial& last = detail::direct_trial::of_process();
-    if (by == nullptr) co_return "no RDMA transport is set: see fabric::carry_objects";
+    const task_context& here = co_await get_context();
+    if (by == nullptr && here.peer != nullptr) {
+        const covey::detail::rdma_setup& setup = service_host::of(here).get<covey::detail::rdma_service>()->setup;
+        if (!setup.reason.empty()) co_return setup.message;
+        by = setup.transport;
+    }
+    if (by == nullptr) co_return "no RDMA transport is set: link covey::fabric, or see fabric::carry_objects";
     const async_mutex::guard turn = co_await last.turn.lock();
     if (last.of.lock() == by) co_return last.why;
     std::string why;

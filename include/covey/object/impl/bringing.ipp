@@ -7,6 +7,8 @@
 #include <covey/object/detail/landing.hpp>
 #include <covey/object/detail/neighbour.hpp>
 #include <covey/object/detail/objects.hpp>
+#include <covey/object/detail/rdma_service.hpp>
+#include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
@@ -33,18 +35,30 @@ struct object_answer {
     memory_place place;
     std::uint64_t loan = 0;  ///< with `carried`, where `bytes` say what that needs
     peer_id source;
-    std::string why;  ///< it is lost
+    std::string why;  ///< it is lost, or comes in parts although both sides have the carrier
 };
 
+/// Returns the carrier that the program set, or else the peer's default; null if there is neither.
+inline std::shared_ptr<carrier> carrier_of(call_service& calls) {
+    const std::shared_ptr<carrier> chosen = carrier::of_process();
+    return chosen != nullptr ? chosen : rdma_service::of(calls).setup.transport;
+}
+
 /// Where that is possible, the answer becomes `carried`.
-inline void lend(objects& from, const std::shared_ptr<const content>& what, carrier& by, object_answer& a) {
+inline task<void> lend(objects& from, const std::shared_ptr<const content>& what, carrier& by, object_answer& a) {
     try {
-        carrier::shared shared = by.share({what->memory.data, what->memory.bytes});
+        auto pin = [&] { return by.share({what->memory.data, what->memory.bytes}); };
+        carrier::shared shared;
+        if (what->memory.bytes < rdma_slow_registration_bytes) {
+            shared = pin();
+        } else {
+            shared = co_await blocking(pin);
+        }
         a.loan = from.lend(what, what->memory.bytes, std::move(shared.keeper));
         a.bytes = std::move(shared.where);
         a.is = object_answer::how::carried;
-    } catch (const error&) {
-        // So it comes in parts.
+    } catch (const error& e) {
+        a.why = e.what();
     }
 }
 /// The same of one that only devices have.
@@ -58,8 +72,8 @@ inline task<void> lend_distant(objects& from, const object_state& what, const st
             a.bytes = std::move(shared.where);
             a.is = object_answer::how::carried;
             co_return;
-        } catch (const error&) {
-            // As above, if no other device lends it.
+        } catch (const error& e) {
+            a.why = e.what();  // another device may lend it
         }
     }
 }
@@ -97,11 +111,12 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
     } else if ((a.source = object->source_for(ctx.caller(), calls.self(), q.failed))) {
         a.is = object_answer::how::parts;
         // Those who are to read from others get it from them.
-        const std::shared_ptr<carrier> by = a.source == calls.self() && !q.carrier.empty() ? carrier::of_process() : nullptr;
+        const std::shared_ptr<carrier> by = a.source == calls.self() && !q.carrier.empty() ? carrier_of(calls) : nullptr;
         if (by != nullptr && by->name() == q.carrier) {
             if (here != nullptr) {
-                lend(*all, here, *by, a);
+                co_await lend(*all, here, *by, a);
             } else {
+                a.why = "the object is not in its holder's memory";
                 co_await lend_distant(*all, *object, by, a);
             }
         }
@@ -137,7 +152,7 @@ public:
 
     /// Null: all of it is elsewhere.
     task<std::shared_ptr<const content>> run() {
-        const std::shared_ptr<carrier> by = carrier::of_process();
+        const std::shared_ptr<carrier> by = carrier_of(m_calls);
         object_question q{.id = m_what.id(), .may_map = m_may_map, .stays_distant = m_elsewhere != nullptr, .failed = {}, .carrier = {}};
         // A carrier would fill the host's memory with all of it.
         if (by != nullptr && m_elsewhere == nullptr && m_what.bytes() >= by->least_bytes()) q.carrier = by->name();
@@ -154,6 +169,7 @@ public:
                 q.may_map = false;
                 continue;
             }
+            if (!std::exchange(m_is_counted, true) && a.is == object_answer::how::parts) count_fallback(by.get(), a);
             try {
                 if (a.is == object_answer::how::carried) {
                     q.carrier.clear();  // once
@@ -256,6 +272,24 @@ private:
         throw m_what.lost(why);
     }
 
+    /// Records why the first answer was `parts`, if the object is large enough for RDMA.
+    void count_fallback(const carrier* by, const object_answer& a) const {
+        if (m_what.bytes() < (by != nullptr ? by->least_bytes() : rdma_min_bytes)) return;
+        rdma_service& rdma = rdma_service::of(m_calls);
+        if (by == nullptr) {
+            if (!rdma.setup.reason.empty()) rdma.count_fallback(rdma.setup.reason, rdma.setup.message);
+        } else if (m_elsewhere != nullptr) {
+            rdma.count_fallback("to_gpu", "objects read into a GPU are pipelined through the host", log_level::info);
+        } else if (a.source != m_keeper) {
+            rdma.count_fallback("relayed", "another reader forwards the object", log_level::info);
+        } else if (a.why.empty()) {
+            rdma.count_fallback("holder_without_rdma",
+                                concat({"peer ", to_string(m_keeper), " does not use ", by->name(), "; check its card and flags"}));
+        } else {
+            rdma.count_fallback("share_failed", concat({"peer ", to_string(m_keeper), ": ", a.why}));
+        }
+    }
+
     /// Throws when that peer has gone, which nobody tells a carrier.
     static task<void> wait_for_loss(const call_service& calls, peer_id of) {
         for (;;) {
@@ -270,13 +304,18 @@ private:
             if (i != 0) co_await schedule();  // others run in between
             memory.back(std::min(i + memory.step, memory.bytes));
         }
+        rdma_service& rdma = rdma_service::of(m_calls);
         bool is_read = true;
         try {
             co_await when_any(by.read(a.bytes, {memory.data, memory.bytes}, memory.keeper), wait_for_loss(m_calls, m_keeper));
-        } catch (const error&) {
+        } catch (const error& e) {
+            rdma.count_fallback("read_failed", e.what());
             is_read = false;
         }
-        co_return co_await remote(on(m_keeper), control_fn<end_loan>(), a.loan) && is_read;
+        const bool was_kept = co_await remote(on(m_keeper), control_fn<end_loan>(), a.loan);
+        if (is_read && was_kept) rdma.count_read(memory.bytes);
+        if (is_read && !was_kept) rdma.count_fallback("expired", "the holder released the memory before the read had finished");
+        co_return is_read&& was_kept;
     }
 
     task<void> bring_parts(peer_id source, part_taker& to) {
@@ -307,6 +346,7 @@ private:
     const bool m_may_map;
     part_taker* const m_elsewhere;
     peer_id m_keeper;
+    bool m_is_counted = false;  // in the RDMA statistics
     std::shared_ptr<arrival> m_arrival;
 };
 

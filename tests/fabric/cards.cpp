@@ -1,0 +1,166 @@
+// Ports and objects on providers that behave as RDMA hardware does.
+#include "fake_cards.hpp"
+
+#include <covey/fabric/port.hpp>
+#include <covey/object/object.hpp>
+#include <covey/sched/default_pool.hpp>
+#include <covey/task/timeout.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <call/support.hpp>
+#include <cluster/process.hpp>
+
+#include <sys/stat.h>
+
+#include <future>
+
+namespace covey_test_fabric_cards {
+
+using namespace covey;
+using namespace std::chrono_literals;
+using Catch::Contains;
+using fabric::access;
+using fabric::port;
+using memory = std::vector<std::byte>;
+
+constexpr std::size_t mib = std::size_t{1} << 20;
+const fake_cards::card verbs{"verbs;ofi_rxm", "mlx5_0"};
+
+void finish(task<void> transfer) { sync_wait(timeout(std::move(transfer), covey_test::limit(30s))); }
+
+TEST_CASE("ports poll a provider that has no wait descriptor", "[fabric]") {
+    const std::string provider = GENERATE("efa", "opx");
+    const fake_cards::host host({{"efa", "direct", "efa-direct"}, {provider, "card"}});
+    const port a, b;
+    CHECK_THAT(a.description(), Contains(provider + " on card"));
+    memory there(3 * mib, std::byte{7}), here(3 * mib);
+    const auto shared = a.share(there, access::write), mine = b.share(here, access::none);
+    finish(b.read(shared->where(), mine));
+    CHECK((here == there));
+    finish(b.write_with_immediate(mine, shared->where().part(0, 8), 42));
+    CHECK(sync_wait(timeout(a.next_immediate(), 30s)) == 42);
+}
+
+TEST_CASE("a port takes the named card, or the best one that opens", "[fabric]") {
+    const fake_cards::host host({verbs, {"verbs;ofi_rxm", "mlx5_1"}, {"cxi", "cxi0", "fabric", true}});
+    const port best;
+    CHECK_THAT(best.description(), Contains("mlx5_0"));
+    CHECK_THAT(best.open_errors(), Contains("cxi0"));
+    const auto on = [](const char* device) { return port({.provider = {}, .address = {}, .device = device}).description(); };
+    CHECK_THAT(on("mlx5_1"), Contains("mlx5_1"));
+    CHECK_THROWS_WITH(on("cxi0"), Contains("No such device"));
+    CHECK_THROWS_WITH(on("mlx5_9"), Contains("on mlx5_9"));
+}
+
+TEST_CASE("two ports share a cxi card, which refuses immediates by name", "[fabric]") {
+    const fake_cards::host host({fake_cards::card{"cxi", "cxi0"}});
+    const port a({.provider = "cxi", .address = "cxi0"}), b({.provider = "cxi", .address = "cxi0"});
+    memory bytes(8);
+    const auto shared = a.share(bytes, access::write), mine = b.share(bytes, access::none);
+    CHECK_THROWS_WITH(finish(b.write_with_immediate(mine, shared->where(), 1)), Contains("cxi has no write_with_immediate"));
+}
+
+TEST_CASE("a card shares read-only memory and enforces access rights", "[fabric]") {
+    fake_cards::host host({verbs});
+    memory there(100, std::byte{7}), here(100);
+    const port a, b;
+    host.read_only = there.data();
+    const auto shared = a.share(there, access::read), mine = b.share(here, access::none);
+    finish(b.read(shared->where(), mine));
+    CHECK((here == there));
+    CHECK_THROWS_WITH(finish(a.read(mine->where(), shared)), Contains("read-only region"));
+    CHECK_THROWS_AS(finish(b.write(mine, shared->where())), error);
+}
+
+TEST_CASE("transfers take turns in a full queue and do not time out there", "[fabric]") {
+    fake_cards::host host({fake_cards::card{"efa", "card"}});
+    memory there(32 * mib), large(32 * mib), small(8);
+    const port a, b;
+    const auto shared = a.share(there, access::read), to_large = b.share(large, access::none), to_small = b.share(small, access::none);
+    finish(b.read(shared->where().part(0, 8), to_small));  // connects
+    host.queue_size = 1;
+    host.is_stalled = true;
+    auto first = std::async(std::launch::async, [&] { finish(b.read(shared->where(), to_large)); });
+    while (host.in_flight == 0 && first.wait_for(1ms) == std::future_status::timeout) {}
+    auto second = std::async(std::launch::async, [&] { finish(b.read(shared->where().part(0, 8), to_small)); });
+    CHECK(second.wait_for(3300ms) == std::future_status::timeout);
+    host.is_stalled = false;
+    CHECK_NOTHROW(first.get());
+    CHECK_NOTHROW(second.get());
+    CHECK(host.last_read_bytes == mib);  // the small read did not wait for all of the large one
+}
+
+task<object<memory>> make(std::size_t bytes) { co_return co_await put(memory(bytes, std::byte{7})); }
+task<bool> fetch(peer_id from, std::size_t bytes) {
+    const object<memory> made = co_await remote(on(from), fn<make>, bytes);
+    const auto view = co_await made.get();
+    co_return view->size() == bytes && (*view)[0] == std::byte{7} && (*view)[bytes - 1] == std::byte{7};
+}
+
+/// Fetches one object that is too small for RDMA and two large ones.
+rdma_statistics transfer(peer_config config, const std::string& holder_device = {}) {
+    config.threads = 1;
+    peer reader(config);
+    config.join = {to_string(reader.address())};
+    config.rdma_device = holder_device;
+    peer holder(config);
+    reader.run(reader.wait_for_members(2, 30s));
+    for (const std::size_t bytes : {mib / 2, 2 * mib, 16 * mib}) CHECK(reader.run(fetch(holder.id(), bytes)));
+    return reader.rdma_statistics();
+}
+
+void check_fallback(const rdma_statistics& counted, const char* reason, const char* message) {
+    CHECK(counted.reads == 0);
+    CHECK(counted.fallback_count(reason) == 2);
+    REQUIRE(counted.fallbacks.size() == 1);
+    CHECK_THAT(counted.fallbacks[0].message, Contains(message));
+}
+
+TEST_CASE("large objects use a card by default, and with a key only if that is allowed", "[fabric][object]") {
+    const fake_cards::host host({verbs});
+    const rdma_statistics plain = transfer({});
+    CHECK(plain.reads == 2);
+    CHECK(plain.fallbacks.empty());
+
+    const covey_test::temporary_directory folder;
+    peer_config keyed{.key_file = folder.write("key", "8d1f3a5c7e9b0d2f4a6c8e0b1d3f5a7c9e2b4d6f8a0c1e3b5d7f9a2c4e6b8d0f")};
+    REQUIRE(::chmod(keyed.key_file.c_str(), 0600) == 0);
+    check_fallback(transfer(keyed), "not_allowed", "--covey-allow-unencrypted-rdma");
+    keyed.allow_unencrypted_rdma = true;
+    CHECK(transfer(keyed).reads == 2);
+}
+
+TEST_CASE("objects arrive without RDMA, and the statistics say why", "[fabric][object]") {
+    SECTION("no card") {
+        const fake_cards::host host(std::vector<fake_cards::card>{});
+        check_fallback(transfer({}), "no_hardware", "no RDMA card");
+    }
+    SECTION("a broken card is not replaced by libfabric's TCP") {
+        const fake_cards::host host({{"efa", "card", "fabric", true}, {"tcp;ofi_rxm", "lo"}});
+        check_fallback(transfer({}), "open_failed", "efa on card");
+    }
+    SECTION("turned off at the holder") {
+        const fake_cards::host host({verbs});
+        check_fallback(transfer({}, "none"), "holder_without_rdma", "verbs");
+    }
+    SECTION("a low limit of locked memory") {
+        fake_cards::host host({verbs});
+        host.max_registration = mib;
+        check_fallback(transfer({}), "share_failed", "locked memory");
+    }
+    SECTION("no connection between the cards") {
+        fake_cards::host host({verbs});
+        host.queue_size = 0;
+        check_fallback(transfer({}), "read_failed", "no connection");
+    }
+}
+
+TEST_CASE("linking is enough to look for a card, and a fallback is logged once", "[fabric][object]") {
+    covey_test::process linked({covey_test::program("fabric_linked")});
+    linked.close_input();
+    CHECK(linked.wait() == 0);
+    CHECK_THAT(linked.err(), Contains("not using RDMA (open_failed"));
+    CHECK(linked.err().find("not using RDMA") == linked.err().rfind("not using RDMA"));
+}
+
+}  // namespace covey_test_fabric_cards
