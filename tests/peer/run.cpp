@@ -128,6 +128,7 @@ TEST_CASE("flags that cannot be meant end with 2 and a line", "[peer][run]") {
     CHECK_THAT(refused({"args", "--covey-key-file", "/no/such/key"}), Catch::Contains("/no/such/key"));
     CHECK_THAT(refused({"args", "--covey-label", "zone"}), Catch::Contains("\"zone\" is not a valid label"));
     CHECK_THAT(refused({"args", "--covey-resource", "seats=x"}), Catch::Contains("\"x\" is not a valid number of seats"));
+    CHECK_THAT(refused({"args", "--covey-allow-unencrypted-rdma=never"}), Catch::Contains("\"never\" is not a valid setting"));
     CHECK_THAT(refused({"args", "--covey-gpus", "-1"}), Catch::Contains("0 to 65535"));
     CHECK_THAT(refused({"args", "--covey-profile", "moon"}), Catch::Contains("local, lan or wan"));
     CHECK_THAT(refused({"args", "--covey-membership", "gossip_fanout=0"}), Catch::Contains("gossip_fanout=0: allowed is 1 to 64"));

@@ -140,7 +140,7 @@ inline peer_config parse_program_arguments(int argc, char** argv) {
             continue;
         }
         if (flag == "--covey-allow-unencrypted-rdma") {
-            config.allow_unencrypted_rdma = true;
+            config.allow_unencrypted_rdma = equals == std::string_view::npos || parse_switch(argument.substr(equals + 1), "RDMA");
             continue;
         }
         if (flag == "--covey-gpu-processes") {
