@@ -86,6 +86,8 @@ struct peer_config {
     bool allow_unencrypted_rdma = false;
     /// The RDMA card, as `peerd fabric` lists it (COVEY_RDMA_DEVICE). Empty: the first that opens; "none": no RDMA.
     std::string rdma_device{};
+    /// Set by `peerd` through COVEY_PAUSE_FILE: where this peer learns that the job's main process is stopped. Its timeouts then wait.
+    std::string pause_file{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

@@ -157,6 +157,7 @@
 #include <covey/sched/impl/pool_idle.ipp>
 #include <covey/sched/impl/pool_memory.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
+#include <covey/sched/impl/pool_timers.ipp>
 #include <covey/sim/impl/chaos.ipp>
 #include <covey/sim/impl/event_queue.ipp>
 #include <covey/sim/impl/fault.ipp>

@@ -27,6 +27,8 @@ public:
     /// The command that runs another one on this host.
     const std::vector<std::string>& on(std::size_t host) const { return m_hosts[host].enter; }
     static std::string address(std::size_t host) { return "10.77.0." + std::to_string(host + 1); }
+    /// A process in this host's namespace.
+    pid_t pid_on(std::size_t host) const { return m_hosts[host].keeper.pid(); }
 
     /// Frames pass within each of these sides only. Every host must be in one.
     void cut(const std::vector<std::vector<std::size_t>>& sides);

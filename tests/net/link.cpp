@@ -482,6 +482,23 @@ TEST_CASE("silence is noticed, an idle link is not", "[net][link]") {
     p.env.pause(1, false);
 }
 
+TEST_CASE("announced silence does not close a link", "[net][link]") {
+    pair_of_links p;
+    p.come_up();
+    p.a->expect_silence(true);
+    p.b->expect_silence(true);
+    p.env.pause(1, true);
+    p.env.run_for(600s);
+    CHECK(p.a->is_up());
+    CHECK(p.a->statistics().frames_out > 5);
+    p.a->expect_silence(false);
+    p.env.run_for(19s);
+    CHECK(p.a->is_up());
+    p.env.run_for(2s);
+    CHECK(p.a_events->why == errc::link_lost);
+    p.env.pause(1, false);
+}
+
 TEST_CASE("a quiet link for the membership is asked seldom, and found out all the same", "[net][link]") {
     pair_of_links p;
     p.a_setup.self.for_membership = true;

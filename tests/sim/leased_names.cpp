@@ -99,7 +99,7 @@ public:
             m_sim.kill(host(victim));
             static_cast<void>(m_lives[victim].release());  // its coroutine is lost with its machine
         } else if (kind == 1) {
-            m_sim.pause(host(victim), std::chrono::milliseconds(m_random.below(12'000)));
+            m_sim.suspend(host(victim), std::chrono::milliseconds(m_random.below(12'000)));
         } else {
             std::vector<sim::host_index> sides[2];
             for (std::size_t i = 0; i < peer_count; ++i) sides[m_random.below(2)].push_back(index(i));

@@ -130,10 +130,10 @@ public:
             what.is_dead[victim] = true;
             static_cast<void>(m_lives[victim].release());  // its coroutine is lost with its machine
         } else if (kind == 1) {
-            m_sim.pause(host(victim), up_to(8000));
+            m_sim.suspend(host(victim), up_to(8000));
         } else if (kind == 2) {
             // He hears late what was answered before, and then nothing: nobody may count from when an answer comes.
-            m_sim.pause(host(victim), up_to(4000));
+            m_sim.suspend(host(victim), up_to(4000));
             run_for(up_to(300));
             cut_off({victim}, 8s);
         } else if (kind == 3) {

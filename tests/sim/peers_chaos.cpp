@@ -101,7 +101,7 @@ public:
     void leave(sim::host_index h) override {
         if (m_peers[h]) m_peers[h]->start_leave([] {});
     }
-    void pause(sim::host_index h, duration span) override { m_sim.pause(m_sim.at(h), span); }
+    void pause(sim::host_index h, duration span) override { m_sim.suspend(m_sim.at(h), span); }
     void hold_worker(sim::host_index h, duration span) override { m_sim.at(h).hold_worker(span); }
     void slow(sim::host_index h, duration service) override { m_sim.slow(m_sim.at(h), service / 20); }  // one message is many events here
     void set_drift(sim::host_index h, std::int64_t ppm) override { m_sim.at(h).set_drift(ppm); }

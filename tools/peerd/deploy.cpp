@@ -3,8 +3,10 @@
 #include <peerd/job_host.hpp>
 
 #include <covey/call/expose.hpp>
+#include <covey/call/service.hpp>
 #include <covey/net/certificate.hpp>
 #include <covey/net/hello.hpp>
+#include <covey/peer.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 
@@ -105,6 +107,14 @@ covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, 
     co_return true;
 }
 
+covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence) {
+    const covey::task_context& around = co_await covey::get_context();
+    static std::mutex in_order;
+    const std::lock_guard lock(in_order);
+    if (!host_for(ctx).set_state(job, state, sequence)) co_return;
+    covey::service_of<covey::call_service>(*around.peer).expect_silence(ctx.caller(), state == job_state::suspended);
+}
+
 covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool follow) {
     const std::shared_ptr<hosted_job> found = host_for(ctx).find(job);
     if (found == nullptr) co_return;
@@ -158,5 +168,6 @@ template struct covey::expose<peerd::has_program>;
 template struct covey::expose<peerd::take_program>;
 template struct covey::expose<peerd::run_peers>;
 template struct covey::expose<peerd::end_job>;
+template struct covey::expose<peerd::set_job_state>;
 template struct covey::expose<peerd::tell_log>;
 template struct covey::expose<peerd::tell_jobs>;

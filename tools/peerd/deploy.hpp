@@ -48,6 +48,12 @@ struct happening {
     std::string text;
 };
 
+enum class job_state : std::uint8_t {
+    running,
+    main_stopped,  ///< the workers run, but their timeouts wait
+    suspended,     ///< the workers and the launcher are stopped
+};
+
 /// What a machine knows of a job.
 struct job_part {
     std::string job;
@@ -68,6 +74,8 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order);
 /// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no
 /// such job here.
 covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, bool now);
+/// Called by the job's launcher. The state with the highest `sequence` counts.
+covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence);
 /// What they printed last, and with `follow` what they print from now on, until they have ended.
 covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool follow);
 std::vector<job_part> tell_jobs(covey::context& ctx);

@@ -2,6 +2,7 @@
 
 #include <peerd/machines.hpp>
 #include <peerd/output.hpp>
+#include <peerd/pause.hpp>
 #include <peerd/process.hpp>
 
 #include <covey/sched/machine.hpp>
@@ -106,6 +107,7 @@ private:
     void on_server_end(const server& s);
     void say_lost(const std::string& who, const std::string& why);
     void on_deadline();
+    void suspend(bool from_terminal);
     void stop(int exit_code);
     void signal_all(int number);
     bool all_ended() const;
@@ -117,6 +119,7 @@ private:
 
     const job_options& m_options;
     std::string m_cluster;
+    job_pause m_pause;
     phase m_phase = phase::starting;
     std::optional<steady::time_point> m_deadline;
     std::optional<int> m_exit_code;  // settled before the main process ended: a signal to the launcher, or an error of its own
@@ -140,6 +143,7 @@ program job::peer_program(unsigned number) const {
                      "COVEY_READY_FD",
                      "COVEY_CLUSTER=" + m_cluster,
                      "COVEY_NAME=" + peer_name(m_options.argv[0], number)};
+    p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
     if (m_options.others != nullptr) m_options.others->add_to(p.environment);
     share_machine(p.environment, m_options.threads, number, m_options.peers);
@@ -170,6 +174,7 @@ void job::start_servers(const std::string& address) {
     if (m_options.others != nullptr) {
         for (unsigned i = 0; i < m_options.others->peers(); ++i) m_distant.emplace_back(m_options.peers + i, m_out, m_err);
         say(m_options.others->start(m_cluster, address));
+        m_options.others->report_pauses(m_pause);
     }
     m_phase = phase::running;
     m_deadline.reset();
@@ -179,7 +184,9 @@ int job::run() {
     sigset_t heeded;
     sigemptyset(&heeded);
     for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD}) sigaddset(&heeded, number);
+    for (const int number : {SIGTSTP, SIGCONT}) sigaddset(&heeded, number);
     sigprocmask(SIG_BLOCK, &heeded, nullptr);
+    sigdelset(&heeded, SIGCONT);  // it stays pending, for suspend_job
     std::signal(SIGPIPE, SIG_IGN);
     m_signals = descriptor(signalfd(-1, &heeded, SFD_CLOEXEC | SFD_NONBLOCK));
     if (!m_signals) throw std::system_error(errno, std::generic_category(), "signalfd");
@@ -234,6 +241,8 @@ void job::wait_for_events() {
         while (read(m_signals.get(), &info, sizeof info) == static_cast<ssize_t>(sizeof info)) {
             if (info.ssi_signo == SIGCHLD) {
                 child_ended = true;
+            } else if (info.ssi_signo == SIGTSTP) {
+                suspend(info.ssi_code == SI_KERNEL);
             } else {
                 on_signal(static_cast<int>(info.ssi_signo));
             }
@@ -380,7 +389,17 @@ void job::say_lost(const std::string& who, const std::string& why) {
     say(who + " was lost: " + why + "; the job goes on with " + std::to_string(left) + (left == 1 ? " peer" : " peers"));
 }
 
+void job::suspend(bool from_terminal) {
+    const auto signal_workers = [this](int number) {
+        for (const server& s : m_servers) s.process.signal(number);
+    };
+    const auto took =
+        suspend_job(*m_main, signal_workers, m_options.others != nullptr ? m_options.others->pauses() : nullptr, from_terminal);
+    if (m_deadline) *m_deadline += took;
+}
+
 void job::on_deadline() {
+    if (m_phase == phase::starting && has_stopped_process(m_main->pid())) return go(m_phase, std::chrono::seconds(m_options.ready_limit_s));
     switch (m_phase) {
         case phase::starting:
             say(m_options.argv[0] + " did not start listening within " + std::to_string(m_options.ready_limit_s) +

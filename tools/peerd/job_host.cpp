@@ -62,6 +62,8 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
 // ---- hosted_job
 
 hosted_job::hosted_job(job_order order, std::string file) : m_order(std::move(order)), m_file(std::move(file)) {
+    m_pause.set_paused(false);
+    m_order.environment.push_back(m_pause.variable());
     for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
 }
 
@@ -216,6 +218,27 @@ void job_host::end(hosted_job& job, bool now, bool is_read) {
     wake();
 }
 
+bool job_host::set_state(const std::string& id, job_state state, std::uint64_t sequence) {
+    if (const std::shared_ptr<hosted_job> job = find(id)) {
+        const std::lock_guard lock(job->m_mutex);
+        if (sequence <= job->m_state_sequence) return false;
+        job->m_state_sequence = sequence;
+        job->m_state = state;
+    }
+    wake();
+    return true;
+}
+
+void job_host::apply_state(hosted_job& job) {
+    const std::lock_guard lock(job.m_mutex);
+    const job_state state = job.m_wish == hosted_job::wish::go_on ? job.m_state : job_state::running;
+    const job_state before = std::exchange(job.m_applied_state, state);
+    if (state == before) return;
+    job.m_pause.set_paused(state != job_state::running);
+    if (state != job_state::suspended && before != job_state::suspended) return;
+    for (const auto& each : job.m_processes) each.process.signal(state == job_state::suspended ? SIGSTOP : SIGCONT);
+}
+
 void job_host::say_stopped(hosted_job& job, const std::string& by) {
     happening h;
     h.kind = happening::what::stopped;
@@ -249,6 +272,7 @@ bool job_host::look_around() {
         for (auto& process : job->m_processes) read_output(*job, process, false);
         reap(*job);
         heed_wish(*job);
+        apply_state(*job);
         is_idle = is_idle && job->m_processes.empty();
     }
     if (is_closing && is_idle) return false;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/deploy.hpp>
+#include <peerd/pause.hpp>
 #include <peerd/process.hpp>
 
 #include <covey/task/event.hpp>
@@ -74,12 +75,16 @@ private:
     std::vector<std::uint32_t> m_running;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
+    job_state m_state = job_state::running;
+    std::uint64_t m_state_sequence = 0;
 
     // Of the host's thread alone.
     std::list<peer_process> m_processes;
     bool m_has_begun = false;
     wish m_done = wish::go_on;
     std::chrono::steady_clock::time_point m_kill_at{};
+    job_pause m_pause;
+    job_state m_applied_state = job_state::running;
 };
 
 /// A thread that starts processes, reads what they print and ends them. One thread, as the kernel kills a process when the thread that started it ends.
@@ -102,6 +107,8 @@ public:
     std::vector<std::shared_ptr<hosted_job>> jobs() const;
     /// Asks its processes to end, then kills them. `is_read`: somebody still wants to know what happens.
     void end(hosted_job& job, bool now, bool is_read);
+    /// Pauses or resumes a job. False: a newer state has been set.
+    bool set_state(const std::string& id, job_state state, std::uint64_t sequence);
     void say_stopped(hosted_job& job, const std::string& by);
     /// There is room again for what it prints.
     void has_read() noexcept { wake(); }
@@ -117,6 +124,7 @@ private:
     /// Does what there is to do; false: nothing will be any more.
     bool look_around();
     void begin(hosted_job& job);
+    static void apply_state(hosted_job& job);
     void heed_wish(hosted_job& job);
     void read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end);
     void reap(hosted_job& job);

@@ -78,7 +78,7 @@ covey::stream<std::string> pieces_of(std::string path) {
 sigset_t signals_of_a_job() {
     sigset_t all;
     sigemptyset(&all);
-    for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD}) sigaddset(&all, number);
+    for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD, SIGTSTP, SIGCONT}) sigaddset(&all, number);
     return all;
 }
 
@@ -239,6 +239,13 @@ std::string machines::start(const std::string& cluster, const std::string& main_
         line += ", " + std::to_string(m.count) + " on " + m.name;
     }
     return line;
+}
+
+void machines::report_pauses(const job_pause& pause) {
+    std::vector<covey::peer_id> daemons;
+    daemons.reserve(m_all.size());
+    for (const machine& m : m_all) daemons.push_back(m.id);
+    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), pause);
 }
 
 covey::task<void> machines::follow(machine on, job_order order) {

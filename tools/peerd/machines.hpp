@@ -4,6 +4,7 @@
 #include <peerd/deploy.hpp>
 #include <peerd/job.hpp>
 #include <peerd/observer.hpp>
+#include <peerd/pause.hpp>
 #include <peerd/process.hpp>
 
 #include <covey/task/channel.hpp>
@@ -43,6 +44,10 @@ public:
     void add_to(std::vector<std::string>& environment) const;
     /// `cluster`, `main_address`: of the job's own mesh. Gives a line that says what runs where.
     std::string start(const std::string& cluster, const std::string& main_address);
+    /// After `start`: keeps the daemons informed of the job's pauses.
+    void report_pauses(const job_pause& pause);
+    /// Null before that.
+    pause_reporter* pauses() noexcept { return m_pauses ? &*m_pauses : nullptr; }
 
     /// Readable when something has happened.
     int news() const noexcept { return m_news_fd.get(); }
@@ -81,6 +86,7 @@ private:
     descriptor m_news_fd;
     covey::channel<happening> m_news{256};
     covey::scope m_calls;
+    std::optional<pause_reporter> m_pauses;
 };
 
 /// `peerd run --address`. `is_count_given`: else there is one peer on each machine. As run_job.

@@ -123,7 +123,7 @@ void set_trust(covey::peer_config& config, const mesh_options& options) {
 /// They end in this order: the peer, then the threads, whose last handlers still use the environment, then that.
 struct observer::state {
     std::unique_ptr<quiet_environment> environment;
-    std::unique_ptr<covey::pool> workers = std::make_unique<covey::pool>(covey::pool_options{.threads = 1});
+    std::unique_ptr<covey::pool> workers = std::make_unique<covey::pool>(covey::pool_options{.threads = 1, .skip_pauses = true});
     std::unique_ptr<covey::peer> self;
 };
 

@@ -17,7 +17,8 @@ namespace covey {
 
 namespace detail {
 class lease_claim;
-}
+struct resumable_lease;
+}  // namespace detail
 
 /// How long a lease is, and how long to wait for it.
 struct lease_options {
@@ -38,7 +39,7 @@ void check_lease(const std::string& name, std::vector<peer_id>& voters, const le
 ///
 /// **What is promised**
 /// - At most one has a lease at any moment, as long as the clocks of voters and holders run at rates that differ by less than 1%, and
-///   all who want it name the same voters. A clock that stands still while its machine sleeps, or a virtual one is moved, does not.
+///   all who want it name the same voters. Pauses count (see scheduler::real_now), unless a hypervisor hides them.
 /// - Nobody gets it, and who has it loses it, where fewer than half of the voters can be reached.
 /// - At most one *effect*: only where the token is checked. `is_held()` is true for the moment in which it is asked; what is sent after that may arrive
 ///   when another has the lease. So send token() along, and have whoever it is for refuse a lower one than the highest that it has seen.
@@ -69,6 +70,7 @@ public:
 
 private:
     friend class detail::lease_claim;
+    friend struct detail::resumable_lease;
     explicit lease(std::shared_ptr<detail::lease_claim> claim) noexcept : m_claim(std::move(claim)) {}
     void swap(lease& other) noexcept {
         m_claim.swap(other.m_claim);
@@ -88,6 +90,19 @@ private:
 /// lease_options allows, and where somebody has the lease by the votes of other voters; errc::timed_out after the deadline, saying who has it;
 /// errc::shut_down when this peer closes; errc::no_peer.
 task<lease> hold_lease(std::string name, std::span<const peer_id> voters, lease_options options = {});
+
+namespace detail {
+
+/// A lease that survives a pause. If it expires only because of one, it has *lapsed*: is_held() stays true while it is renewed under
+/// the same token, which succeeds only if nobody else has had it. Its holder must not act meanwhile.
+struct resumable_lease {
+    static void enable(const lease& held);
+    static bool has_lapsed(const lease& held);
+    /// Completes when the lease is valid again, or lost.
+    static task<void> settle(const lease* held);
+};
+
+}  // namespace detail
 
 }  // namespace covey
 

@@ -91,6 +91,8 @@ public:
     std::int32_t process_of(peer_id peer) const;
     /// What a peer to which there is a link may do. An id belongs to one certified name, and so to one role.
     net::link_role role_of(peer_id peer) const;
+    /// Applies net::link::expect_silence to the current links to that peer.
+    void expect_silence(peer_id peer, bool expected);
     environment& env() noexcept { return m_env; }
 
     /// What becomes of links, from the link table; see net::link_events. @{

@@ -25,7 +25,7 @@ struct call_span {
     std::uint8_t how = 0;       ///< it ended: a place of call_counts::ends
     std::uint8_t worker = 0;    ///< number of the thread that made it or read it
     peer_id other;              ///< who served it, or who called
-    std::int64_t begin_ns = 0;  ///< on the clock of the peer's environment
+    std::int64_t begin_ns = 0;  ///< on the clock of the peer's environment, plus its skipped_time()
     std::int64_t end_ns = 0;    ///< on the same clock
     std::string function;       ///< its readable name
 };

@@ -62,6 +62,7 @@ public:
     /// False: there is nothing to wait for, so the caller does it at once.
     virtual bool post_after(std::coroutine_handle<>) noexcept { return false; }
 
+    /// The clock of deadlines and timeouts. On a peer it leaves out pauses of the process or its job.
     virtual time_point now() const noexcept = 0;
 
     /// Fires `t` at `when` or soon after. Precondition: t is not armed.
@@ -78,6 +79,11 @@ public:
     /// Returns the scheduler for control work: short steps that never block and must make progress while user code holds every worker.
     /// Control work may run in parallel with user code even if `concurrency()` is 1. The clock and the timers are shared.
     virtual scheduler& control() noexcept { return *this; }
+
+    /// A clock that keeps running during pauses, for sleeps and for promises made to other peers, such as leases.
+    virtual time_point real_now() const noexcept { return now(); }
+    /// Like `arm`, with `when` on the clock of `real_now`.
+    virtual void arm_real(timer& t, time_point when) { arm(t, when); }
 };
 
 /// Receives datagrams. Calls are serialised per socket.
@@ -169,6 +175,8 @@ class environment : public scheduler {
 public:
     /// What coroutines are to run on: this, or the scheduler that all its scheduling is passed on to, which saves the way here.
     virtual scheduler& workers() noexcept { return *this; }
+    /// The total time that `now()` has left out because of pauses.
+    virtual duration skipped_time() const noexcept { return {}; }
     /// Binds; port 0 picks a free one. Throws errc::address_in_use or errc::bad_address.
     virtual std::unique_ptr<datagram_socket> open_datagram(const endpoint& local, std::shared_ptr<datagram_handler> handler) = 0;
     /// Listens; as above. `accepted` is called on a thread of the scheduler, one call at a time.

@@ -4,6 +4,7 @@
 #include <covey/call/detail/tell.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/pause_file.hpp>
 #include <covey/impl/peer_state.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -20,8 +21,13 @@ namespace covey {
 
 COVEY_INLINE peer::peer(peer_config config) {
     auto runtime = std::make_unique<state::own_runtime>();
-    runtime->workers =
-        std::make_unique<pool>(pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true});
+    runtime->workers = std::make_unique<pool>(
+        pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true, .skip_pauses = true});
+    if (!config.pause_file.empty()) {
+        detail::pause_file file(config.pause_file);
+        if (config.role == member_role::main) file.claim();
+        runtime->workers->hold_clock_while([shared = std::move(file)] { return shared.is_paused(); });
+    }
     runtime->env = std::make_unique<asio_environment>(*runtime->workers);
     environment& env = *runtime->env;
     m_state = std::make_unique<state>(*this, std::move(runtime), env, std::move(config));
@@ -65,9 +71,18 @@ COVEY_INLINE stream<membership_change> peer::changes(std::uint64_t after) { retu
 COVEY_INLINE void peer::close() { m_state->close(); }
 
 COVEY_INLINE std::optional<member> peer::find(peer_id id) const { return m_state->membership->find(id); }
-COVEY_INLINE std::uint64_t peer::change_count() const { return m_state->changes.count(); }
+COVEY_INLINE std::uint64_t peer::change_count() const { return m_state->changes->count(); }
 
-COVEY_INLINE task<void> peer::next_change(std::uint64_t seen) { co_await detail::change_list::awaiter(m_state->changes, seen); }
+COVEY_INLINE task<void> peer::next_change(std::uint64_t seen) {
+    const auto wait = [](std::shared_ptr<detail::change_list> changes, std::uint64_t count) -> task<void> {
+        co_await detail::change_list::awaiter(*changes, count);
+        if (!changes->is_closed()) co_return;
+        const stop_token stop = co_await get_stop_token();
+        if (stop.stop_requested()) throw stopped{};
+        throw error(errc::shut_down, "cannot wait for a membership change: this peer has closed");
+    };
+    return wait(m_state->changes, seen);
+}
 
 COVEY_INLINE std::optional<peer_id> peer::main_peer() const {
     const std::lock_guard lock(m_state->mutex);

@@ -83,6 +83,7 @@ COVEY_INLINE peer_config peer_config::from_environment() {
     if (const char* text = std::getenv("COVEY_RDMA_DEVICE")) c.rdma_device = text;
     if (const char* text = std::getenv("COVEY_PROFILE")) c.profile = text;
     if (const char* text = std::getenv("COVEY_MEMBERSHIP")) c.settings = detail::split_list(text);
+    if (const char* text = std::getenv("COVEY_PAUSE_FILE")) c.pause_file = text;
     if (const char* text = std::getenv("COVEY_TRACE")) c.trace_file = text;
     return c;
 }

@@ -135,7 +135,7 @@ struct peer::state final : net::link_events {
             callbacks.on_event = [this](const membership_event& event) { on_membership(event); };
             callbacks.send_stream = [this](const endpoint& to, byte_buffer message) { send_mesh_message(to, std::move(message)); };
             callbacks.current_load = [this] { return current_load(); };
-            callbacks.on_joined = [this] { changes.changed(); };
+            callbacks.on_joined = [this] { changes->changed(); };
             membership.emplace(env, numbers, info, cluster, std::move(callbacks), std::move(sealing));
             try {
                 membership->open(bound);
@@ -306,7 +306,7 @@ struct peer::state final : net::link_events {
         }
         if (ready.load(std::memory_order_acquire)) work->on_members_changed();
         env.log(log_level::info, detail::concat({"member ", to_string(m.id()), " (", m.name(), ") ", to_string(event.kind)}));
-        changes.changed();
+        changes->changed();
     }
 
     /// By the calls served for others: those that the workers can run at once, and those beyond, of as many as one peer may send; and by what calls
@@ -356,7 +356,7 @@ struct peer::state final : net::link_events {
             refusal = e;
         }
         if (config.log_refusal) env.log(log_level::error, e.what());
-        changes.changed();
+        changes->changed();
     }
 
     std::vector<member> select(bool same_program) const {
@@ -393,6 +393,7 @@ struct peer::state final : net::link_events {
         stop.request_stop();
         calls->close("this peer is shutting down");
         membership->close();
+        changes->close();
         links->close();
         // Callbacks that hold `alive` at this moment finish; later ones see that it is gone.
         std::weak_ptr<int> watch = alive;
@@ -411,8 +412,8 @@ struct peer::state final : net::link_events {
     std::atomic<bool> ready{false};
     std::atomic<bool> closing{false};
     std::shared_ptr<int> alive = std::make_shared<int>();
-    detail::change_list changes;
-    mutable std::mutex mutex;  // guards the next two
+    const std::shared_ptr<detail::change_list> changes = std::make_shared<detail::change_list>();  // waiters may outlive the peer
+    mutable std::mutex mutex;                                                                      // guards the next two
     std::optional<error> refusal;
     std::optional<peer_id> main_seen;
     std::optional<call_service> calls;

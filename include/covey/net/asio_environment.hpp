@@ -42,6 +42,9 @@ public:
     bool post_after(std::coroutine_handle<> work) noexcept override { return m_pool.post_after(work); }
     time_point now() const noexcept override { return m_pool.now(); }
     void arm(timer& t, time_point when) override { m_pool.arm(t, when); }
+    time_point real_now() const noexcept override { return m_pool.real_now(); }
+    duration skipped_time() const noexcept override { return m_pool.skipped_time(); }
+    void arm_real(timer& t, time_point when) override { m_pool.arm_real(t, when); }
     bool cancel(timer& t) noexcept override { return m_pool.cancel(t); }
     std::uint64_t random() noexcept override { return m_pool.random(); }
     unsigned concurrency() const noexcept override { return m_pool.concurrency(); }

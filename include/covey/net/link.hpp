@@ -132,6 +132,10 @@ public:
     /// The same without waiting: the other side gets what it can read at once.
     void abort(errc why, const std::string& text);
 
+    /// Call with true when the other side announces that it will be suspended. Silence then does not close the link. Rare pings
+    /// continue, so the kernel still reports a lost host.
+    void expect_silence(bool expected);
+
     bool is_up() const noexcept { return m_state.load(std::memory_order_acquire) == state::up; }
     /// Its state at this moment.
     state status() const noexcept { return m_state.load(std::memory_order_acquire); }
@@ -309,6 +313,7 @@ private:
     time_point m_handshake_deadline{};
     time_point m_goodbye_deadline{};
     time_point m_last_ping{};
+    bool m_expects_silence = false;
 
     std::atomic<time_point::rep> m_last_heard{0};
     std::atomic<std::size_t> m_waiting{0};  // waiting_bytes(), for those without the mutex

@@ -28,6 +28,9 @@ struct pool_options {
     /// Starts a standby thread that runs the reactor and control work (see scheduler::control) while user code holds every worker. Timer
     /// callbacks and Asio handlers may then run in parallel with the workers. A peer that creates its own pool turns this on.
     bool standby_thread = false;
+    /// Leaves pauses of the process (SIGSTOP, a breakpoint) out of `now()`, except for up to a second of each. Timers that run late
+    /// look like a pause, so use it with `standby_thread` or `io_thread`. A peer that creates its own pool turns this on.
+    bool skip_pauses = false;
 };
 
 /// A work-stealing scheduler with timers and a reactor. Every member is thread-safe. The destructor stops the workers; what
@@ -46,10 +49,18 @@ public:
     bool post_after(std::coroutine_handle<> work) noexcept override;
     time_point now() const noexcept override;
     void arm(timer& t, time_point when) override;
+    time_point real_now() const noexcept override;
+    void arm_real(timer& t, time_point when) override;
     bool cancel(timer& t) noexcept override;
     std::uint64_t random() noexcept override;
     unsigned concurrency() const noexcept override;
     scheduler& control() noexcept override;
+
+    /// Makes `now()` stand still while `is_paused` returns true. It is polled up to ten times a second under the timers' lock, and
+    /// must not throw or use the pool. Requires pool_options::skip_pauses.
+    void hold_clock_while(unique_function<bool()> is_paused);
+    /// The total time that `now()` has left out.
+    duration skipped_time() const noexcept;
 
     /// Asio's context, run by the idle workers. Handlers begin with `on_event`.
     asio::io_context& io() noexcept;
@@ -90,4 +101,5 @@ private:
 #include <covey/sched/impl/pool_idle.ipp>
 #include <covey/sched/impl/pool_memory.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
+#include <covey/sched/impl/pool_timers.ipp>
 #endif

@@ -27,7 +27,7 @@ public:
 
     /// False if t is not in the queue.
     bool remove(timer& t) noexcept {
-        if (t.slot.index == 0) return false;
+        if (t.slot.index == 0 || t.slot.index > m_heap.size() || m_heap[t.slot.index - 1] != &t) return false;
         const std::size_t hole = t.slot.index - 1;
         t.slot.index = 0;
         timer* const last = m_heap.back();

@@ -62,6 +62,9 @@ public:
     void step_clock(duration forward) noexcept { m_clock.step(forward); }
     /// @}
 
+    /// Stops `now()` and its timers for `span`, as on a worker whose main process is stopped. Everything else keeps running.
+    void hold_clock(duration span) noexcept;
+
     /// The result of compute().
     class compute_awaiter {
     public:
@@ -91,11 +94,14 @@ public:
     void post(std::coroutine_handle<> work) noexcept override;
     time_point now() const noexcept override;
     void arm(timer& t, time_point when) override;
+    time_point real_now() const noexcept override;
+    void arm_real(timer& t, time_point when) override;
     bool cancel(timer& t) noexcept override;
     std::uint64_t random() noexcept override { return m_random.next(); }
     unsigned concurrency() const noexcept override { return 1; }
 
     // environment
+    duration skipped_time() const noexcept override { return real_now() - now(); }
     std::unique_ptr<datagram_socket> open_datagram(const endpoint& local, std::shared_ptr<datagram_handler> handler) override;
     std::unique_ptr<stream_listener> listen(const endpoint& local, accept_callback accepted) override;
     /// Refused after a round trip where the machine is there and nobody listens (also when it is switched off: its
@@ -125,6 +131,9 @@ private:
     host(simulation& sim, host_index index, std::string name);
     void post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept;
 
+    void queue_timer(timer& t, time_point real, time_point not_before);
+    void on_timer(timer& t);
+
     bool is_here(const endpoint& e) const noexcept;
     std::uint16_t pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const);
     bool datagram_port_taken(std::uint16_t port) const { return m_datagrams.count(port) != 0; }
@@ -152,8 +161,10 @@ private:
     std::vector<stream_place> m_streams;  // pruned of dead ones whenever it has doubled
     std::size_t m_streams_prune_at = 64;
     drifting_clock m_clock;
-    duration m_service{};    // that each event takes
-    time_point m_free_at{};  // when it is done with what it has taken
+    duration m_skipped{};                      // how far now() is behind m_clock once the last hold is over
+    time_point m_held_at = time_point::min();  // now() during the last hold
+    duration m_service{};                      // that each event takes
+    time_point m_free_at{};                    // when it is done with what it has taken
 };
 
 }  // namespace covey::sim

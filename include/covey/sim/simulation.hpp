@@ -67,6 +67,8 @@ public:
     /// As SIGSTOP and, after `span`, SIGCONT: its events wait and then run in order. Its kernel goes on: connections are
     /// taken, bytes arrive, datagrams fill the receive buffer.
     void pause(host& h, duration span);
+    /// Like `pause`, for a process with pool_options::skip_pauses: its `now()` counts only one second of the span.
+    void suspend(host& h, duration span);
     /// From now on each event of this process takes it that long, the next one waits; zero: no time, as at first.
     void slow(host& h, duration service) noexcept;
 

@@ -74,8 +74,11 @@ private:
             m_stopped = true;
             return false;
         }
-        if (m_when == never) m_when = after(context.scheduler->now(), m_duration);
-        context.scheduler->arm(*this, m_when);
+        if (m_when == never) {
+            context.scheduler->arm_real(*this, after(context.scheduler->real_now(), m_duration));
+        } else {
+            context.scheduler->arm(*this, m_when);
+        }
         if (context.stop.stop_possible()) m_on_stop.emplace(context.stop, on_stop{this});
         return m_gate.fetch_sub(1, std::memory_order_acq_rel) != 1;
     }

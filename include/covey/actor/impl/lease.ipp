@@ -10,8 +10,10 @@
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <exception>
 #include <mutex>
@@ -121,6 +123,13 @@ public:
     bool end();
 
 private:
+    friend struct resumable_lease;
+    /// Renewals in flight to one voter. Their deadlines do not pass while the job is paused.
+    static constexpr unsigned max_renewals = 8;
+
+    /// The time to show the state machine: the real time, except that a lapsed lease has not expired. With the mutex held.
+    time_point holder_now() const;
+
     /// Completes when it is held. Throws errc::shut_down, bad_argument, and `stopped`.
     static task<void> take(std::shared_ptr<lease_claim> self);
     /// Renews it until it is over.
@@ -148,7 +157,7 @@ private:
     bool ask();
     /// The same with the mutex held.
     bool ask_locked();
-    static task<void> ask_one(std::shared_ptr<lease_claim> self, std::size_t voter, lease_round round);
+    static task<void> ask_one(std::shared_ptr<lease_claim> self, std::size_t voter, lease_round round, time_point sent);
     /// False: it is over.
     bool renew();
     static task<void> wait_for_holder(std::shared_ptr<lease_claim> self, std::size_t voter, duration limit);
@@ -162,37 +171,65 @@ private:
     std::string m_trouble;  // the last of a voter that did not answer
     event m_decided;        // this round is
     event m_over;
+    std::array<unsigned, lease_holder::voters_max> m_in_flight{};  // guarded by the desk's mutex, as are the next two
+    bool m_is_resumable = false;
+    time_point m_resumable_until{};  // its expiry on the clock that leaves out pauses
 };
 
 inline task<void> wait_for_event(event& e) { co_await e.wait(); }
 
-/// False: it has not happened within that time.
+inline task<void> wait_real_time(duration span) { co_await schedule_after(span); }
+
+/// False: it has not happened within that much real time.
 inline task<bool> happens_within(event& e, duration limit) {
-    try {
-        co_await timeout(wait_for_event(e), limit);
-        co_return true;
-    } catch (const error& late) {
-        if (late.code() != errc::timed_out) throw;
-    }
-    co_return false;
+    const auto first = co_await when_any(wait_for_event(e), wait_real_time(limit));
+    co_return first.index() == 0;
+}
+
+COVEY_INLINE time_point lease_claim::holder_now() const {
+    const environment& env = m_desk->calls->env();
+    const time_point real = env.real_now();
+    return m_is_resumable ? std::min(real, m_holder.until() - (m_resumable_until - env.now())) : real;
 }
 
 COVEY_INLINE duration lease_claim::left() const {
     const std::lock_guard lock(m_desk->mutex);
     if (m_desk->calls == nullptr) return {};
-    const time_point now = m_desk->calls->env().now();
+    const time_point now = holder_now();
     return m_holder.is_held(now) ? m_holder.until() - now : duration::zero();
+}
+
+COVEY_INLINE void resumable_lease::enable(const lease& held) {
+    const std::lock_guard lock(held.m_claim->m_desk->mutex);
+    held.m_claim->m_is_resumable = true;
+}
+
+COVEY_INLINE bool resumable_lease::has_lapsed(const lease& held) {
+    const lease_claim* const claim = held.m_claim.get();
+    if (claim == nullptr) return false;
+    const std::lock_guard lock(claim->m_desk->mutex);
+    call_service* const calls = claim->m_desk->calls;
+    return calls != nullptr && claim->m_holder.is_held(claim->holder_now()) && !claim->m_holder.is_held(calls->env().real_now());
+}
+
+COVEY_INLINE task<void> resumable_lease::settle(const lease* held) {
+    while (has_lapsed(*held)) co_await schedule_after(std::chrono::milliseconds(50));
 }
 
 COVEY_INLINE bool lease_claim::ask_locked() {
     call_service* const calls = m_desk->calls;
     if (calls == nullptr || calls->is_closed()) return false;
-    const lease_round round = m_holder.begin(calls->env().now());
+    const time_point sent = calls->env().now();
+    const lease_round round = m_holder.begin(calls->env().real_now());
     m_decided.reset();
     task_context context = calls->services().control_context();
     // Voters are told of the end also where everything was asked to stop. That holds nobody up for longer than the limit of an answer.
     if (round.bid.is == lease_bid::purpose::release) context.stop = {};
-    for (std::size_t i = 0; i < m_voters.size(); ++i) calls->run_detached(ask_one(shared_from_this(), i, round), context);
+    for (std::size_t i = 0; i < m_voters.size(); ++i) {
+        if (m_holder.where() == lease_holder::stage::held && m_in_flight[i] >= max_renewals) continue;
+        calls->run_detached(ask_one(shared_from_this(), i, round, sent), context);
+        ++m_in_flight[i];
+    }
     return true;
 }
 
@@ -201,7 +238,7 @@ COVEY_INLINE bool lease_claim::ask() {
     return ask_locked();
 }
 
-COVEY_INLINE task<void> lease_claim::ask_one(std::shared_ptr<lease_claim> self, std::size_t voter, lease_round round) {
+COVEY_INLINE task<void> lease_claim::ask_one(std::shared_ptr<lease_claim> self, std::size_t voter, lease_round round, time_point sent) {
     lease_vote said;
     std::string trouble;
     const call_options where = on(self->m_voters[voter], {.deadline = self->answer_limit()});
@@ -216,7 +253,11 @@ COVEY_INLINE task<void> lease_claim::ask_one(std::shared_ptr<lease_claim> self, 
     if (self->m_desk->calls == nullptr) co_return;
     // No answer is one too.
     if (!trouble.empty()) self->m_trouble = std::move(trouble);
-    if (self->m_holder.hear(voter, round, said, self->m_desk->calls->env().now())) self->m_decided.set();
+    --self->m_in_flight[voter];
+    const time_point before = self->m_holder.until();
+    if (self->m_holder.hear(voter, round, said, self->holder_now())) self->m_decided.set();
+    const time_point until = self->m_holder.until();
+    if (until > before) self->m_resumable_until = std::max(self->m_resumable_until, sent + (until - round.sent));
 }
 
 /// Until the holder gives it back, or his time is over; one voter that he had is asked to say so.
@@ -266,7 +307,7 @@ COVEY_INLINE task<void> lease_claim::take(std::shared_ptr<lease_claim> self) {
 
 COVEY_INLINE bool lease_claim::renew() {
     const std::lock_guard lock(m_desk->mutex);
-    if (m_desk->calls != nullptr && m_holder.is_held(m_desk->calls->env().now())) return ask_locked();
+    if (m_desk->calls != nullptr && m_holder.is_held(holder_now())) return ask_locked();
     if (m_holder.end()) ask_locked();
     m_over.set();
     return false;

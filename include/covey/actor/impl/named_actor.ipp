@@ -263,6 +263,7 @@ inline method_outcome caught_in_method() {
 COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, method_kind kind, const named_method& method,
                                          method_outcome& how, std::uint64_t& generation, bool has_own_turn) {
     held_turn turn(*m_instance, has_own_turn);
+    if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const task_context& around = co_await get_context();
     const time_point now = around.scheduler->now();
     bool fails = false;
@@ -398,6 +399,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
         }
         if (how.how != method_outcome::outcome::refusal) co_await run(caller, call, kind, method, how, generation, has_own_turn);
     }
+    if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     std::uint64_t seen = 0;
     {
         const std::lock_guard lock(m_mutex);
@@ -411,6 +413,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     after_turn.turn = nullptr;
     task<void> keeping = keep(seen);
     co_await with_context(keeping, after_turn);
+    if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const std::lock_guard lock(m_mutex);
     check_generation(generation);
     check_lease();

@@ -98,6 +98,7 @@ COVEY_INLINE task<void> named_actor::take_lease() {
     while (!m_lease.is_held()) {
         try {
             m_lease = co_await hold_lease(name, about->plan.voters, each);
+            resumable_lease::enable(m_lease);
         } catch (const error& e) {
             if (e.code() != errc::timed_out || calls.env().now() >= end)
                 throw refusal(static_cast<errc>(e.code().value()), e.what(), e.peer());

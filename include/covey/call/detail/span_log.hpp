@@ -3,6 +3,7 @@
 
 #include <covey/call/function_table.hpp>
 #include <covey/call/spans.hpp>
+#include <covey/core/environment.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -29,7 +30,9 @@ public:
         std::uint8_t worker = 0;
     };
 
-    explicit span_log(std::size_t spans_max) : m_room(std::min(spans_max, spans_most)), m_places(std::make_unique<place[]>(m_room)) {}
+    /// Spans are shifted by the time that `clock` has skipped, so that peers stay aligned after a pause.
+    explicit span_log(std::size_t spans_max, const environment* clock = nullptr)
+        : m_clock(clock), m_room(std::min(spans_max, spans_most)), m_places(std::make_unique<place[]>(m_room)) {}
 
     void add(const entry& e) noexcept {
         // Once it is full the number is only looked at, so it cannot wrap.
@@ -37,6 +40,9 @@ public:
         const std::size_t i = m_next.fetch_add(1, std::memory_order_relaxed);
         if (i >= m_room) return drop();
         m_places[i].what = e;
+        const duration skipped = m_clock != nullptr ? m_clock->skipped_time() : duration::zero();
+        m_places[i].what.begin += skipped;
+        m_places[i].what.end += skipped;
         m_places[i].is_there.store(true, std::memory_order_release);
     }
     /// Those that have been written.
@@ -49,6 +55,7 @@ private:
     };
     void drop() noexcept { m_dropped.fetch_add(1, std::memory_order_relaxed); }
 
+    const environment* const m_clock;
     const std::size_t m_room;
     const std::unique_ptr<place[]> m_places;
     std::atomic<std::size_t> m_next{0};

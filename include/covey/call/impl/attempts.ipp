@@ -158,7 +158,7 @@ inline void attempts::choose_target() {
     }
     if (!m_options.at_most_once) return;
     std::optional<once_numbers::ticket>& once = past().once;
-    if (!once || once->target() != m_target) once.emplace(service.numbers(), m_target, service.env().now());
+    if (!once || once->target() != m_target) once.emplace(service.numbers(), m_target, service.env().real_now());
     terms.once = once->number();
 }
 
@@ -216,7 +216,9 @@ inline std::optional<duration> attempts::plan_retry(const std::exception& failur
     service.records().retries.fetch_add(1, std::memory_order_relaxed);
     const duration pause = retry_pause(++all.failures, service.env().random());
     const time_point next = after(service.env().now(), pause);
-    if (next >= terms.deadline || (all.once && next >= after(all.once->since(), once_table::again_max))) return std::nullopt;
+    if (next >= terms.deadline) return std::nullopt;
+    // Real time, because the target forgets the call even while this process is paused.
+    if (all.once && after(service.env().real_now(), pause) >= after(all.once->since(), once_table::again_max)) return std::nullopt;
     return pause;
 }
 

@@ -188,7 +188,7 @@ COVEY_INLINE bool call_service::wait_served(duration limit) { return m_state->re
 
 COVEY_INLINE void call_service::keep_spans(std::string name, std::size_t spans_max) {
     m_state->name = std::move(name);
-    m_state->records->spans = std::make_unique<detail::span_log>(spans_max);
+    m_state->records->spans = std::make_unique<detail::span_log>(spans_max, &m_env);
 }
 
 COVEY_INLINE span_list call_service::spans() const {

@@ -67,6 +67,12 @@ COVEY_INLINE std::shared_ptr<call_channel> call_service::find(peer_id peer, cons
     return {std::move(link), channel};
 }
 
+COVEY_INLINE void call_service::expect_silence(peer_id peer, bool expected) {
+    for (const std::shared_ptr<net::link>& link : m_state->links.links()) {
+        if (link->peer() == peer) link->expect_silence(expected);
+    }
+}
+
 COVEY_INLINE bool call_service::is_unheard_of(peer_id peer) const {
     return m_state->view()->find(peer) == nullptr && !has_gone(peer) && !is_closed();
 }

@@ -12,6 +12,8 @@ public:
 
     time_point now() const noexcept final { return m_workers->now(); }
     void arm(timer& t, time_point when) final { m_workers->arm(t, when); }
+    time_point real_now() const noexcept final { return m_workers->real_now(); }
+    void arm_real(timer& t, time_point when) final { m_workers->arm_real(t, when); }
     bool cancel(timer& t) noexcept final { return m_workers->cancel(t); }
     std::uint64_t random() noexcept final { return m_workers->random(); }
     unsigned concurrency() const noexcept final { return m_workers->concurrency(); }

@@ -24,7 +24,7 @@ public:
             if (!may_start(context)) return false;
             change_list& list = m_list;
             list.m_lock.lock();
-            if (list.m_count > m_seen) {
+            if (list.m_count > m_seen || list.m_is_closed) {
                 list.m_lock.unlock();
                 return false;
             }
@@ -50,8 +50,22 @@ public:
         m_lock.unlock();
         woken.wake();
     }
+    /// Ends all waits, now and later.
+    void close() noexcept {
+        woken_list woken;
+        m_lock.lock();
+        m_is_closed = true;
+        woken.add_all(m_waiting);
+        m_lock.unlock();
+        woken.wake();
+    }
+    bool is_closed() const noexcept {
+        const std::lock_guard lock(m_lock);
+        return m_is_closed;
+    }
 
 private:
+    bool m_is_closed = false;
     mutable spin_lock m_lock;
     std::uint64_t m_count = 0;
     waiter_list m_waiting{"a list of changes"};

@@ -134,16 +134,7 @@ public:
     void start(const endpoint& to, duration timeout) {
         m_pool.add_io();
         const std::lock_guard lock(m_mutex);
-        m_limit.expires_after(timeout);
-        m_limit.async_wait([self = shared_from_this()](const std::error_code& why) {
-            self->m_pool.on_event();
-            if (why) return;
-            const std::lock_guard guard(self->m_mutex);
-            if (self->m_decided) return;
-            self->m_timed_out = true;
-            std::error_code ignored;
-            static_cast<void>(self->m_socket.close(ignored));  // fails the connect, which reports
-        });
+        wait_until(after(m_pool.now(), timeout));
         m_socket.async_connect(to_asio<asio::ip::tcp>(to), [self = shared_from_this()](const std::error_code& why) {
             self->m_pool.on_event();
             self->connected(why);
@@ -151,6 +142,21 @@ public:
     }
 
 private:
+    /// With the mutex held. Asio's clock counts pauses, so the pool's clock decides.
+    void wait_until(time_point deadline) {
+        m_limit.expires_after(std::max<duration>(deadline - m_pool.now(), std::chrono::milliseconds(1)));
+        m_limit.async_wait([self = shared_from_this(), deadline](const std::error_code& why) {
+            self->m_pool.on_event();
+            if (why) return;
+            const std::lock_guard guard(self->m_mutex);
+            if (self->m_decided) return;
+            if (self->m_pool.now() < deadline) return self->wait_until(deadline);
+            self->m_timed_out = true;
+            std::error_code ignored;
+            static_cast<void>(self->m_socket.close(ignored));  // fails the connect, which reports
+        });
+    }
+
     void connected(std::error_code why) {
         {
             const std::lock_guard lock(m_mutex);

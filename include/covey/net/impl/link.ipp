@@ -375,11 +375,20 @@ COVEY_INLINE void link::on_closed(std::error_code why) {
 
 // ---- time
 
+COVEY_INLINE void link::expect_silence(bool expected) {
+    const std::lock_guard lock(m_mutex);
+    if (std::exchange(m_expects_silence, expected) == expected) return;
+    m_last_heard.store(m_env.now().time_since_epoch().count(), std::memory_order_relaxed);
+    arm_timer();
+}
+
 COVEY_INLINE time_point link::next_deadline() const noexcept {
     const time_point heard{duration(m_last_heard.load(std::memory_order_relaxed))};
     switch (m_state.load(std::memory_order_relaxed)) {
         case state::handshaking: return m_handshake_deadline;
         case state::up:
+            if (m_expects_silence)
+                return after(std::max(heard, m_last_ping), m_setup.config.membership_patience * m_setup.config.ping_after);
             return std::min(after(heard, patience() * m_setup.config.silence_max),
                             after(std::max(heard, m_last_ping), patience() * m_setup.config.ping_after));
         case state::closing: return m_socket_closed || !m_started ? never : m_goodbye_deadline;
@@ -420,7 +429,7 @@ COVEY_INLINE void link::on_timer() noexcept {
             lost = errc::unreachable;
             text = covey::detail::concat(
                 {description(), " did not finish the handshake within ", detail::milliseconds(m_setup.config.handshake_timeout)});
-        } else if (s == state::up && now >= after(heard, patience() * m_setup.config.silence_max)) {
+        } else if (s == state::up && !m_expects_silence && now >= after(heard, patience() * m_setup.config.silence_max)) {
             lost = errc::link_lost;
             text = covey::detail::concat(
                 {description(), " has been silent for ", detail::milliseconds(patience() * m_setup.config.silence_max)});

@@ -304,47 +304,6 @@ COVEY_INLINE std::coroutine_handle<> pool::state::find(worker& self) noexcept {
     return steal(self);
 }
 
-// ---- timers
-
-COVEY_INLINE void pool::state::arm(timer& t, time_point when) {
-    const std::lock_guard lock(timers_mutex);
-    timers.push(t, when);
-    if (timers.earliest() < tick_at) set_tick();
-}
-
-COVEY_INLINE bool pool::state::cancel(timer& t) noexcept {
-    const std::lock_guard lock(timers_mutex);
-    return timers.remove(t);  // the tick stays: one early wake-up costs less than a system call for each cancel
-}
-
-COVEY_INLINE void pool::state::set_tick() {
-    if (tick_at == never && !timers.empty()) io_users.fetch_add(1, std::memory_order_relaxed);
-    tick_at = timers.earliest();
-    tick.expires_at(std::chrono::steady_clock::time_point(tick_at.time_since_epoch()));
-    tick.async_wait([this, set_for = tick_at](const std::error_code& error) {
-        if (!error) on_tick(set_for);
-    });
-}
-
-COVEY_INLINE void pool::state::on_tick(time_point set_for) noexcept {
-    on_event();
-    // A bounded number at a time; if more are due the next tick is at once, after what else is ready.
-    timer* due[64];
-    std::size_t n = 0;
-    {
-        const std::lock_guard lock(timers_mutex);
-        const time_point now{std::chrono::steady_clock::now().time_since_epoch()};
-        while (n < std::size(due) && (due[n] = timers.pop_due(now)) != nullptr) ++n;
-    }
-    // A popped timer belongs to us until it has fired: `cancel` says false, so its owner waits.
-    for (std::size_t i = 0; i < n; ++i) due[i]->fire();
-    const std::lock_guard lock(timers_mutex);
-    if (tick_at != set_for) return;  // somebody armed an earlier one meanwhile
-    tick_at = never;
-    io_users.fetch_sub(1, std::memory_order_relaxed);
-    if (!timers.empty()) set_tick();
-}
-
 // ---- pool
 
 COVEY_INLINE pool::pool(pool_options options)
@@ -355,6 +314,11 @@ COVEY_INLINE pool::pool(pool_options options)
         pthread_setname_np(thread.native_handle(), (name + std::string(suffix)).substr(0, 15).c_str());
     };
     m_state->has_standby = options.standby_thread;
+    m_state->skips_pauses = options.skip_pauses;
+    if (options.skip_pauses) {
+        m_state->beat_clock();
+        m_state->set_tick(m_state->next_tick());
+    }
     try {
         if (options.io_thread) {
             m_state->baton.store(true, std::memory_order_relaxed);
@@ -408,7 +372,9 @@ COVEY_INLINE void pool::post_first(std::coroutine_handle<> work) noexcept {
     }
 }
 COVEY_INLINE bool pool::post_after(std::coroutine_handle<> work) noexcept { return m_state->post_after(work); }
-COVEY_INLINE time_point pool::now() const noexcept { return time_point(std::chrono::steady_clock::now().time_since_epoch()); }
+COVEY_INLINE time_point pool::now() const noexcept { return m_state->clock.now(); }
+COVEY_INLINE time_point pool::real_now() const noexcept { return m_state->real_now(); }
+COVEY_INLINE void pool::arm_real(timer& t, time_point when) { m_state->arm_real(t, when); }
 COVEY_INLINE void pool::arm(timer& t, time_point when) { m_state->arm(t, when); }
 COVEY_INLINE bool pool::cancel(timer& t) noexcept { return m_state->cancel(t); }
 COVEY_INLINE unsigned pool::concurrency() const noexcept { return static_cast<unsigned>(m_state->workers.size()); }

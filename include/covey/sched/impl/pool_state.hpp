@@ -7,6 +7,7 @@
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/detail/open_hand.hpp>
 #include <covey/sched/detail/processor.hpp>
+#include <covey/sched/detail/running_clock.hpp>
 #include <covey/sched/detail/work_queue.hpp>
 #include <covey/sched/parker.hpp>
 #include <covey/sched/pool.hpp>
@@ -247,7 +248,11 @@ struct pool::state {
     void arm(timer& t, time_point when);
     bool cancel(timer& t) noexcept;
     /// With the lock held. One Asio timer stands for the whole queue.
-    void set_tick();
+    void arm_real(timer& t, time_point when);
+    time_point real_now() const noexcept;
+    void beat_clock() noexcept;
+    time_point next_tick() noexcept;
+    void set_tick(time_point when);
     void on_tick(time_point set_for) noexcept;
 
     // ---- members
@@ -297,8 +302,19 @@ struct pool::state {
     std::atomic<bool> stopping{false};
     std::atomic<std::size_t> io_users{0};
 
-    std::mutex timers_mutex;
+    struct steady_now {
+        time_point operator()() const noexcept { return time_point(std::chrono::steady_clock::now().time_since_epoch()); }
+    };
+    using clock_type = detail::running_clock<steady_now>;
+    alignas(64) clock_type clock;
+    bool skips_pauses = false;
+
+    alignas(64) std::mutex timers_mutex;
     timer_queue timers;
+    timer_queue real_timers;  // empty unless `skips_pauses`
+    unique_function<bool()> is_paused;
+    bool is_clock_held = false;
+    time_point last_beat{};  // on the steady clock, like the next
     time_point tick_at = never;
     // Bound to the context's own executor: the default one is type-erased.
     asio::basic_waitable_timer<std::chrono::steady_clock, asio::wait_traits<std::chrono::steady_clock>, asio::io_context::executor_type>

@@ -196,7 +196,14 @@ COVEY_INLINE void host::set_clock(duration offset, std::int64_t drift_ppm) { m_c
 
 COVEY_INLINE void host::set_drift(std::int64_t drift_ppm) { m_clock.set_drift(m_sim.now(), drift_ppm); }
 
-COVEY_INLINE time_point host::now() const noexcept { return m_clock.local(m_sim.now()); }
+COVEY_INLINE time_point host::real_now() const noexcept { return m_clock.local(m_sim.now()); }
+
+COVEY_INLINE time_point host::now() const noexcept { return std::max(m_held_at, real_now() - m_skipped); }
+
+COVEY_INLINE void host::hold_clock(duration span) noexcept {
+    m_held_at = now();
+    m_skipped = std::max(m_skipped, real_now() + span - m_held_at);
+}
 
 COVEY_INLINE void host::post(std::coroutine_handle<> work) noexcept { post_at(m_sim.now() + post_step, work, true); }
 
@@ -219,7 +226,19 @@ COVEY_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, b
     m_sim.schedule(when, std::move(e));
 }
 
-COVEY_INLINE void host::arm(timer& t, time_point when) {
+COVEY_INLINE void host::arm(timer& t, time_point when) { queue_timer(t, when <= m_held_at ? real_now() : after(when, m_skipped), when); }
+
+COVEY_INLINE void host::arm_real(timer& t, time_point when) { queue_timer(t, when, time_point::min()); }
+
+COVEY_INLINE void host::on_timer(timer& t) {
+    t.slot.index = 0;
+    // The clock may have been held since the timer was armed.
+    const bool is_early = m_skipped != duration::zero() && t.slot.when > now();
+    if (is_early && m_clock.global(after(t.slot.when, m_skipped)) > m_sim.now()) return arm(t, t.slot.when);
+    t.fire();
+}
+
+COVEY_INLINE void host::queue_timer(timer& t, time_point real, time_point not_before) {
     assert(m_sim.on_this_thread() && (t.slot.index == 0 || t.slot.index == detail::dead_timer) && "the timer is armed already");
     if (!m_on) {
         t.slot.index = detail::dead_timer;
@@ -229,8 +248,8 @@ COVEY_INLINE void host::arm(timer& t, time_point when) {
     e.kind = event_kind::timer;
     e.host = m_index;
     e.target = &t;
-    const event_queue::ticket ticket = m_sim.schedule(m_clock.global(when), std::move(e));
-    t.slot = {when, ticket.order, ticket.index};
+    const event_queue::ticket ticket = m_sim.schedule(m_clock.global(real), std::move(e));
+    t.slot = {not_before, ticket.order, ticket.index};
 }
 
 COVEY_INLINE bool host::cancel(timer& t) noexcept {

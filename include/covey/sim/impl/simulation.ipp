@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/sched/detail/running_clock.hpp>
 #include <covey/sim/simulation.hpp>
 #include <covey/task/work.hpp>
 
@@ -106,9 +107,7 @@ COVEY_INLINE void simulation::run(event e) {
             break;
         case event_kind::timer: {
             m_trace.add(m_now, e.host, trace_kind::timer);
-            timer& t = *static_cast<timer*>(e.target);
-            t.slot.index = 0;
-            t.fire();
+            m_hosts[e.host]->on_timer(*static_cast<timer*>(e.target));
             break;
         }
         case event_kind::datagram: {
@@ -165,6 +164,12 @@ COVEY_INLINE void simulation::pause(host& h, duration span) {
     if (!h.on()) return;
     m_trace.add(m_now, h.index(), trace_kind::host_paused, static_cast<std::uint64_t>(span.count()));
     h.m_paused_until = std::max(h.m_paused_until, after(m_now, span));
+}
+
+COVEY_INLINE void simulation::suspend(host& h, duration span) {
+    constexpr duration counted = covey::detail::running_clock<time_point (*)()>::max_gap;
+    pause(h, span);
+    if (h.on() && span > counted) h.hold_clock(span - counted);
 }
 
 COVEY_INLINE void simulation::slow(host& h, duration service) noexcept { h.m_service = service; }
