@@ -61,7 +61,8 @@ public:
     /// the digest that is equal on all peers that agree. Never null; cheap while nothing changes.
     std::shared_ptr<const mesh::view> mesh_view() const;
     /// What happens to the members of the mesh from now on, or after the view of that number, whatever they run; see
-    /// membership_change. Calls to a member that is gone have ended before. Ends when this peer closes. @{
+    /// membership_change. Calls to a member that is gone have ended before. Ends when this peer closes. Destroying the stream ends a
+    /// pending next() with std::nullopt. @{
     stream<membership_change> changes();
     stream<membership_change> changes(std::uint64_t after);
     /// @}
@@ -76,7 +77,7 @@ public:
     std::optional<member> find(peer_id id) const;
     /// Changes of the membership so far. Look at it, then at the members, then await `next_change`: none is missed.
     std::uint64_t change_count() const;
-    /// Completes when there have been more than `seen` changes. Throws `stopped`.
+    /// Completes when there have been more than `seen` changes. Throws `stopped`, or errc::shut_down if this peer closes.
     task<void> next_change(std::uint64_t seen);
 
     /// Runs a task on this peer and blocks the calling thread, which must be none of its workers, until it has ended.

@@ -1,5 +1,7 @@
 // What a peer tells of the members, over real sockets: views, changes, what members say of themselves, what others see.
+#include <covey/actor/names.hpp>
 #include <covey/peer.hpp>
+#include <covey/task/scope.hpp>
 
 #include <call/support.hpp>
 
@@ -78,6 +80,51 @@ TEST_CASE("the changes end with the peer, and a coroutine of it is stopped", "[p
     other.join();
     CHECK(ended);
     CHECK(stopped_inside.stopped);
+}
+
+/// On one thread, so that the reader waits by the time the stream is destroyed.
+template <class T>
+task<bool> ends_when_destroyed(stream<T> events) {
+    const auto read = [](stream<T>* from, bool* has_started) -> task<bool> {
+        *has_started = true;
+        const std::optional<T> next = co_await from->next();
+        co_return !next;
+    };
+    auto owned = std::make_unique<stream<T>>(std::move(events));
+    bool has_started = false;
+    scope readers;
+    auto ended = readers.spawn_future(read(owned.get(), &has_started));
+    while (!has_started) co_await schedule();
+    owned.reset();
+    co_await readers.join();
+    co_return co_await std::move(ended);
+}
+
+TEST_CASE("destroying a stream of changes or name events ends a pending next", "[peer][changes]") {
+    peer a(config_of("a"));
+    CHECK(a.run(ends_when_destroyed(a.changes())));
+    const auto names = []() -> task<bool> { co_return co_await ends_when_destroyed(name_events()); };
+    CHECK(a.run(names()));
+}
+
+TEST_CASE("destroying a peer ends waits for its membership on other schedulers", "[peer][changes]") {
+    const auto wait = [](peer* of, bool for_members, bool* has_started) -> task<void> {
+        task<void> waiting = for_members ? of->wait_for_members(2, patience) : of->next_change(of->change_count());
+        *has_started = true;
+        co_await std::move(waiting);
+    };
+    const auto destroy = [](std::unique_ptr<peer> victim, task<void> waiting, const bool* has_started) -> task<void> {
+        scope waiters;
+        waiters.spawn(std::move(waiting));
+        while (!*has_started) co_await schedule();
+        victim.reset();
+        co_await waiters.join();
+    };
+    peer other(config_of("other"));
+    auto victim = std::make_unique<peer>(config_of("a"));
+    bool has_started = false;
+    task<void> waiting = wait(victim.get(), GENERATE(false, true), &has_started);
+    CHECK(outcome_of(other, destroy(std::move(victim), std::move(waiting), &has_started)).code == errc::shut_down);
 }
 
 TEST_CASE("labels and resources are told to others, who see them in their views", "[peer][labels]") {

@@ -96,6 +96,7 @@ struct name_info {
 task<std::vector<name_info>> names_at(peer_id id);
 
 /// `stream<name_event> events = name_events()`: what happens from now on to the actors with names at this peer. Ends when the peer closes. Throws errc::no_peer.
+/// Destroying the stream ends a pending next() with std::nullopt.
 stream<name_event> name_events();
 
 }  // namespace covey

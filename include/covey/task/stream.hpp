@@ -7,6 +7,7 @@
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/moved.hpp>
 
+#include <atomic>
 #include <concepts>
 #include <coroutine>
 #include <cstdio>
@@ -23,9 +24,32 @@ class stream;
 
 namespace detail {
 
+/// Lets a pending next() keep a stream's body alive (see subscription.hpp). The body owns it.
+struct stream_sharing {
+    stop_source closed;
+    std::atomic<int> owners{1};
+};
+
 template <class T>
 class stream_promise : public recycled_frame {
 public:
+    static stream_promise& of(stream<T>& owner) noexcept { return owner.m_handle.promise(); }
+    void share(stream_sharing& state) noexcept { m_sharing = &state; }
+    stream_sharing* sharing() const noexcept { return m_sharing; }
+    /// Drops one owner of a shared body; the last destroys it.
+    void release() noexcept {
+        if (m_sharing->owners.fetch_sub(1, std::memory_order_acq_rel) == 1)
+            std::coroutine_handle<stream_promise>::from_promise(*this).destroy();
+    }
+    std::optional<T> take_and_release() {
+        struct guard {
+            stream_promise* body;
+            ~guard() { body->release(); }
+        };
+        const guard owner{this};
+        return take();
+    }
+
     stream<T> get_return_object() noexcept;
     const task_context& context() const noexcept { return *m_context; }
 
@@ -85,6 +109,7 @@ private:
     const task_context* m_context = &empty_context;
     std::optional<T> m_value;
     std::exception_ptr m_failure;
+    stream_sharing* m_sharing = nullptr;
     bool m_ended = false;
     std::uint32_t m_flags = 0;  // as a task's: of who awaits
 };
@@ -127,6 +152,11 @@ public:
     }
     ~stream() {
         if (!m_handle) return;
+        if (detail::stream_sharing* const sharing = m_handle.promise().sharing()) {
+            sharing->closed.request_stop();
+            m_handle.promise().release();
+            return;
+        }
         if (m_handle.promise().running()) [[unlikely]]
             detail::stream_destroyed_while_running();
         m_handle.destroy();
@@ -150,18 +180,24 @@ public:
                 m_stopped = true;
                 return detail::transfer_from(consumer, std::coroutine_handle<>(consumer));
             }
+            if (detail::stream_sharing* const sharing = m_body.promise().sharing()) {
+                sharing->owners.fetch_add(1, std::memory_order_relaxed);
+                m_is_owner = true;
+            }
             m_body.promise().bind(consumer, context, detail::inherited_flags(consumer));
             return detail::transfer_from(consumer, std::coroutine_handle<>(m_body));
         }
         std::optional<T> await_resume() {
             if (m_stopped) throw stopped{};
             if (!m_body) return std::nullopt;
+            if (m_is_owner) return m_body.promise().take_and_release();
             return m_body.promise().take();
         }
 
     private:
         handle_type m_body;
         bool m_stopped = false;
+        bool m_is_owner = false;
     };
 
     /// `co_await s.next()`: runs the body to its next co_yield and gives that value. std::nullopt once it has ended, then
@@ -170,6 +206,8 @@ public:
     next_awaiter next() noexcept { return next_awaiter(m_handle); }
 
 private:
+    friend promise_type;
+
     handle_type m_handle;
 };
 

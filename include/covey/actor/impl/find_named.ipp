@@ -3,6 +3,7 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/names.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/task/detail/subscription.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <algorithm>
@@ -55,7 +56,7 @@ COVEY_INLINE stream<name_event> name_events() {
     const task_context* const running = detail::running_context();
     if (running == nullptr) throw error(errc::no_peer, "name_events() must be called from a coroutine running on a peer");
     const std::shared_ptr<detail::names>& all = detail::names::of(detail::calls_of(*running));
-    return detail::names::follow(all, all->log().end());
+    return detail::subscription(detail::names::follow(all, all->log().end()));
 }
 
 }  // namespace covey

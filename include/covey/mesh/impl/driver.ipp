@@ -4,6 +4,7 @@
 #include <covey/mesh/detail/change_log.hpp>
 #include <covey/mesh/driver.hpp>
 #include <covey/mesh/seeds.hpp>
+#include <covey/task/detail/subscription.hpp>
 
 #include <algorithm>
 #include <array>
@@ -406,7 +407,7 @@ COVEY_INLINE std::shared_ptr<const view> driver::members() const { return m_core
 
 COVEY_INLINE std::shared_ptr<const view> driver::members(duration loads_age_max) const { return m_core->members(loads_age_max); }
 
-COVEY_INLINE stream<membership_change> driver::changes() { return core::follow(m_core, m_core->snapshot_number()); }
+COVEY_INLINE stream<membership_change> driver::changes() { return changes(m_core->snapshot_number()); }
 
 COVEY_INLINE stream<membership_change> driver::changes(std::uint64_t after) {
     const std::uint64_t newest = m_core->snapshot_number();
@@ -414,7 +415,7 @@ COVEY_INLINE stream<membership_change> driver::changes(std::uint64_t after) {
         throw error(errc::bad_argument,
                     covey::detail::concat({"changes after view ", after, " were asked for, and this peer's newest is ", newest}));
     }
-    return core::follow(m_core, after);
+    return covey::detail::subscription(core::follow(m_core, after));
 }
 
 COVEY_INLINE std::optional<member> driver::find(peer_id id) const {
