@@ -57,6 +57,21 @@ TEST_CASE("one death, or members that leave, are no split") {
     CHECK(net[0].make_view().members_at_most == 4);
 }
 
+TEST_CASE("members that were restarted under their name do not count as cut off") {
+    network net(35);
+    net.add_many(2);
+    net.describe = [](member_info& info) { info.name = "worker"; };
+    for (int crashes = 0; crashes < 6; ++crashes) {
+        const std::size_t worker = net.add({0});
+        net.run_for(10s);
+        CHECK(net[0].make_view().members_at_most == 3);
+        net.kill(worker);
+        REQUIRE(net.within(30s, [&] { return net.converged(); }));
+        CHECK(net[0].make_view().members_at_most == 3);
+    }
+    CHECK(net.count(what::partition_suspected) == 0);
+}
+
 TEST_CASE("who goes away and comes back is flaky, until it has been steady") {
     network net(34);
     net.add_many(12);

@@ -27,6 +27,7 @@ public:
         std::uint32_t place = 0;         ///< in the order of probes if live, else among those worth retrying
         std::uint16_t load_version = 0;  ///< of its load; see machine
         bool worth_retrying = false;     ///< dead, and perhaps only cut off
+        bool is_replaced = false;        ///< dead, and a member with its name has since answered from its host
     };
 
     /// `self`: whose table it is; it starts the ring. `seed` keeps others from choosing ids that collide.
@@ -88,6 +89,8 @@ public:
     std::size_t retry_count() const noexcept { return m_retry.size(); }
     /// How many of them died after `since`, and may be cut off: not those that are there for GPUs only, which end alone; a cut takes their peer as well.
     std::size_t died_since(time_point since) const noexcept;
+    /// Excludes from that count the dead with the name and host of this member, which has just answered. True if there were any.
+    bool mark_replaced_by(const member& successor) noexcept;
 
     /// What a member contributes to the digest.
     static std::uint64_t digest_of(const member& m) noexcept;

@@ -141,6 +141,7 @@ COVEY_INLINE void machine::on_ack(time_point now, const packet& p) {
     if (!from_helper) {
         const table::row* m = m_table.find(sender);
         if (m != nullptr) see_reachable(*m);
+        if (m != nullptr && m_table.mark_replaced_by(*m) && m_split) watch_for_split(now, true);
     }
     compare_views(now, sender, p.request.view_digest, p.request.view_members);
 }

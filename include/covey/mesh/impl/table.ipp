@@ -151,6 +151,7 @@ COVEY_INLINE void table::put(time_point now, const member& m, random_source& ran
     }
     r.worth_retrying = r.is_described() && r.state() == member_state::dead;
     if (state_changes) r.changed = now;
+    r.is_replaced = false;
     if (r.is_live()) r.began = now;
     enter(slot, random);
 }
@@ -289,11 +290,23 @@ COVEY_INLINE peer_id table::pick_recently_dead(time_point since, random_source& 
     return found == 0 ? peer_id{} : newest[static_cast<std::size_t>(random.below(found))];
 }
 
+COVEY_INLINE bool table::mark_replaced_by(const member& successor) noexcept {
+    if (!successor.is_live()) return false;
+    bool has_marked = false;
+    for (const std::uint32_t slot : m_retry) {
+        row& r = m_rows[slot];
+        if (r.is_replaced || r.address().address != successor.address().address || r.name() != successor.name()) continue;
+        r.is_replaced = has_marked = true;
+    }
+    if (has_marked) ++m_number;
+    return has_marked;
+}
+
 COVEY_INLINE std::size_t table::died_since(time_point since) const noexcept {
     std::size_t count = 0;
     for (const std::uint32_t slot : m_retry) {
         const row& r = m_rows[slot];
-        count += r.changed >= since && (!r.is_described() || r.threads() != 0);
+        count += r.changed >= since && !r.is_replaced && (!r.is_described() || r.threads() != 0);
     }
     return count;
 }
