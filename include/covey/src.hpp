@@ -156,6 +156,7 @@
 #include <covey/sched/impl/pool.ipp>
 #include <covey/sched/impl/pool_idle.ipp>
 #include <covey/sched/impl/pool_memory.ipp>
+#include <covey/sched/impl/pool_relief.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
 #include <covey/sched/impl/pool_timers.ipp>
 #include <covey/sim/impl/chaos.ipp>

@@ -84,6 +84,12 @@ public:
     virtual time_point real_now() const noexcept { return now(); }
     /// Like `arm`, with `when` on the clock of `real_now`.
     virtual void arm_real(timer& t, time_point when) { arm(t, when); }
+
+    /// Bracket a step that may take seconds and cannot suspend, such as decoding a huge message in an event handler. Another thread
+    /// runs events and control work meanwhile. The caller should hold no lock that those need. @{
+    virtual void begin_long_step() noexcept {}
+    virtual void end_long_step() noexcept {}
+    /// @}
 };
 
 /// Receives datagrams. Calls are serialised per socket.

@@ -55,6 +55,8 @@ public:
     std::uint64_t random() noexcept override;
     unsigned concurrency() const noexcept override;
     scheduler& control() noexcept override;
+    void begin_long_step() noexcept override;
+    void end_long_step() noexcept override;
 
     /// Makes `now()` stand still while `is_paused` returns true. It is polled up to ten times a second under the timers' lock, and
     /// must not throw or use the pool. Requires pool_options::skip_pauses.
@@ -100,6 +102,7 @@ private:
 #include <covey/sched/impl/pool.ipp>
 #include <covey/sched/impl/pool_idle.ipp>
 #include <covey/sched/impl/pool_memory.ipp>
+#include <covey/sched/impl/pool_relief.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
 #include <covey/sched/impl/pool_timers.ipp>
 #endif

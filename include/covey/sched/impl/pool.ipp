@@ -29,7 +29,7 @@ inline void pin(std::thread& thread, unsigned cpu) {
 
 COVEY_INLINE void pool::state::post(std::coroutine_handle<> work) noexcept {
     worker* const self = this_worker();
-    if (self == nullptr || self == &standby || (self->looks_in && hungry.load(std::memory_order_relaxed) != 0)) {
+    if (self == nullptr || self->is_control_only() || (self->looks_in && hungry.load(std::memory_order_relaxed) != 0)) {
         inject(work, position::back);
     } else if (self->looks_in) {
         self->brought.push_back(work);  // nobody would take it before it is shared
@@ -46,7 +46,7 @@ COVEY_INLINE void pool::state::post_last(std::coroutine_handle<> work) noexcept 
         self->brought_last.push_back(work);
         return;
     }
-    inject(work, self == &standby ? position::last : position::back);
+    inject(work, self != nullptr && self->is_control_only() ? position::last : position::back);
 }
 
 COVEY_INLINE void pool::state::inject(std::coroutine_handle<> work, position where) noexcept {
@@ -356,6 +356,7 @@ COVEY_INLINE void pool::stop() noexcept {
     if (m_state->io_thread.joinable()) m_state->io_thread.join();
     m_state->standby.sleep.unpark();
     if (m_state->standby.thread.joinable()) m_state->standby.thread.join();
+    m_state->stop_relief();
 }
 
 COVEY_INLINE void pool::post(std::coroutine_handle<> work) noexcept { m_state->post(work); }
@@ -365,7 +366,7 @@ COVEY_INLINE void pool::post_first(std::coroutine_handle<> work) noexcept {
     // Where a worker looks for events between other work, `post` would put it behind that.
     if (self != nullptr && self->looks_in) {
         if (const auto later = std::exchange(self->next, work)) self->push(later);
-    } else if (self == &m_state->standby) {
+    } else if (self != nullptr && self->is_control_only()) {
         m_state->inject(work, state::position::front);
     } else {
         m_state->post(work);

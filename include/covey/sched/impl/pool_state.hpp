@@ -40,6 +40,8 @@ struct pool::state {
             hungry = &s.hungry;
             if (!s.can_fence_others) deque.keep_public();
         }
+        /// Returns true for the standby thread and the relief threads, which never resume user coroutines.
+        bool is_control_only() const noexcept { return owner == nullptr; }
         void wake() noexcept override {
             if (home.sleepers.load(std::memory_order_relaxed) != 0) home.wake_one();
         }
@@ -243,6 +245,9 @@ struct pool::state {
         if (standby_state.load(std::memory_order_seq_cst) == standby_mode::in_reactor) wake_standby();
     }
 
+    void run_relief(worker& self) noexcept;
+    void stop_relief() noexcept;
+
     // ---- timers
 
     void arm(timer& t, time_point when);
@@ -326,6 +331,9 @@ struct pool::state {
     control_queue control;
     worker standby;  // not one of `workers`: its deque stays empty
     bool has_standby = false;
+    std::atomic<unsigned> long_steps{0};
+    std::mutex relief_mutex;
+    std::vector<std::unique_ptr<worker>> relief;  // see pool_relief.ipp
     alignas(64) std::atomic<standby_mode> standby_state{standby_mode::watching};
 };
 
