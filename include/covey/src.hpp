@@ -175,3 +175,4 @@
 #include <covey/wire/impl/apart.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>
+#include <covey/wire/impl/nesting.ipp>

@@ -2,6 +2,8 @@
 
 #include <catch2/catch.hpp>
 
+#include <pthread.h>
+
 // The headers that users of cereal include: covey's layouts take precedence, the rest goes through cereal.
 #include <cereal/types/base_class.hpp>
 #include <cereal/types/bitset.hpp>
@@ -265,7 +267,7 @@ chain chain_of(unsigned links) {
 
 TEST_CASE("nesting is bounded in both directions", "[wire]") {
     // Each link is two levels: the struct and its pointer.
-    const unsigned most = bounds::depth_max / 2 - 1;
+    const unsigned most = 1000;
     byte_buffer out;
     output_archive first(out);
     first(chain_of(most));
@@ -278,8 +280,31 @@ TEST_CASE("nesting is bounded in both directions", "[wire]") {
 
     byte_buffer deeper;
     output_archive writer(deeper);
-    CHECK_THROWS_WITH(writer(chain_of(most + 1)), "bad argument: values nested more than 128 deep");
-    CHECK_THAT(refusal<chain>(std::string(100'000, '\1')), Catch::Contains("values nested more than 128 deep"));
+    CHECK_THROWS_WITH(writer(chain_of(bounds::depth_max / 2)), Catch::StartsWith("bad argument: values nested more than "));
+    CHECK_THAT(refusal<chain>(std::string(100'000, '\1')), Catch::Contains("values nested more than "));
+}
+
+TEST_CASE("nesting ends at the configured limit, or before the stack does", "[wire]") {
+    wire::detail::set_depth_max(100);
+    byte_buffer out;
+    output_archive writer(out);
+    CHECK_NOTHROW(writer(chain_of(49)));
+    CHECK_THROWS_WITH(writer(chain_of(50)), Catch::Contains("more than 100 deep") && Catch::Contains("depth_max"));
+
+    wire::detail::set_depth_max(1'000'000'000);
+    const auto decode_endless_chain = [](void* text) -> void* {
+        *static_cast<std::string*>(text) = refusal<chain>(std::string(1'000'000, '\1'));
+        return nullptr;
+    };
+    std::string text;
+    pthread_attr_t small_stack;
+    pthread_t thread{};
+    ::pthread_attr_init(&small_stack);
+    ::pthread_attr_setstacksize(&small_stack, std::size_t{2} << 20);
+    if (::pthread_create(&thread, &small_stack, decode_endless_chain, &text) == 0) ::pthread_join(thread, nullptr);
+    ::pthread_attr_destroy(&small_stack);
+    wire::detail::set_depth_max(bounds::depth_max);
+    CHECK_THAT(text, Catch::Contains("ulimit -s"));
 }
 
 TEST_CASE("what the reader would refuse for its memory, the writer's check refuses", "[wire]") {

@@ -233,13 +233,13 @@ TEST_CASE("encode appends and leaves nothing behind when it fails", "[wire]") {
     encode(out, std::uint8_t{1});
     CHECK(as_text(out) == "head\1"s);
     tree deep;
-    for (int i = 0; i < 100; ++i) {
+    for (unsigned i = 0; i < bounds::depth_max / 2; ++i) {
         tree outer;
         outer.children.push_back(std::move(deep));
         deep = std::move(outer);
     }
     CHECK_THROWS_WITH(encode(out, 1, deep),
-                      Catch::Contains("bad argument: value 2 of 2 (") && Catch::Contains("tree): values nested more than 128 deep"));
+                      Catch::Contains("bad argument: value 2 of 2 (") && Catch::Contains("tree): values nested more than "));
     CHECK(as_text(out) == "head\1"s);
 }
 

@@ -6,6 +6,7 @@
 #include <covey/wire/apart.hpp>
 #include <covey/wire/expected.hpp>
 #include <covey/wire/layout.hpp>
+#include <covey/wire/nesting.hpp>
 #include <covey/wire/standard.hpp>
 
 #include <cereal/cereal.hpp>
@@ -71,21 +72,6 @@ consteval void refuse_what_cannot_travel() {
     static_assert(!std::is_union_v<T>, "covey: a union does not say which member is alive: use std::variant");
     static_assert(!is_a<T, cereal::DeferredData>, "covey: cereal::defer is not supported: pass the value itself");
 }
-
-/// Counts the levels that a value is nested in.
-class level {
-public:
-    level(unsigned& depth, errc code) : m_depth(depth) {
-        if (depth == bounds::depth_max) throw error(code, covey::detail::concat({"values nested more than ", bounds::depth_max, " deep"}));
-        ++m_depth;
-    }
-    level(const level&) = delete;
-    level& operator=(const level&) = delete;
-    ~level() { --m_depth; }
-
-private:
-    unsigned& m_depth;
-};
 
 /// What both writers share: everything but cereal.
 template <class Self>

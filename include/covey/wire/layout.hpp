@@ -53,8 +53,9 @@ inline constexpr bool bulk = number<T> && !detail::is_boolean<T>();
 
 /// The bounds of a decode. The encoder keeps to the same, so what it accepts can be read back.
 struct bounds {
-    /// How deep values may lie inside one another. Each container, struct, optional... is one level.
-    static constexpr unsigned depth_max = 128;
+    /// How deep values may lie inside one another. Each container, struct, optional... is one level. This is the default of
+    /// peer_config::depth_max.
+    static constexpr unsigned depth_max = 8192;
     /// What decoding may allocate: this many bytes for each byte received, ...
     static constexpr std::size_t memory_factor = 128;
     /// ... and this many besides. A vector of optionals that are mostly empty is what comes near to it.
