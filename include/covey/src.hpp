@@ -111,6 +111,7 @@
 #include <covey/net/impl/hello.ipp>
 #include <covey/net/impl/key.ipp>
 #include <covey/net/impl/link.ipp>
+#include <covey/net/impl/link_huge.ipp>
 #include <covey/net/impl/link_parts.ipp>
 #include <covey/net/impl/link_send.ipp>
 #include <covey/net/impl/link_table.ipp>

@@ -23,6 +23,7 @@ hello sample() {
     h.for_membership = true;
     h.call_credit = 17;
     h.body_bytes_max = 1 << 20;
+    h.message_bytes_max = std::uint64_t{5} << 30;
     return h;
 }
 

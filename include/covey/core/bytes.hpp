@@ -26,11 +26,26 @@ inline bytes_view as_bytes_view(std::string_view text) noexcept { return {reinte
 inline std::string_view as_text(bytes_view bytes) noexcept { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
 /// @}
 
+namespace detail {
+
+/// Is notified before a byte_buffer makes room for `size` bytes in total. An exception leaves the buffer unchanged.
+class growth_observer {
+public:
+    virtual void on_growth(std::size_t size) = 0;
+
+protected:
+    ~growth_observer() = default;
+};
+
+}  // namespace detail
+
 /// A contiguous queue of bytes: appended at the back, consumed at the front, never zero-filled. Move-only. What was
 /// consumed is reclaimed when the buffer empties or must grow. Not thread-safe.
 class byte_buffer {
 public:
     byte_buffer() noexcept = default;
+    /// For the library. The observer stays with this buffer when its contents are moved or swapped.
+    explicit byte_buffer(detail::growth_observer& observer) noexcept : m_observer(&observer) {}
     byte_buffer(byte_buffer&& other) noexcept { swap(other); }
     byte_buffer& operator=(byte_buffer&& other) noexcept {
         byte_buffer(std::move(other)).swap(*this);
@@ -86,6 +101,7 @@ public:
 private:
     void make_room(std::size_t n) {
         const std::size_t used = size();
+        if (m_observer != nullptr) m_observer->on_growth(used + n);
         // Sliding down is linear in what is kept, so do it only when that is at most half of the buffer.
         if (used + n <= m_capacity && used <= m_capacity / 2) {
             if (used != 0) std::memmove(m_data.get(), data(), used);
@@ -105,6 +121,7 @@ private:
     std::size_t m_capacity = 0;
     std::size_t m_begin = 0;
     std::size_t m_end = 0;
+    detail::growth_observer* m_observer = nullptr;
 };
 
 /// A value that is written as its bytes.

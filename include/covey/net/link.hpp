@@ -1,6 +1,7 @@
 // A link: one connection to one other peer, from the first byte to the goodbye.
 #pragma once
 
+#include <covey/core/detail/long_step.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/net/hello.hpp>
 #include <covey/net/lent_parts.hpp>
@@ -13,6 +14,7 @@
 #include <concepts>
 #include <condition_variable>
 #include <coroutine>
+#include <list>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -79,7 +81,7 @@ public:
     /// Begins. Call once, on a link that a shared_ptr owns.
     void start();
 
-    /// Sends one frame: `encode(byte_buffer&)` appends the body to the outgoing buffer, and only that; it runs under the
+    /// Sends one frame: `encode(byte_buffer&)` appends the body to the outgoing buffer, and only that; it may run under the
     /// link's mutex, so it must not call the link. `h.size` is filled in. The calling thread writes to the socket unless
     /// another one is doing so. Throws, with nothing sent: what `encode` throws; errc::message_too_large when the body is over
     /// the other side's limit; errc::overloaded when the frame is a call or of the mesh and `send_max` bytes are waiting; what
@@ -90,17 +92,15 @@ public:
     template <class Encode>
         requires std::invocable<Encode&, byte_buffer&>
     void send(wire::frame_header h, Encode&& encode, lent_parts* parts = nullptr) {
-        std::unique_lock lock(m_mutex);
-        byte_buffer& out = (h.flags & wire::urgent) == 0 ? m_out : m_urgent;
-        const std::size_t start = begin_frame(h, out);
+        frame_builder frame(*this, h);
         try {
-            encode(out);
-            if (parts != nullptr && parts->values.bytes() != 0) byte_writer(out).number(parts->values.bytes());
+            encode(frame.bytes);
+            if (parts != nullptr && parts->values.bytes() != 0) byte_writer(frame.bytes).number(parts->values.bytes());
         } catch (...) {
-            out.truncate(start);
+            frame.abandon();
             throw;
         }
-        end_frame(std::move(lock), h, out, start, parts);
+        frame.send(parts);
     }
     void send(wire::frame_header h, bytes_view body) {
         send(h, [body](byte_buffer& out) { out.append(body); });
@@ -117,6 +117,8 @@ public:
 
     /// More than `send_high` bytes wait to be sent, and the link is up: otherwise there is nothing to wait for.
     bool congested() const noexcept { return m_waiting.load(std::memory_order_relaxed) > m_setup.config.send_high && is_up(); }
+    /// Returns true if more than `send_max` bytes wait to be sent. Huge frames do not count, because one alone may be larger.
+    bool overloaded() const;
     /// False: the link is not congested, go on. True: `waiter` will be posted once, when `send_low` is reached or the link
     /// goes down; that may be before this call returns.
     bool wait_writable(std::coroutine_handle<> waiter) { return wait_writable(waiter, m_env); }
@@ -199,13 +201,55 @@ private:
         link* owner;
     };
 
+    /// A frame that is being encoded. It borrows an outgoing buffer under the link's mutex. If the frame becomes huge, it keeps the
+    /// memory for itself and releases the mutex. Ends with either `send` or `abandon`.
+    class frame_builder final : public covey::detail::growth_observer {
+    public:
+        frame_builder(link& owner, const wire::frame_header& h)
+            : bytes(*this),
+              m_link(owner),
+              m_lock(owner.m_mutex),
+              m_header(h),
+              m_borrowed((h.flags & wire::urgent) == 0 ? owner.m_out : owner.m_urgent),
+              m_start(owner.begin_frame(h, m_borrowed)) {
+            bytes.swap(m_borrowed);
+        }
+        void send(lent_parts* parts) {
+            if (m_long_step) [[unlikely]]
+                return send_huge(parts);
+            bytes.swap(m_borrowed);
+            m_link.end_frame(std::move(m_lock), m_header, m_borrowed, m_start, parts);
+        }
+        /// Throws errc::message_too_large if that is what interrupted the encoder.
+        void abandon();
+
+        byte_buffer bytes;
+
+    private:
+        void on_growth(std::size_t size) override;
+        void send_huge(lent_parts* parts);
+        void relock();
+
+        link& m_link;
+        lock_type m_lock;
+        wire::frame_header m_header;
+        byte_buffer& m_borrowed;
+        const std::size_t m_start;
+        std::size_t m_needed = 0;                             // bytes of the body, at least
+        std::optional<covey::detail::long_step> m_long_step;  // set once the frame is huge
+    };
+
     // Sending (impl/link_send.ipp). Members that take a lock by value give it up.
     std::size_t begin_frame(const wire::frame_header& h, byte_buffer& out);
     void end_frame(lock_type lock, wire::frame_header h, byte_buffer& out, std::size_t start, lent_parts* parts);
     void append_frame(wire::frame_kind kind, bytes_view body, byte_buffer& out);
     void append_frame(wire::frame_kind kind, bytes_view body) { append_frame(kind, body, m_out); }
     void append_hello();
-    std::size_t waiting_bytes() const noexcept { return m_out.size() + m_urgent.size() + m_writing.size(); }
+    void check_size(wire::frame_kind kind, std::uint64_t bytes) const;
+    void set_size(wire::frame_header& h, std::size_t size, const lent_parts* parts) const;
+    void queued(lock_type lock, const wire::frame_header& h, lent_parts* parts);
+    std::size_t buffered_bytes() const noexcept { return m_out.size() + m_urgent.size() + m_writing.size(); }
+    std::size_t waiting_bytes() const noexcept { return buffered_bytes() + m_huge_bytes; }
     bool fill_writing();
     void encrypt_frames();
     bool drained() const noexcept;
@@ -226,6 +270,15 @@ private:
     void begin_part(const wire::frame_header& h);
     void read_part(std::size_t n);
     void copy_part();
+
+    // Frames that take long to encode, transmit and decode (impl/link_huge.ipp).
+    static constexpr std::size_t huge_frame_min = std::size_t{16} << 20;
+    enum class huge_input : unsigned char { none, arriving, decoding };
+    void queue_huge(byte_buffer frame);
+    bool next_huge_chunk();
+    void expect_huge();
+    void handle_huge(const wire::frame_header& h);
+    void keep_alive_during_huge_input();
 
     // Receiving (impl/link.ipp).
     void receive(std::size_t n);
@@ -291,6 +344,9 @@ private:
     lent_parts* m_part_of = nullptr;      // whose it is; null: nobody's any more
     lent_parts* m_first_parts = nullptr;  // those lent, in the order of their turn
     lent_parts* m_last_parts = nullptr;
+    std::list<byte_buffer> m_huge;      // huge frames, each behind the frames that preceded it; sent before m_urgent and m_out
+    std::size_t m_huge_bytes = 0;       // their sum, plus huge_frame_min for each one that is being encoded
+    std::size_t m_huge_offset = 0;      // bytes of the first buffer that the writer has been given
     bool m_flushing = false;            // a thread is the writer; it alone touches m_writing, m_part and the socket's write_some
     bool m_is_writing = false;          // and it is in that call
     std::condition_variable m_written;  // it has returned from it
@@ -316,6 +372,7 @@ private:
     bool m_expects_silence = false;
 
     std::atomic<time_point::rep> m_last_heard{0};
+    std::atomic<huge_input> m_huge_input{huge_input::none};
     std::atomic<std::size_t> m_waiting{0};  // waiting_bytes(), for those without the mutex
 
     /// Written by one thread at a time: no locked operation.
@@ -336,6 +393,7 @@ private:
 
 #ifndef COVEY_COMPILED
 #include <covey/net/impl/link.ipp>
+#include <covey/net/impl/link_huge.ipp>
 #include <covey/net/impl/link_parts.ipp>
 #include <covey/net/impl/link_send.ipp>
 #endif

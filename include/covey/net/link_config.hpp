@@ -18,7 +18,7 @@ struct link_config {
     duration silence_max = std::chrono::seconds(20);        ///< nothing received for so long: the link is lost
     unsigned membership_patience = 12;                      ///< times both on a link for the membership, which has its own probes
     duration goodbye_timeout = std::chrono::seconds(1);     ///< how long a goodbye may wait behind what is still to be sent
-    std::uint32_t body_bytes_max = 128u * 1024u * 1024u;    ///< the largest message that this side takes
+    std::uint32_t body_bytes_max = 128u * 1024u * 1024u;    ///< the largest message that this side takes, but see message_bytes_max
     std::size_t handshake_bytes_max = 4096;                 ///< bytes read from a side that has not introduced itself; where
                                                             ///< certificates are shown, tls_context::certificates_bytes_max more
     std::size_t read_bytes = std::size_t{16} * 1024;        ///< bytes asked of the socket at a time
@@ -33,6 +33,12 @@ struct link_config {
     /// not run. A single call always may; those below `served_bytes_least` are not counted.
     std::uint64_t served_bytes_max = std::uint64_t{4} * 1024 * 1024 * 1024;
     static constexpr std::uint32_t served_bytes_least = 4096;  ///< see served_bytes_max
+    /// Max size of a call, a reply or a stream item that this side accepts; 0: `body_bytes_max`. If both have their defaults, a peer
+    /// uses the size of its memory (peer_config::memory_mib). A peer also adds this limit to the default of `served_bytes_max`.
+    std::uint64_t message_bytes_max = 0;
+
+    /// Returns the max size of a call, a reply or a stream item.
+    std::uint64_t message_limit() const noexcept { return message_bytes_max != 0 ? message_bytes_max : body_bytes_max; }
 };
 
 /// Bounds of all links of a peer together, and what happens at each.

@@ -53,6 +53,12 @@ inline constexpr std::uint8_t call_nested = 4;
 /// The same: the time left does not fit into `deadline_us` (71 minutes), and follows that id in nanoseconds (8 bytes).
 inline constexpr std::uint8_t call_long_deadline = 8;
 
+/// Among the `further` flags of a call, a reply or an item: the message limit applies instead of the body limit, and `reserved` holds
+/// bits 32 to 39 of the size. Sent only to a peer whose hello has a message limit.
+inline constexpr std::uint8_t extended_size = 128;
+/// The largest body that a header can describe.
+inline constexpr std::uint64_t extended_size_max = (std::uint64_t{1} << 40) - 1;
+
 /// Flag of an item and of credit: of the stream that is an argument of the call, from the caller to the function. Of a part: of the
 /// call's arguments, not of the reply.
 inline constexpr std::uint8_t of_argument = 1;
@@ -61,11 +67,11 @@ inline constexpr std::uint8_t last_item = 2;
 
 /// The header of every frame. Fields that a kind does not use are zero.
 struct frame_header {
-    std::uint32_t size = 0;         ///< bytes of the body
+    std::uint32_t size = 0;         ///< bytes of the body; see body_size()
     frame_kind kind{};              ///< what the frame is
     std::uint8_t flags = 0;         ///< meaning depends on the kind
-    std::uint8_t further = 0;       ///< call: more flags; else zero
-    std::uint8_t reserved = 0;      ///< zero; anything else is a protocol error
+    std::uint8_t further = 0;       ///< more flags
+    std::uint8_t reserved = 0;      ///< zero, except with `extended_size`
     std::uint32_t slot = 0;         ///< call: index of the pending call at the caller
     std::uint32_t generation = 0;   ///< call: which use of that slot
     std::uint32_t function = 0;     ///< call: index into the function table, when both tables are equal
@@ -84,6 +90,13 @@ inline frame_header load_frame_header(const std::byte* from) noexcept {
 }
 /// @}
 
+/// Returns the size of the body of a valid header.
+inline std::uint64_t body_size(const frame_header& h) noexcept { return std::uint64_t{h.reserved} << 32 | h.size; }
+/// Returns true for the kinds that carry user values, and may therefore have an extended size.
+inline bool carries_values(frame_kind kind) noexcept {
+    return kind == frame_kind::call || kind == frame_kind::reply || kind == frame_kind::item;
+}
+
 /// Why a header cannot be right, or nullptr. Checked before a single byte of the body is waited for.
 inline const char* fault(const frame_header& h, std::uint32_t body_bytes_max) noexcept {
     if (h.reserved != 0 ||
@@ -92,6 +105,18 @@ inline const char* fault(const frame_header& h, std::uint32_t body_bytes_max) no
     if (h.kind < frame_kind::hello || h.kind > frame_kind::part) return "unknown kind of frame";
     if (h.size > body_bytes_max) return "body over the limit";
     return nullptr;
+}
+
+/// The same for a receiver that accepts extended sizes up to `message_bytes_max`; 0: it accepts none.
+inline const char* fault(frame_header h, std::uint32_t body_bytes_max, std::uint64_t message_bytes_max) noexcept {
+    if (message_bytes_max == 0 || !carries_values(h.kind)) return fault(h, body_bytes_max);
+    const std::uint64_t size = body_size(h);
+    if ((h.further & extended_size) != 0) {
+        h.further ^= extended_size;
+        h.size = h.reserved = 0;
+    }
+    if (const char* const other = fault(h, body_bytes_max)) return other;
+    return size > message_bytes_max ? "body over message_bytes_max" : nullptr;
 }
 
 }  // namespace covey::wire

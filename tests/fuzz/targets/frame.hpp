@@ -15,6 +15,7 @@ public:
         net::link_setup setup;
         setup.self = hello_of(1);
         setup.config.body_bytes_max = body_max;
+        setup.config.message_bytes_max = message_max;
         setup.config.read_bytes = std::size_t{64} << m_in.byte() % 6;
         const auto l = std::make_shared<net::link>(m_env, setup, std::make_unique<driven_socket>(c), events);
         l->start();
@@ -56,6 +57,7 @@ public:
 
 private:
     static constexpr std::uint32_t body_max = 4096;
+    static constexpr std::uint32_t message_max = body_max + 4;
 
     struct frame {
         wire::frame_header header;
@@ -94,6 +96,7 @@ private:
         h.slot = m_in.byte();
         h.flags = m_in.byte();
         if (what % 31 == 0) h.reserved = m_in.byte();
+        if (h.flags % 8 == 7) h.further = wire::extended_size;
         if (what % 29 != 0) return append_frame(stream, h, m_in.take(m_in.byte()));
         // Of any length, near the limit or over it.
         byte_buffer body;
@@ -108,7 +111,9 @@ private:
         using kind = wire::frame_kind;
         while (stream.size() >= wire::frame_header::bytes) {
             const wire::frame_header h = wire::load_frame_header(stream.data());
-            const bool is_broken = h.reserved != 0 || h.kind < kind::hello || h.kind > kind::part || h.size > body_max;
+            const bool is_extended = (h.further & wire::extended_size) != 0;
+            const bool has_bad_size = is_extended ? !wire::carries_values(h.kind) || h.size > message_max : h.size > body_max;
+            const bool is_broken = h.reserved != 0 || h.kind < kind::hello || h.kind > kind::part || has_bad_size;
             m_read += wire::frame_header::bytes;
             if (is_broken || (h.kind == kind::part && h.size == 0)) return void(m_ends = true);
             if (stream.size() < wire::frame_header::bytes + h.size) return;

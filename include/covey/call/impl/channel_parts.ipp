@@ -15,11 +15,11 @@ COVEY_INLINE std::uint64_t call_channel::take_parted_bytes(const wire::frame_hea
         bytes = byte_reader(body.last(sizeof bytes)).number<std::uint64_t>();
         body = body.first(body.size() - sizeof bytes);
     }
-    const std::uint32_t limit = m_link.config().body_bytes_max;
-    if (bytes == 0 || bytes > limit - std::min(h.size, limit)) {
+    const std::uint64_t limit = m_link.config().message_limit(), size = wire::body_size(h);
+    if (bytes == 0 || bytes > limit - std::min(size, limit)) {
         reject(call_rejection::bad_parts,
-               detail::concat({"a message of ", h.size, " bytes with ", bytes, " bytes of large values exceeds the limit of ", limit,
-                               " bytes; send less or raise body_bytes_max"}));
+               detail::concat({"a message of ", size, " bytes with ", bytes, " bytes of large values exceeds the limit of ", limit,
+                               " bytes; send less or raise message_bytes_max"}));
     }
     return bytes;
 }
@@ -129,7 +129,7 @@ COVEY_INLINE void call_channel::on_parted_answer(const wire::frame_header& h, by
         if (outgoing_call* const call = m_slots[h.slot].call) {
             is_wanted = true;
             make = call->makes_parts();
-            call->m_bytes_in += wire::frame_header::bytes + h.size + bytes;
+            call->m_bytes_in += wire::frame_header::bytes + wire::body_size(h) + bytes;
         }
     }
     incoming& i = expect_parts(h, 0, bytes);

@@ -232,7 +232,7 @@ COVEY_INLINE std::size_t call_channel::acknowledge(std::uint32_t index, std::uin
 COVEY_INLINE std::size_t call_channel::send_answer(const wire::frame_header& h, bytes_view body) noexcept {
     try {
         // A peer that calls and never reads what it gets must not fill our memory.
-        if (m_link.congested() && m_link.statistics().bytes_waiting > m_link.config().send_max) {
+        if (m_link.overloaded()) {
             if (!m_link.is_up()) return 0;
             m_records->counters.rejected(call_rejection::unread_answers);
             m_env.log(log_level::warning,

@@ -17,7 +17,7 @@ COVEY_INLINE item_queue::taken item_queue::push(const wire::frame_header& h, byt
         m_slot = h.slot;
         m_generation = h.generation;
     }
-    const auto size = static_cast<std::uint32_t>(body.size());
+    const std::size_t size = body.size();
     m_arriving.prepare(sizeof size + body.size());  // so that it is appended as a whole or not at all
     m_arriving.append(&size, sizeof size);
     m_arriving.append(body);
@@ -29,8 +29,6 @@ COVEY_INLINE item_queue::taken item_queue::push(const wire::frame_header& h, byt
 
 COVEY_INLINE std::optional<bytes_view> item_queue::front() {
     if (m_reading.empty()) {
-        // What a large item made large is given back.
-        m_reading.shrink(4 * window.bytes);
         const std::lock_guard arriving(m_arriving_mutex);
         const std::lock_guard lock(m_lock);
         m_has_arrived = false;
@@ -41,15 +39,16 @@ COVEY_INLINE std::optional<bytes_view> item_queue::front() {
             return std::nullopt;
         }
     }
-    std::uint32_t size = 0;
+    std::size_t size = 0;
     std::memcpy(&size, m_reading.data(), sizeof size);
     return m_reading.view().subspan(sizeof size, size);
 }
 
 COVEY_INLINE item_queue::grant item_queue::consumed() {
-    std::uint32_t size = 0;
+    std::size_t size = 0;
     std::memcpy(&size, m_reading.data(), sizeof size);
     m_reading.consume(sizeof size + size);
+    m_reading.shrink(4 * window.bytes);  // frees the memory of a large item
     const std::lock_guard lock(m_lock);
     const stream_credit again = m_window.consumed(size);
     return {m_ended ? stream_credit{} : again, m_slot, m_generation};

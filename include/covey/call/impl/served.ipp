@@ -127,7 +127,7 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
       m_function(function),
       m_begun(channel.link().last_heard()),
       m_times(channel.m_serving_timing.next(channel.m_records->serving.now())),
-      m_bytes_in(wire::frame_header::bytes + h.size) {
+      m_bytes_in(wire::frame_header::bytes + wire::body_size(h)) {
     m_task.stop = m_stop.get_token();
     m_trace = channel.m_records->span_within(context.trace, channel.m_env);
     if (context.trace != nullptr) m_parent_span = context.trace->span;
@@ -282,7 +282,7 @@ COVEY_INLINE void served_call::lose() noexcept {
 
 COVEY_INLINE void served_call::reply_once(const wire::frame_header& h, bytes_view body) {
     // One that is too large is refused by the link, and that is the answer.
-    if (body.size() <= m_channel->link().remote().body_bytes_max) m_channel->m_records->once.end(*m_once, h.kind, body);
+    if (body.size() <= m_channel->link().remote().message_limit()) m_channel->m_records->once.end(*m_once, h.kind, body);
     m_bytes_out = wire::frame_header::bytes + body.size();
     m_channel->link().send(h, body);
 }

@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/hello.hpp>
+#include <covey/wire/frame.hpp>
 
 #include <algorithm>
 
@@ -13,6 +14,7 @@ namespace detail {
 inline constexpr std::uint64_t hello_magic = 0x0102ff7965766f63ull;
 inline constexpr std::uint8_t hello_observer = 1;
 inline constexpr std::uint8_t hello_for_membership = 2;
+inline constexpr std::uint8_t hello_has_message_limit = 4;
 
 inline bool is_control(char c) noexcept { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
 inline bool is_hex(char c) noexcept { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F'); }
@@ -26,6 +28,8 @@ inline const char* hello_fault(const hello& h) noexcept {
     if (h.build_id.size() > hello::text_bytes_max) return "the build id is longer than 64 digits";
     if (!std::all_of(h.build_id.begin(), h.build_id.end(), is_hex)) return "the build id is not hexadecimal";
     if (h.body_bytes_max < hello::body_bytes_least) return "body_bytes_max is below 4 KiB";
+    if (h.message_limit() < hello::body_bytes_least) return "message_bytes_max is below 4 KiB";
+    if (h.message_limit() > wire::extended_size_max) return "message_bytes_max is 1 TiB or more";
     return nullptr;
 }
 
@@ -45,10 +49,12 @@ COVEY_INLINE void encode(const hello& h, byte_buffer& out) {
     writer.text(h.name);
     writer.text(h.build_id);
     writer.number(h.table_digest);
-    writer.number(
-        static_cast<std::uint8_t>((h.observer ? detail::hello_observer : 0) | (h.for_membership ? detail::hello_for_membership : 0)));
+    writer.number(static_cast<std::uint8_t>((h.observer ? detail::hello_observer : 0) |
+                                            (h.for_membership ? detail::hello_for_membership : 0) |
+                                            (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0)));
     writer.number(h.call_credit);
     writer.number(h.body_bytes_max);
+    if (h.message_bytes_max != 0) writer.number(h.message_bytes_max);
 }
 
 COVEY_INLINE hello decode_hello(bytes_view body) {
@@ -71,6 +77,7 @@ COVEY_INLINE hello decode_hello(bytes_view body) {
     h.for_membership = (flags & detail::hello_for_membership) != 0;
     h.call_credit = reader.number<std::uint32_t>();
     h.body_bytes_max = reader.number<std::uint32_t>();
+    if ((flags & detail::hello_has_message_limit) != 0) h.message_bytes_max = reader.number<std::uint64_t>();
     if (const char* fault = detail::hello_fault(h)) throw error(errc::bad_message, covey::detail::concat({"hello: ", fault}));
     return h;
 }

@@ -182,7 +182,7 @@ COVEY_INLINE void link::parse() {
         if (s != state::handshaking && s != state::up) return;
         const wire::frame_header h = wire::load_frame_header(m_in.data());
         const std::uint32_t limit = s == state::up ? m_setup.config.body_bytes_max : static_cast<std::uint32_t>(hello::bytes_max);
-        if (const char* fault = wire::fault(h, limit)) {
+        if (const char* fault = wire::fault(h, limit, s == state::up ? m_setup.config.message_bytes_max : 0)) {
             const std::string what = s == state::up ? "a broken frame" : "the first bytes are not those of a covey peer";
             return refuse(errc::protocol_error, covey::detail::concat({what, ": ", fault, " (kind ", static_cast<unsigned>(h.kind),
                                                                        ", body of ", h.size, " bytes, limit ", limit, ")"}));
@@ -194,12 +194,17 @@ COVEY_INLINE void link::parse() {
             copy_part();
             continue;
         }
-        const std::size_t whole = wire::frame_header::bytes + h.size;
+        const std::size_t whole = wire::frame_header::bytes + wire::body_size(h);
         if (m_in.size() < whole) {
             m_missing = whole - m_in.size();
+            if (whole > huge_frame_min) expect_huge();
             break;
         }
         m_received.frames.add(1);
+        if (whole > huge_frame_min) [[unlikely]] {
+            handle_huge(h);
+            continue;
+        }
         handle(h, m_in.view().subspan(wire::frame_header::bytes, h.size));
         m_in.consume(whole);
         if (whole > m_setup.config.read_bytes) m_small_reads = 0;
@@ -227,7 +232,7 @@ COVEY_INLINE void link::handle(const wire::frame_header& h, bytes_view body) {
         case kind::ping: {
             lock_type lock(m_mutex);
             // Whoever pings and does not read is not answered without bound.
-            if (m_state.load(std::memory_order_relaxed) != state::up || waiting_bytes() > m_setup.config.send_high) return;
+            if (m_state.load(std::memory_order_relaxed) != state::up || buffered_bytes() > m_setup.config.send_high) return;
             append_frame(kind::pong, {});
             return flush(std::move(lock));
         }
@@ -412,6 +417,7 @@ COVEY_INLINE void link::arm_timer() {
 }
 
 COVEY_INLINE void link::on_timer() noexcept {
+    keep_alive_during_huge_input();
     std::shared_ptr<link> self;
     std::optional<errc> lost;
     bool close_socket = false;

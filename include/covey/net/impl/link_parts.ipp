@@ -87,6 +87,8 @@ COVEY_INLINE void link::drop_output() noexcept {
     m_out = byte_buffer();
     m_urgent = byte_buffer();
     m_writing = byte_buffer();
+    for (const byte_buffer& each : m_huge) m_huge_bytes -= each.size() - std::exchange(m_huge_offset, 0);
+    m_huge.clear();
     m_part = {};
     m_part_of = nullptr;
     while (m_first_parts != nullptr) give_back(*m_first_parts);

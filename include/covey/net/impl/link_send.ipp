@@ -25,7 +25,7 @@ COVEY_INLINE std::size_t link::begin_frame(const wire::frame_header& h, byte_buf
         throw error(m_why, covey::detail::concat({"the link is closed: ", m_text}), peer());
     }
     const bool may_be_refused = h.kind == wire::frame_kind::call || h.kind == wire::frame_kind::mesh;
-    if (may_be_refused && waiting_bytes() > m_setup.config.send_max) {
+    if (may_be_refused && buffered_bytes() > m_setup.config.send_max) {
         throw error(errc::overloaded,
                     covey::detail::concat({waiting_bytes(), " bytes wait to be sent to ", description(), "; send_max is ",
                                            m_setup.config.send_max, ": send less at a time, or wait until the link is writable"}),
@@ -37,18 +37,42 @@ COVEY_INLINE std::size_t link::begin_frame(const wire::frame_header& h, byte_buf
     return start;
 }
 
-COVEY_INLINE void link::end_frame(lock_type lock, wire::frame_header h, byte_buffer& out, std::size_t start, lent_parts* parts) {
+COVEY_INLINE bool link::overloaded() const {
+    if (!congested()) return false;
+    const std::lock_guard lock(m_mutex);
+    return buffered_bytes() > m_setup.config.send_max;
+}
+
+COVEY_INLINE void link::check_size(wire::frame_kind kind, std::uint64_t bytes) const {
+    const bool has_message_limit = m_remote.message_bytes_max != 0 && wire::carries_values(kind);
+    const std::uint64_t limit = has_message_limit ? m_remote.message_bytes_max : m_remote.body_bytes_max;
+    if (bytes <= limit) return;
+    throw error(errc::message_too_large,
+                covey::detail::concat({"a message of at least ", bytes, " bytes to ", description(), ", which takes at most ", limit,
+                                       "; split it, or raise ", (has_message_limit ? "message_bytes_max" : "body_bytes_max"),
+                                       " there (--covey-limit)"}),
+                peer());
+}
+
+COVEY_INLINE void link::set_size(wire::frame_header& h, std::size_t size, const lent_parts* parts) const {
     const std::uint64_t apart = parts != nullptr ? parts->values.bytes() : 0;
     if (apart != 0) h.flags |= wire::in_parts;
-    const std::size_t size = out.size() - start - wire::frame_header::bytes;
-    if (size + apart > m_remote.body_bytes_max) {
-        out.truncate(start);
-        throw error(errc::message_too_large,
-                    covey::detail::concat({"a message of ", size + apart, " bytes to ", description(), ", which takes at most ",
-                                           m_remote.body_bytes_max, "; split it, or raise body_bytes_max there"}),
-                    peer());
-    }
+    if (size + apart > hello::body_bytes_least) check_size(h.kind, size + apart);
     h.size = static_cast<std::uint32_t>(size);
+    if (size <= m_remote.body_bytes_max) return;
+    h.further |= wire::extended_size;
+    h.reserved = static_cast<std::uint8_t>(size >> 32);
+}
+
+COVEY_INLINE void link::end_frame(lock_type lock, wire::frame_header h, byte_buffer& out, std::size_t start, lent_parts* parts) {
+    const std::uint64_t apart = parts != nullptr ? parts->values.bytes() : 0;
+    const std::size_t size = out.size() - start - wire::frame_header::bytes;
+    try {
+        set_size(h, size, parts);
+    } catch (...) {
+        out.truncate(start);
+        throw;
+    }
     wire::store(h, out.data() + start);
     if (&out == &m_urgent && (apart != 0 || size > detail::link_urgent_bytes)) {
         // Large ones take their turn; a part must not come before its frame.
@@ -61,12 +85,16 @@ COVEY_INLINE void link::end_frame(lock_type lock, wire::frame_header h, byte_buf
         }
         m_urgent.truncate(start);
     }
+    queued(std::move(lock), h, parts);
+}
+
+COVEY_INLINE void link::queued(lock_type lock, const wire::frame_header& h, lent_parts* parts) {
     m_sent.frames.add(1);
     m_sent.work_frames.add(1);
     if (h.kind == wire::frame_kind::call) m_sent.calls.add(1);
     if (h.kind == wire::frame_kind::reply || h.kind == wire::frame_kind::failure) m_sent.answers.add(1);
     m_waiting.store(waiting_bytes(), std::memory_order_relaxed);
-    if (apart != 0) {
+    if (parts != nullptr && parts->values.bytes() != 0) {
         lend(*parts, h);
         return flush(std::move(lock));
     }
@@ -96,6 +124,7 @@ COVEY_INLINE void link::append_hello() {
 /// overtakes its call.
 COVEY_INLINE bool link::fill_writing() {
     m_writing.shrink(detail::link_keep_bytes);
+    if (!m_huge.empty() && next_huge_chunk()) return true;
     if (!m_tls) {
         if (!m_urgent.empty()) [[unlikely]] {
             m_urgent.append(m_out.view());
@@ -126,7 +155,7 @@ COVEY_INLINE void link::encrypt_frames() {
         return;
     }
     std::size_t whole = n == m_out.size() ? n : m_begun;
-    while (whole < n) whole += wire::frame_header::bytes + wire::load_frame_header(m_out.data() + whole).size;
+    while (whole < n) whole += wire::frame_header::bytes + wire::body_size(wire::load_frame_header(m_out.data() + whole));
     m_begun = whole - n;
     m_tls->write(m_out.view().first(n));
     m_out.consume(n);
@@ -136,7 +165,7 @@ COVEY_INLINE void link::encrypt_frames() {
 /// Nothing is left that could be sent.
 COVEY_INLINE bool link::drained() const noexcept {
     if (!m_writing.empty() || !m_part.empty()) return false;
-    const bool is_empty = m_out.empty() && m_urgent.empty();
+    const bool is_empty = m_out.empty() && m_urgent.empty() && m_huge.empty();
     if (!m_tls) return is_empty;
     return !m_tls->has_output() && (is_empty || m_tls->status() != tls_session::state::open);
 }
@@ -146,6 +175,8 @@ COVEY_INLINE bool link::drained() const noexcept {
 COVEY_INLINE void link::write_out(lock_type& lock) {
     if (!m_started || m_flushing || m_blocked) return;
     m_flushing = true;
+    const std::uint64_t sent_before = m_sent.bytes.get();
+    std::optional<covey::detail::long_step> step;  // a receiver that keeps up holds this thread until the end of a value
     while (!m_socket_closed && (!m_writing.empty() || !m_part.empty() || fill_writing())) {
         m_room_again = false;
         m_is_writing = true;
@@ -155,6 +186,7 @@ COVEY_INLINE void link::write_out(lock_type& lock) {
         m_is_writing = false;
         if (m_takers != 0) m_written.notify_all();
         m_sent.bytes.add(n);
+        if (!step && m_sent.bytes.get() - sent_before > huge_frame_min) step.emplace(m_workers);
         const std::size_t front = std::min(n, m_writing.size());
         m_writing.consume(front);
         m_part = m_part.subspan(n - front);

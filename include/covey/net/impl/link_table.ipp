@@ -374,6 +374,7 @@ COVEY_INLINE link_table::link_table(environment& env, const link_config& config,
                                     link_events& events, const link_limits& limits) {
     byte_buffer trial;
     self.body_bytes_max = config.body_bytes_max;
+    self.message_bytes_max = config.message_bytes_max;
     encode(self, trial);  // a mistake in `self` shows here, not at the first connection
     m_core = std::make_shared<core>(env, config, std::move(self), key, events, limits);
 }
