@@ -123,6 +123,7 @@
 #include <covey/net/impl/tls.ipp>
 #include <covey/object/impl/borrowings.ipp>
 #include <covey/object/impl/bringing.ipp>
+#include <covey/object/impl/budget.ipp>
 #include <covey/object/impl/buffer.ipp>
 #include <covey/object/impl/carrier.ipp>
 #include <covey/object/impl/content.ipp>
@@ -139,6 +140,7 @@
 #include <covey/object/impl/spill.ipp>
 #include <covey/object/impl/spread.ipp>
 #include <covey/object/impl/store.ipp>
+#include <covey/object/impl/wait.ipp>
 #include <covey/place/impl/call_group.ipp>
 #include <covey/place/impl/deadlock.ipp>
 #include <covey/place/impl/fair_queue.ipp>

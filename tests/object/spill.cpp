@@ -1,17 +1,20 @@
 #include <covey/object/detail/arrival.hpp>
 #include <covey/object/detail/spill.hpp>
+#include <covey/sched/detail/side_pool.hpp>
 
 #include <catch2/catch.hpp>
 
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
 #include <memory>
 #include <random>
+#include <shared_mutex>
 #include <stdexcept>
 #include <string>
 #include <vector>
@@ -85,6 +88,36 @@ TEST_CASE("what is written to disk can be read again, and takes room as long as 
     there.clear();
     CHECK(disk->used() == all.back().size());
     CHECK(std::equal(all.back().begin(), all.back().end(), mapped.get()));
+}
+
+TEST_CASE("disk space is returned by the side pool, not by the thread that frees an object", "[object][spill]") {
+    static std::shared_mutex gate;
+    struct blocker : side_request {
+        blocker() noexcept : side_request(&pass, &pass) {}
+        static void pass(side_request&) noexcept { const std::shared_lock lock(gate); }
+    };
+    static blocker blockers[side_pool::most_threads];
+
+    const folder in;
+    const auto disk = std::make_shared<spill_disk>(in.path, 100 * mib);
+    const std::vector<std::byte> bytes = noise(100'000);
+    std::vector<std::shared_ptr<const spilled_bytes>> all(40);
+    for (auto& each : all) each = disk->write(bytes);
+    const auto on_disk = [file = open_file_in(in.path)] {
+        struct stat about{};
+        ::fstat(file, &about);
+        return static_cast<std::size_t>(about.st_blocks) * 512;
+    };
+    const auto kept = all[20];
+    {
+        const std::lock_guard closed(gate);
+        for (blocker& each : blockers) side_pool::of_process().submit(each);
+        all.clear();
+        CHECK(on_disk() > 3 * mib);
+    }
+    for (int i = 0; i < 6000 && on_disk() >= mib; ++i) ::usleep(10'000);
+    CHECK(on_disk() < mib);
+    CHECK(read_all(*kept) == bytes);
 }
 
 TEST_CASE("a part that an object does not have is empty, whatever its number", "[object]") {

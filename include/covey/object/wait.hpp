@@ -19,10 +19,7 @@ namespace detail {
 /// Objects that one of these functions has on their way here at the same time; each large one has several parts under way.
 inline constexpr std::size_t objects_at_once = 128;
 
-template <class T>
-task<void> bring(object<T> one) {
-    static_cast<void>(co_await one.get());
-}
+task<std::size_t> wait_any_object(std::vector<std::shared_ptr<object_state>> all);
 
 /// One of the coroutines that share the objects.
 template <class T>
@@ -52,17 +49,18 @@ task<void> wait_all(std::vector<object<T>> all) {
     static_cast<void>(co_await get_all(std::move(all)));
 }
 
-/// Waits until the value of one of them is here, and says which: one that is here already, or else of the first 128, which are brought meanwhile.
-/// Throws errc::bad_argument for none, and what the first to fail throws.
+/// Waits until the value of any object is on this peer, and returns its index. Starts with 128 objects, including one of each owner,
+/// and fetches more while none is arriving. Throws errc::bad_argument for an empty list, and the first error of a fetch.
 template <class T>
 task<std::size_t> wait_any(std::vector<object<T>> all) {
-    for (std::size_t i = 0; i < all.size(); ++i) {
-        if (all[i].is_here()) co_return i;
-    }
-    std::vector<task<void>> beside;
-    for (std::size_t i = 0; i < std::min(all.size(), detail::objects_at_once); ++i) beside.push_back(detail::bring(all[i]));
-    const auto first = co_await when_any(std::move(beside));
-    co_return first.first;
+    std::vector<std::shared_ptr<detail::object_state>> states;
+    states.reserve(all.size());
+    for (const object<T>& each : all) states.push_back(each.state());
+    return detail::wait_any_object(std::move(states));
 }
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/object/impl/wait.ipp>
+#endif

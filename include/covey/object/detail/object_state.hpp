@@ -49,7 +49,15 @@ public:
         : m_home(std::move(home)), m_id(about.id), m_bytes(about.bytes), m_keepers(about.keepers), m_distant(std::move(all)) {}
     object_state(const object_state&) = delete;
     object_state& operator=(const object_state&) = delete;
-    ~object_state();
+
+    /// Creates a state. Objects keep each other alive through nested handles and lineage, so their destruction is a loop.
+    template <class... Args>
+    static std::shared_ptr<object_state> make(Args&&... arguments) {
+        // The destructor locks the table, which the caller holds, so no allocation may fail once the state exists.
+        const auto owner = std::make_shared<std::unique_ptr<object_state, deleter>>();
+        owner->reset(new object_state(std::forward<Args>(arguments)...));
+        return {owner, owner->get()};
+    }
 
     const std::shared_ptr<objects>& home() const noexcept { return m_home; }
     const object_id& id() const noexcept { return m_id; }
@@ -96,6 +104,11 @@ public:
     bool is_here() const noexcept {
         const std::lock_guard lock(m_lock);
         return m_content != nullptr || m_distant != nullptr || m_spilled != nullptr;
+    }
+    /// Returns true while chunks of it are being transferred to this peer.
+    bool is_arriving() const noexcept {
+        const std::lock_guard lock(m_lock);
+        return m_arriving != nullptr && m_arriving->has_begun();
     }
     /// For a call that will read it: who has it.
     void add_to(locality& near) const;
@@ -167,6 +180,10 @@ public:
 
 private:
     friend class bringing;
+    struct deleter {
+        void operator()(object_state* state) const noexcept;
+    };
+    ~object_state();
 
     static constexpr std::size_t copied_at_once = 4;  // parts, between a device and the host
 
@@ -202,6 +219,7 @@ private:
     std::optional<spread> m_spread;  // at the keeper, once somebody reads it by parts
     async_mutex m_bringing;          // one await brings it; the others find it here
     async_mutex m_copying;
+    object_state* m_next_to_delete = nullptr;
 };
 
 }  // namespace covey::detail

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 
 namespace covey::detail {
 
@@ -22,7 +23,7 @@ struct block {
     /// Sees to it that its first n bytes have pages. Throws errc::out_of_memory.
     void back(std::size_t n) const { in->back(first + std::min(bytes, (n + page - 1) / page * page)); }
 
-    static constexpr std::size_t page = 4096;
+    static constexpr std::size_t page = 4096;  ///< the unit of allocation; the system's pages may be larger
 };
 
 /// Bounded by its budget, which counts pages that are there, in use or not. Thread-safe; it lives as long as its blocks.
@@ -30,9 +31,9 @@ class store : public std::enable_shared_from_this<store> {
 public:
     static constexpr std::size_t segment_bytes = std::size_t{256} << 20;  // larger blocks have segments of their own
 
-    explicit store(std::size_t budget) noexcept : m_budget(budget) {}
+    /// Without a budget, it follows object_budget.
+    explicit store(std::optional<std::size_t> budget) noexcept : m_fixed_budget(budget) {}
 
-    /// That of the process: half of the machine's memory, or of what its control group grants, unless COVEY_OBJECT_MEMORY says how many bytes.
     static const std::shared_ptr<store>& of_process();
 
     /// It goes back with its last owner. Not initialised. Throws errc::out_of_memory where the budget or the system has no room for it.
@@ -59,11 +60,12 @@ private:
         std::size_t charged = 0;                  // to the budget: up to there it has, or will have, pages
     };
 
-    bool find_in(piece& in, std::size_t bytes, block& found);
-    bool make_room(std::size_t bytes);
+    std::size_t budget() const;
+    bool find_in(piece& in, std::size_t bytes, std::size_t limit, block& found);
+    bool make_room(std::size_t bytes, std::size_t limit);
     void give_back(const block& b) noexcept;
 
-    const std::size_t m_budget;
+    const std::optional<std::size_t> m_fixed_budget;
     mutable std::mutex m_mutex;
     std::list<piece> m_pieces;
     std::size_t m_charged = 0, m_used = 0, m_blocks = 0;

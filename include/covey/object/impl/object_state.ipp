@@ -16,6 +16,15 @@
 
 namespace covey::detail {
 
+COVEY_INLINE void object_state::deleter::operator()(object_state* state) const noexcept {
+    static constinit thread_local object_state* pending = nullptr;
+    static constinit thread_local bool is_deleting = false;
+    state->m_next_to_delete = std::exchange(pending, state);
+    if (std::exchange(is_deleting, true)) return;
+    while (pending != nullptr) delete std::exchange(pending, pending->m_next_to_delete);
+    is_deleting = false;
+}
+
 COVEY_INLINE object_state::~object_state() {
     residents::of_process().remove(m_place);
     m_home->leave(*this);

@@ -69,7 +69,7 @@ COVEY_INLINE void objects::on_close() noexcept {
 COVEY_INLINE std::shared_ptr<object_state> objects::enter(const object_info& about) {
     std::shared_ptr<object_state> state = m_all.find(about.id);
     if (state != nullptr) return state;
-    state = std::make_shared<object_state>(shared_from_this(), about);
+    state = object_state::make(shared_from_this(), about);
     m_all.set(state);
     return state;
 }
@@ -79,7 +79,7 @@ std::shared_ptr<object_state> objects::add_new(std::shared_ptr<const Content> al
     const std::lock_guard lock(m_mutex);
     if (m_calls == nullptr) throw error(errc::shut_down, "this peer has left the mesh");
     const object_info about{.id = {m_here, ++m_last}, .bytes = bytes, .keepers = {m_here}};
-    const auto state = std::make_shared<object_state>(shared_from_this(), about, std::move(all));
+    const auto state = object_state::make(shared_from_this(), about, std::move(all));
     m_all.set(state);
     return state;
 }
@@ -101,7 +101,7 @@ COVEY_INLINE std::shared_ptr<object_state> objects::add_copy(const object_info& 
     if (m_calls == nullptr) throw error(errc::shut_down, "this peer has left the mesh");
     copy = m_copies.find(about.id);
     if (copy != nullptr) return copy;
-    copy = std::make_shared<object_state>(shared_from_this(), about);
+    copy = object_state::make(shared_from_this(), about);
     m_copies.set(copy);
     m_holders.take(owner, about.id, copy);
     has_news();
@@ -120,7 +120,7 @@ COVEY_INLINE std::shared_ptr<object_state> objects::revive(const object_info& ab
     const std::lock_guard lock(m_mutex);
     state = find_kept(about.id);
     if (state != nullptr) return state;
-    state = std::make_shared<object_state>(shared_from_this(), object_info{about.id, about.bytes, {m_here}});
+    state = object_state::make(shared_from_this(), object_info{about.id, about.bytes, {m_here}});
     state->set_made_by(std::move(how));
     (about.id.owner == m_here ? m_all : m_copies).set(state);
     return state;

@@ -58,7 +58,7 @@ COVEY_INLINE void segment::back(std::size_t end) {
     if (why != 0) throw_no_memory(end - begin, "pages", why);
     // Who writes them next would have a fault for each otherwise, which takes longer than the writing. Kernels before 5.14 do not know this.
     constexpr int populate_write = 23;
-    const std::size_t page = begin / 4096 * 4096;
+    const std::size_t page = begin - begin % static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
     ::madvise(m_data + page, end - page, populate_write);
     m_backed.store(end, std::memory_order_release);
 }

@@ -4,7 +4,9 @@
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/object/detail/arrival.hpp>
+#include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/spill.hpp>
+#include <covey/sched/detail/side_pool.hpp>
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -47,12 +49,7 @@ COVEY_INLINE const std::shared_ptr<spill_disk>& spill_disk::of_process() {
         const char* const directory = std::getenv("COVEY_SPILL_DIR");
         std::string in = directory != nullptr && *directory != 0 ? directory : "/var/tmp";
         std::uint64_t most = 0;
-        if (const char* const given = std::getenv("COVEY_SPILL_MAX")) {
-            char* end = nullptr;
-            most = std::strtoull(given, &end, 10);
-            if (end == given || *end != 0)
-                throw error(errc::bad_argument, concat({"COVEY_SPILL_MAX must be a number of bytes, not \"", given, "\""}));
-        } else if (struct statvfs about{}; ::statvfs(in.c_str(), &about) == 0) {
+        if (struct statvfs about{}; ::statvfs(in.c_str(), &about) == 0) {
             most = std::uint64_t{about.f_bavail} * about.f_frsize / 2;
         }
         return std::make_shared<spill_disk>(std::move(in), most);
@@ -88,9 +85,11 @@ COVEY_INLINE std::shared_ptr<const spill_file> spill_disk::place(std::size_t byt
 }
 
 COVEY_INLINE std::shared_ptr<const spilled_bytes> spill_disk::write(bytes_view all) {
-    if (m_used.fetch_add(all.size(), std::memory_order_relaxed) + all.size() > m_most) {
+    const std::uint64_t limit = object_budget::spill_max().value_or(m_most);
+    reclaim();
+    if (m_used.fetch_add(all.size(), std::memory_order_relaxed) + all.size() > limit) {
         m_used.fetch_sub(all.size(), std::memory_order_relaxed);
-        throw_disk_full(all.size(), m_directory, concat({"the limit is ", m_most, " bytes"}));
+        throw_disk_full(all.size(), m_directory, concat({"the limit is ", limit, " bytes"}));
     }
     std::shared_ptr<spilled_bytes> written;
     try {
@@ -103,6 +102,44 @@ COVEY_INLINE std::shared_ptr<const spilled_bytes> spill_disk::write(bytes_view a
     }
     written->write(all);
     return written;
+}
+
+COVEY_INLINE void spill_disk::release(std::list<spill_extent>& extents) noexcept {
+    const std::lock_guard lock(m_released_mutex);
+    m_released.splice(m_released.end(), extents);
+    if (m_reclaiming != nullptr) return;
+    try {
+        side_pool::of_process().submit(*this);
+        m_reclaiming = shared_from_this();
+    } catch (const std::exception&) {
+        // There is no thread now. The next release or write tries again.
+    }
+}
+
+COVEY_INLINE void spill_disk::reclaim() noexcept {
+    const std::lock_guard reclaiming(m_reclaim_mutex);
+    std::list<spill_extent> extents;
+    {
+        const std::lock_guard lock(m_released_mutex);
+        extents.swap(m_released);
+    }
+    extents.sort([](const spill_extent& a, const spill_extent& b) { return a.first < b.first; });
+    for (auto at = extents.begin(); at != extents.end();) {
+        spill_extent& hole = *at++;
+        for (; at != extents.end() && at->file == hole.file && at->first == hole.first + hole.bytes; ++at) hole.bytes += at->bytes;
+        // On a file system without holes, the space is returned when the file is closed.
+        static_cast<void>(::fallocate(hole.file->data.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(hole.first),
+                                      static_cast<off_t>(hole.bytes)));
+    }
+}
+
+COVEY_INLINE void spill_disk::reclaim_all(side_request& request) noexcept {
+    auto& disk = static_cast<spill_disk&>(request);
+    for (std::shared_ptr<spill_disk> finished; finished == nullptr;) {
+        disk.reclaim();
+        const std::lock_guard lock(disk.m_released_mutex);
+        if (disk.m_released.empty()) finished.swap(disk.m_reclaiming);
+    }
 }
 
 // ---- what lies there
@@ -153,9 +190,8 @@ COVEY_INLINE std::shared_ptr<const std::byte> spilled_bytes::map(std::shared_ptr
 }
 
 COVEY_INLINE spilled_bytes::~spilled_bytes() {
-    // Where that is not possible the room is free when the file is.
-    static_cast<void>(::fallocate(m_in->data.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(m_first),
-                                  static_cast<off_t>(round_to_pages(m_size))));
+    m_node.front() = {std::move(m_in), m_first, round_to_pages(m_size)};
+    m_disk->release(m_node);
     m_disk->m_used.fetch_sub(m_size, std::memory_order_relaxed);
 }
 

@@ -2,31 +2,20 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
+#include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/store.hpp>
 
-#include <unistd.h>
-
 #include <algorithm>
-#include <cstdlib>
-#include <fstream>
 #include <iterator>
 
 namespace covey::detail {
 
 COVEY_INLINE const std::shared_ptr<store>& store::of_process() {
-    static const std::shared_ptr<store> all = [] {
-        std::size_t budget = static_cast<std::size_t>(::sysconf(_SC_PHYS_PAGES)) * static_cast<std::size_t>(::sysconf(_SC_PAGESIZE)) / 2;
-        if (std::size_t granted = 0; std::ifstream("/sys/fs/cgroup/memory.max") >> granted) budget = std::min(budget, granted / 2);
-        if (const char* const given = std::getenv("COVEY_OBJECT_MEMORY")) {
-            char* end = nullptr;
-            budget = std::strtoull(given, &end, 10);
-            if (end == given || *end != 0)
-                throw error(errc::bad_argument, concat({"COVEY_OBJECT_MEMORY must be a number of bytes, not \"", given, "\""}));
-        }
-        return std::make_shared<store>(budget);
-    }();
+    static const std::shared_ptr<store> all = std::make_shared<store>(std::nullopt);
     return all;
 }
+
+COVEY_INLINE std::size_t store::budget() const { return m_fixed_budget ? *m_fixed_budget : object_budget::memory_max(); }
 
 COVEY_INLINE std::shared_ptr<const block> store::take(std::size_t bytes) {
     std::shared_ptr<const block> taken = place(bytes);
@@ -36,24 +25,25 @@ COVEY_INLINE std::shared_ptr<const block> store::take(std::size_t bytes) {
 
 COVEY_INLINE std::shared_ptr<const block> store::place(std::size_t bytes) {
     if (std::shared_ptr<const block> found = find(bytes)) return found;
-    throw error(errc::out_of_memory, concat({"cannot store an object of ", bytes, " bytes: the budget is ", m_budget, " bytes and ",
+    throw error(errc::out_of_memory, concat({"cannot store an object of ", bytes, " bytes: the budget is ", budget(), " bytes and ",
                                              count().used, " are in use; release objects or raise COVEY_OBJECT_MEMORY"}));
 }
 
 COVEY_INLINE std::shared_ptr<const block> store::find(std::size_t bytes) {
-    if (bytes > m_budget) return nullptr;
+    const std::size_t limit = budget();
+    if (bytes > limit) return nullptr;
     const std::size_t needed = std::max<std::size_t>(1, (bytes + block::page - 1) / block::page) * block::page;
     auto found = std::make_unique<block>();
     {
         const std::lock_guard lock(m_mutex);
         const auto find_in_any = [&] {
-            return std::any_of(m_pieces.begin(), m_pieces.end(), [&](piece& each) { return find_in(each, needed, *found); });
+            return std::any_of(m_pieces.begin(), m_pieces.end(), [&](piece& each) { return find_in(each, needed, limit, *found); });
         };
         if (!find_in_any()) {
-            if (!make_room(needed)) return nullptr;
+            if (!make_room(needed, limit)) return nullptr;
             if (!find_in_any()) {
                 m_pieces.emplace_back(std::max(needed, segment_bytes));
-                if (!find_in(m_pieces.back(), needed, *found)) return nullptr;
+                if (!find_in(m_pieces.back(), needed, limit, *found)) return nullptr;
             }
         }
         m_used += needed;
@@ -66,12 +56,12 @@ COVEY_INLINE std::shared_ptr<const block> store::find(std::size_t bytes) {
 }
 
 /// With the mutex held, as the next one.
-COVEY_INLINE bool store::find_in(piece& in, std::size_t bytes, block& found) {
+COVEY_INLINE bool store::find_in(piece& in, std::size_t bytes, std::size_t limit, block& found) {
     const auto at = std::find_if(in.free.begin(), in.free.end(), [bytes](const auto& each) { return each.second >= bytes; });
     if (at == in.free.end()) return false;
     const std::size_t first = at->first, rest = at->second - bytes, end = first + bytes;
     if (end > in.charged) {
-        if (end - in.charged > m_budget - m_charged) return false;
+        if (m_charged + end - in.charged > limit) return false;
         m_charged += end - in.charged;
         in.charged = end;
     }
@@ -82,8 +72,8 @@ COVEY_INLINE bool store::find_in(piece& in, std::size_t bytes, block& found) {
 }
 
 /// Gives the pages of segments that nobody uses back to the system, until there is room for so many more.
-COVEY_INLINE bool store::make_room(std::size_t bytes) {
-    for (auto at = m_pieces.begin(); m_budget - m_charged < bytes && at != m_pieces.end();) {
+COVEY_INLINE bool store::make_room(std::size_t bytes, std::size_t limit) {
+    for (auto at = m_pieces.begin(); m_charged + bytes > limit && at != m_pieces.end();) {
         const auto next = std::next(at);
         if (at->free.size() == 1 && at->free.begin()->second == at->memory.size()) {
             m_charged -= at->charged;
@@ -91,7 +81,7 @@ COVEY_INLINE bool store::make_room(std::size_t bytes) {
         }
         at = next;
     }
-    return m_budget - m_charged >= bytes;
+    return m_charged + bytes <= limit;
 }
 
 COVEY_INLINE void store::give_back(const block& b) noexcept {
@@ -115,7 +105,7 @@ COVEY_INLINE void store::give_back(const block& b) noexcept {
 
 COVEY_INLINE store::statistics store::count() const {
     const std::lock_guard lock(m_mutex);
-    return {m_budget, m_charged, m_used, m_blocks};
+    return {budget(), m_charged, m_used, m_blocks};
 }
 
 }  // namespace covey::detail
