@@ -88,12 +88,27 @@ struct peer_config {
     std::string rdma_device{};
     /// Set by `peerd` through COVEY_PAUSE_FILE: where this peer learns that the job's main process is stopped. Its timeouts then wait.
     std::string pause_file{};
+    /// Bytes of objects to keep in memory and on disk. Defaults: COVEY_OBJECT_MEMORY or half of this peer's memory, and COVEY_SPILL_MAX
+    /// or half of the free space. The peers of one process share the largest of their limits. @{
+    std::optional<std::uint64_t> object_memory_max{};
+    std::optional<std::uint64_t> spill_max{};
+    /// @}
+    /// Max nesting of a serialized value, at least 32. It applies to the whole process. Default: wire::bounds::depth_max.
+    std::optional<unsigned> depth_max{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES
     /// ("licences=2"), COVEY_GPUS, COVEY_GPU_PROCESSES (0 or 1), COVEY_MEMORY_MIB, COVEY_PROFILE and COVEY_MEMBERSHIP ("probe_interval=200ms"),
     /// COVEY_TRACE (the trace file). Lists are comma-separated. Throws errc::bad_argument for a value that cannot be meant.
     static peer_config from_environment();
+    /// The same, with defaults for the variables that are not set.
+    static peer_config from_environment(peer_config defaults);
+
+    /// Sets a limit by its field's name, as `--covey-limit` and COVEY_LIMITS do: "message_bytes_max=8GiB", "silence_max=1min". Accepts the
+    /// fields of `links` and `link_limits`, and the limits above. Throws errc::bad_argument with the valid names or range.
+    void set_limit(std::string_view name_and_value);
+    /// Returns `links` with the defaults that depend on this peer's memory.
+    net::link_config effective_links() const;
 
     /// "zone=a" and "licences=2"; of several of one name the last counts. Throw errc::bad_argument, with the text, for what is not
     /// of that form. @{
@@ -110,5 +125,6 @@ struct peer_config {
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
+#include <covey/impl/limits.ipp>
 #include <covey/impl/peer_config.ipp>
 #endif

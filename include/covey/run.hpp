@@ -10,7 +10,7 @@ namespace covey {
 
 namespace detail {
 
-int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task);
+int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults);
 
 }  // namespace detail
 
@@ -20,6 +20,7 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 ///
 /// Takes the flags --covey-bind, --covey-join, --covey-key-file, --covey-certificate-file, --covey-private-key-file, --covey-authority-file, --covey-cluster, --covey-name, --covey-threads, --covey-serve,
 /// --covey-help and the variables of peer_config::from_environment, of which flags win; the rest is left in `self.args()`.
+/// `defaults` holds the settings that neither a flag nor a variable sets.
 ///
 /// The main coroutine starts when a seed has answered, if any are named; none within 10 s, or one that refuses this peer
 /// (wrong key, other cluster), ends the program. With COVEY_PEERS=n it also waits for n peers, 30 s at most.
@@ -32,16 +33,19 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 /// need, which may take a minute (two with processes for GPUs). A second one ends the process.
 template <class F>
     requires std::is_invocable_v<F&, peer&>
-int run(int argc, char** argv, F main_task) {
+int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {
     using result = std::invoke_result_t<F&, peer&>;
     if constexpr (std::is_same_v<result, task<int>>) {
-        return detail::run_program(argc, argv, std::move(main_task));
+        return detail::run_program(argc, argv, std::move(main_task), defaults);
     } else {
         static_assert(std::is_same_v<result, task<void>>, "covey: run() takes a coroutine function task<int>(covey::peer&)");
-        return detail::run_program(argc, argv, [f = std::move(main_task)](peer& self) mutable -> task<int> {
-            co_await f(self);
-            co_return 0;
-        });
+        return detail::run_program(
+            argc, argv,
+            [f = std::move(main_task)](peer& self) mutable -> task<int> {
+                co_await f(self);
+                co_return 0;
+            },
+            defaults);
     }
 }
 

@@ -73,6 +73,7 @@
 #include <covey/group/impl/group_state.ipp>
 #include <covey/group/impl/mailbox.ipp>
 #include <covey/group/impl/operation.ipp>
+#include <covey/impl/limits.ipp>
 #include <covey/impl/peer.ipp>
 #include <covey/impl/peer_config.ipp>
 #include <covey/impl/run.ipp>

@@ -116,15 +116,16 @@ TEST_CASE("under a cluster key, too", "[call][large]") {
     CHECK(peers[0].run(remote(on(peers.id(1)), doubled, v)) == expected);
 }
 
-TEST_CASE("64 MiB go by default, and what is more is refused in words", "[call][large]") {
+TEST_CASE("a message above the receiver's memory share is refused by name", "[call][large]") {
     peer_config config;
+    config.memory_mib = 128;
     if (COVEY_SANITIZED) config.profile = "wan";  // there it keeps a thread busy for seconds, which is not to count as a death
     group peers(2, config);
     const std::vector<double> v(std::size_t{8} << 20, 1.0);
     CHECK(peers[0].run(remote(on(peers.id(1)), counted, v)) == v.size());
     const outcome o = outcome_of(peers[0], remote(on(peers.id(1)), counted, std::vector<double>(std::size_t{16} << 20)));
     CHECK(o.code == errc::message_too_large);
-    CHECK_THAT(o.text, Catch::Contains("raise body_bytes_max"));
+    CHECK_THAT(o.text, Catch::Contains("raise message_bytes_max"));
     const outcome r = outcome_of(peers[0], remote(on(peers.id(1)), made, std::size_t{16} << 20));
     CHECK(r.code == errc::message_too_large);
     CHECK(peers[0].run(remote(on(peers.id(1)), small, 1)) == 2);

@@ -64,6 +64,27 @@ TEST_CASE("arguments that one peer's calls hold at another are bounded", "[peer]
     CHECK(peers[1].run(peers[1].remote(on(server), size_of, std::string(400'000, 'z'))) == 400'000);
 }
 
+TEST_CASE("limits are set by name, and the message limit follows the memory share", "[peer][limits]") {
+    peer_config config;
+    config.memory_mib = 200;
+    CHECK(config.effective_links().message_limit() == 200U << 20);
+    CHECK(config.effective_links().served_bytes_max == config.links.served_bytes_max + (200U << 20));
+    config.memory_mib = 1;
+    CHECK(config.effective_links().message_limit() == 128U << 20);
+    config.set_limit("body_bytes_max=64KiB");
+    CHECK(config.effective_links().message_limit() == 65536);
+    config.set_limit("message_bytes_max=9GiB");
+    CHECK(config.effective_links().message_limit() == std::uint64_t{9} << 30);
+    config.set_limit("silence_max=2min");
+    CHECK(config.links.silence_max == std::chrono::minutes(2));
+    config.set_limit("links_max=7");
+    CHECK(config.link_limits.links_max == 7);
+    CHECK_THROWS_WITH(config.set_limit("depth=5"), Catch::Contains("is not a limit") && Catch::Contains("depth_max"));
+    for (const std::string bad :
+         {"depth_max", "depth_max=3", "spill_max=-1", "spill_max=99999999999999GiB", "body_bytes_max=4GiB", "ping_after=soon"})
+        CHECK_THROWS_WITH(config.set_limit(bad), Catch::Contains(bad.substr(0, bad.find('=')) + " must be"));
+}
+
 TEST_CASE("calls under way to one peer are bounded by what it grants", "[peer][limits]") {
     peer_config config;
     config.call_credit = 2;

@@ -3,6 +3,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
 #include <covey/mesh/settings.hpp>
+#include <covey/object/detail/budget.hpp>
 #include <covey/peer_config.hpp>
 #include <covey/sched/machine.hpp>
 
@@ -54,8 +55,10 @@ inline std::uint32_t parse_memory(std::string_view text) {
 
 }  // namespace detail
 
-COVEY_INLINE peer_config peer_config::from_environment() {
-    peer_config c;
+COVEY_INLINE peer_config peer_config::from_environment() { return from_environment(peer_config()); }
+
+COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
+    peer_config c = std::move(defaults);
     if (const char* text = std::getenv("COVEY_BIND")) c.bind = text;
     if (const char* text = std::getenv("COVEY_JOIN")) c.join = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_KEY_FILE")) c.key_file = text;
@@ -74,10 +77,11 @@ COVEY_INLINE peer_config peer_config::from_environment() {
         for (const std::string& resource : detail::split_list(text)) c.add_resource(resource);
     }
     const char* const gpus = std::getenv("COVEY_GPUS");
-    c.gpus = gpus != nullptr ? detail::parse_gpus(gpus) : static_cast<std::uint16_t>(machine_gpus().size());
+    if (gpus != nullptr || c.gpus == 0)
+        c.gpus = gpus != nullptr ? detail::parse_gpus(gpus) : static_cast<std::uint16_t>(machine_gpus().size());
     if (const char* text = std::getenv("COVEY_GPU_PROCESSES")) c.gpu_processes = detail::parse_switch(text, "GPU processes");
     const char* const memory = std::getenv("COVEY_MEMORY_MIB");
-    c.memory_mib = memory != nullptr ? detail::parse_memory(memory) : machine_memory_mib();
+    if (memory != nullptr || c.memory_mib == 0) c.memory_mib = memory != nullptr ? detail::parse_memory(memory) : machine_memory_mib();
     if (const char* text = std::getenv("COVEY_ALLOW_UNENCRYPTED_RDMA"))
         c.allow_unencrypted_rdma = detail::parse_switch(text, "unencrypted RDMA");
     if (const char* text = std::getenv("COVEY_RDMA_DEVICE")) c.rdma_device = text;
@@ -85,6 +89,11 @@ COVEY_INLINE peer_config peer_config::from_environment() {
     if (const char* text = std::getenv("COVEY_MEMBERSHIP")) c.settings = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_PAUSE_FILE")) c.pause_file = text;
     if (const char* text = std::getenv("COVEY_TRACE")) c.trace_file = text;
+    if (const auto bytes = detail::size_variable("COVEY_OBJECT_MEMORY")) c.object_memory_max = bytes;
+    if (const auto bytes = detail::size_variable("COVEY_SPILL_MAX")) c.spill_max = bytes;
+    if (const char* text = std::getenv("COVEY_LIMITS")) {
+        for (const std::string& limit : detail::split_list(text)) c.set_limit(limit);
+    }
     return c;
 }
 

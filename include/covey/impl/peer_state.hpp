@@ -16,10 +16,12 @@
 #include <covey/net/asio_environment.hpp>
 #include <covey/net/key.hpp>
 #include <covey/net/link_table.hpp>
+#include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/rdma_service.hpp>
 #include <covey/peer.hpp>
 #include <covey/place/placement.hpp>
 #include <covey/sched/pool.hpp>
+#include <covey/wire/nesting.hpp>
 
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -68,6 +70,8 @@ struct peer::state final : net::link_events {
                         "gpu_processes (COVEY_GPU_PROCESSES) requires covey::run, which starts one process per GPU; turn it off for an "
                         "embedded peer");
         }
+        budget.emplace(config.memory_mib, config.object_memory_max, config.spill_max);
+        if (config.depth_max) wire::detail::set_depth_max(*config.depth_max);
         const endpoint wanted = env.resolve(config.bind).front();
         const mesh::seed_list written_well(config.join);
         std::vector<net::cluster_key> ring;
@@ -114,7 +118,7 @@ struct peer::state final : net::link_events {
 
         // One port for both: with port 0, TCP picks one that UDP may not get.
         for (int tries = 8;; --tries) {
-            links.emplace(env, config.links, hello, link_key, *this, config.link_limits);
+            links.emplace(env, config.effective_links(), hello, link_key, *this, config.link_limits);
             if (certificate) {
                 links->set_certificate(certificate);
             } else if (ring.size() > 1) {
@@ -405,6 +409,7 @@ struct peer::state final : net::link_events {
     std::unique_ptr<own_runtime> owned;
     environment& env;
     peer_config config;
+    std::optional<detail::object_budget> budget;
     peer_id id;
     endpoint bound;
     stop_source stop;

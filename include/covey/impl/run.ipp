@@ -113,13 +113,14 @@ inline constexpr const char* flags_help =
     "  --covey-allow-unencrypted-rdma\n"
     "                            use RDMA for large objects although the cluster has a key\n"
     "  --covey-memory-mib N      memory to offer\n"
+    "  --covey-limit NAME=V      one limit, e.g. message_bytes_max=8GiB; may be repeated\n"
     "  --covey-profile NAME      membership timing: local, lan or wan (default: local on loopback, else lan)\n"
     "  --covey-membership S=V    one setting, e.g. probe_interval=200ms; may be repeated (see peerd settings)\n"
     "  --covey-serve             serve calls instead of running the main coroutine\n";
 
 /// Takes the library's flags out of the arguments.
-inline peer_config parse_program_arguments(int argc, char** argv) {
-    peer_config config = peer_config::from_environment();
+inline peer_config parse_program_arguments(int argc, char** argv, peer_config defaults = {}) {
+    peer_config config = peer_config::from_environment(std::move(defaults));
     for (int i = 0; i < argc; ++i) {
         const std::string_view argument = argv[i];
         if (i == 0 || !argument.starts_with("--covey-")) {
@@ -155,7 +156,8 @@ inline peer_config parse_program_arguments(int argc, char** argv) {
         constexpr std::string_view with_value[] = {
             "--covey-bind",           "--covey-join",    "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
             "--covey-authority-file", "--covey-cluster", "--covey-name",       "--covey-threads",          "--covey-label",
-            "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership"};
+            "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership",
+            "--covey-limit"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
         if (!known) throw error(errc::bad_argument, detail::concat({"unknown flag ", flag, "; valid flags:\n", flags_help}));
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
@@ -173,6 +175,7 @@ inline peer_config parse_program_arguments(int argc, char** argv) {
         if (flag == "--covey-resource") config.add_resource(value);
         if (flag == "--covey-gpus") config.gpus = parse_gpus(value);
         if (flag == "--covey-memory-mib") config.memory_mib = parse_memory(value);
+        if (flag == "--covey-limit") config.set_limit(value);
         if (flag == "--covey-profile") config.profile = value;
         if (flag == "--covey-membership") config.settings.push_back(value);
     }
@@ -293,7 +296,7 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
     co_return co_await main_task(self);
 }
 
-COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task) {
+COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults) {
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
     std::optional<peer> self;
@@ -301,7 +304,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     bool serves = false;
     gpu_shares shares;
     try {
-        peer_config config = parse_program_arguments(argc, argv);
+        peer_config config = parse_program_arguments(argc, argv, std::move(defaults));
         if (parent) describe_gpu_process(config, *parent);
         shares = share_gpus(config);
         serves = config.role == member_role::serve;
