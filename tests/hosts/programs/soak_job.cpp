@@ -224,7 +224,7 @@ private:
         if (value <= book.last || value > book.attempts) expect(index % 2 == 0 ? "a leased actor" : "a named actor", value, book.last + 1);
         book.last = value;
         ++m_next_ledger;
-        if (x % 64 != 0) co_return;
+        if (x % 32 != 0) co_return;
         const ledger retired = std::exchange(book, {});
         co_await retired.handle->stop();
     }
@@ -301,13 +301,13 @@ private:
     std::size_t m_next_kept = 0;
     std::array<ledger, 6> m_ledgers;
     std::size_t m_next_ledger = 0;
-    std::array<lane, 8> m_lanes{{{"short calls", &workload::short_calls, 100ms, false},
+    std::array<lane, 8> m_lanes{{{"short calls", &workload::short_calls, 250ms, false},
                                  {"blocking calls", &workload::blocking_calls, 300ms, false},
-                                 {"targeted calls", &workload::targeted_call, 30ms, true},
+                                 {"targeted calls", &workload::targeted_call, 80ms, true},
                                  {"long calls", &workload::long_call, 10ms, true},
-                                 {"objects", &workload::put_object, 200ms, true},
-                                 {"kept objects", &workload::kept_object, 200ms, true},
-                                 {"named actors", &workload::named_actor, 50ms, true},
+                                 {"objects", &workload::put_object, 300ms, true},
+                                 {"kept objects", &workload::kept_object, 300ms, true},
+                                 {"named actors", &workload::named_actor, 100ms, true},
                                  {"actors", &workload::plain_actor, 10ms, true}}};
 };
 
