@@ -3,6 +3,7 @@
 
 #include <catch2/catch.hpp>
 
+#include <filesystem>
 #include <fstream>
 #include <string>
 #include <utility>
@@ -37,6 +38,24 @@ TEST_CASE("an object of another process is seen where it lies, and stays when th
     all.of(0).signal(SIGKILL);
     CHECK(all.self().run(seed_or_failure(not_seen)) == static_cast<std::uint64_t>(errc::object_lost));
     CHECK(all.self().run(check(mine)) == 17);
+}
+
+TEST_CASE("an owner does not collect descriptors of readers that have ended", "[object]") {
+    storage all(4);
+    all.call(all[0], fn<make>, mib_of_words, 21u);
+    const auto data = all.call(all[0], fn<kept>);
+    for (std::size_t i = 1; i < 4; ++i) {
+        CHECK(all.call(all[i], fn<check>, data) == 21);
+        CHECK(all.comes_to(all[i], 0));
+        all.of(i).signal(SIGKILL);
+        REQUIRE(covey_test::all_gone({all.of(i).pid()}, 20s));
+    }
+    int watched = 0;
+    for (const auto& each : std::filesystem::directory_iterator("/proc/" + std::to_string(all.of(0).pid()) + "/fd")) {
+        std::error_code closed;
+        watched += covey_test::has(std::filesystem::read_symlink(each, closed).string(), "pidfd");
+    }
+    CHECK(watched <= 1);
 }
 
 TEST_CASE("without shared memory an object comes in parts, also from who has read it", "[object]") {

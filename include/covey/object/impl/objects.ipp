@@ -377,6 +377,8 @@ COVEY_INLINE bool objects::let_map(peer_id reader, std::int32_t process) {
     const std::lock_guard lock(m_mutex);
     const auto at = m_mapping.find(reader);
     if (at != m_mapping.end()) return true;
+    // lose() does not see a reader that ended while it held nothing.
+    std::erase_if(m_mapping, [](const auto& each) { return each.second.has_ended(); });
     process_watch watch(process);
     if (!watch) return false;
     m_mapping.emplace(reader, std::move(watch));
