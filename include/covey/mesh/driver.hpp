@@ -69,6 +69,7 @@ public:
     /// As machine's functions of these names. @{
     void on_stream_failed(const endpoint& to);
     void report_connection_refused(peer_id id);
+    void report_exit(peer_id id);
     /// @}
     /// See machine::describe.
     void describe(description what);

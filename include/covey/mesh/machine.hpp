@@ -116,6 +116,8 @@ public:
     /// The machine of this member answers but nobody listens at its port: it is suspected with one probe interval to
     /// clear itself.
     void report_connection_refused(time_point now, peer_id id);
+    /// The same for a process that is known to have ended. Once dead, it does not count as a member behind a partition.
+    void report_exit(time_point now, peer_id id);
     /// The caller's own work was late by so much: then answers are late for the same reason, and everybody gets more time.
     void on_lag(time_point now, duration lag);
     /// Does everything that is due. Early, late and repeated calls are harmless; after a late one every deadline is put off
@@ -280,11 +282,12 @@ private:
     broadcast_queue m_broadcasts;
     suspicions m_suspicions;
     prober m_prober;
-    scores m_flaps;                // of members
-    scores m_refuted;              // of accusers
-    std::vector<peer_id> m_flaky;  // marked so; scores::entries_max at most
-    std::vector<peer_id> m_tell;   // tell_max at most
-    std::deque<output> m_outputs;  // config::outputs_max, events and streams excepted: those are few an input
+    scores m_flaps;                 // of members
+    scores m_refuted;               // of accusers
+    std::vector<peer_id> m_flaky;   // marked so; scores::entries_max at most
+    std::vector<peer_id> m_exited;  // reported, and not declared dead yet
+    std::vector<peer_id> m_tell;    // tell_max at most
+    std::deque<output> m_outputs;   // config::outputs_max, events and streams excepted: those are few an input
     statistics m_stats;
     std::uint64_t m_self_changes = 0;
 

@@ -399,6 +399,10 @@ COVEY_INLINE void driver::report_connection_refused(peer_id id) {
     m_core->act([&](machine& m, time_point now) { m.report_connection_refused(now, id); });
 }
 
+COVEY_INLINE void driver::report_exit(peer_id id) {
+    m_core->act([&](machine& m, time_point now) { m.report_exit(now, id); });
+}
+
 COVEY_INLINE void driver::describe(description what) {
     m_core->act([&](machine& m, time_point now) { m.describe(now, std::move(what)); });
 }

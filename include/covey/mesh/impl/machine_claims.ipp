@@ -138,6 +138,7 @@ COVEY_INLINE void machine::declare(time_point now, const member& subject, peer_i
     if (m_table.tombstone_count() >= std::max<std::size_t>(m_config.tombstones_max, 1)) m_table.bury_oldest();
     m_suspicions.erase(subject.id());
     m_table.put(now, subject, m_random);
+    if (std::erase(m_exited, subject.id()) != 0) m_table.give_up(subject.id());
     const bool is_death = subject.state() == member_state::dead;
     if (pass_on) broadcast(subject.id(), accuser);
     event(is_death ? membership_event::what::dead : membership_event::what::left, subject);
@@ -205,6 +206,18 @@ COVEY_INLINE bool machine::suspect_for_good_reason(time_point now, peer_id id) {
 
 COVEY_INLINE void machine::report_connection_refused(time_point now, peer_id id) {
     if (m_started && !m_left) suspect_strongly(now, id);
+}
+
+COVEY_INLINE void machine::report_exit(time_point now, peer_id id) {
+    const table::row* known = m_table.find(id);
+    if (!m_started || m_left || known == nullptr) return;
+    if (known->is_live()) {
+        if (std::find(m_exited.begin(), m_exited.end(), id) == m_exited.end()) m_exited.push_back(id);
+        return suspect_strongly(now, id);
+    }
+    m_table.give_up(id);
+    ++m_self_changes;
+    if (m_split) watch_for_split(now, false);
 }
 
 COVEY_INLINE void machine::tell_dead(peer_id id) {
