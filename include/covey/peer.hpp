@@ -1,8 +1,10 @@
 // A peer: one member of a mesh, with all its rooms.
 #pragma once
 
+#include <covey/call/crash.hpp>
 #include <covey/call/map.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/call/running.hpp>
 #include <covey/call/spans.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
@@ -35,6 +37,8 @@ public:
     /// Starts threads and sockets, and begins to join. Throws errc::insecure_bind, address_in_use, bad_address, auth_failed
     /// (the key file), bad_argument. A seed that does not answer is no error: it is tried again, and logged.
     explicit peer(peer_config config);
+    /// The same, and calls `before_joining` while no other peer can call this one yet. That must not throw or start calls.
+    peer(peer_config config, function_ref<void(peer&)> before_joining);
     /// On an environment that exists, such as a simulated host; it must outlive the peer and its sockets.
     peer(environment& env, peer_config config);
     /// Leaves, if that was not done, and waits for the calls being served. On a foreign environment it only closes: leave and
@@ -110,6 +114,8 @@ public:
     std::vector<waiting_calls> why() const;
     /// The same of another peer of the mesh. Throws as `remote` does.
     task<std::vector<waiting_calls>> why_at(peer_id id);
+    /// Returns the calls that are running on a member, at most 4,096: those on a thread first, then the oldest. `peerd stack` prints them.
+    task<std::vector<running_call>> running_at(peer_id id);
     /// Of the calls without a target that were made here or taken from others; see place/README.md.
     covey::placement_statistics placement_statistics() const;
     /// The same of another peer of the mesh. Throws as `remote` does.

@@ -95,6 +95,9 @@ struct peer_config {
     /// @}
     /// Max nesting of a serialized value, at least 32. It applies to the whole process. Default: wire::bounds::depth_max.
     std::optional<unsigned> depth_max{};
+    /// Contains faults in worker processes, as `peerd run --isolate` or COVEY_ISOLATE=1 does. A main peer offers no threads or GPUs, and runs
+    /// only calls that name it. Under covey::run, a serving peer ends when a function ignores its deadline.
+    bool isolate = false;
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

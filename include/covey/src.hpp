@@ -39,6 +39,7 @@
 #include <covey/call/impl/channel_serving.ipp>
 #include <covey/call/impl/chrome_trace.ipp>
 #include <covey/call/impl/counters.ipp>
+#include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/link_room.ipp>
@@ -49,10 +50,12 @@
 #include <covey/call/impl/remote.ipp>
 #include <covey/call/impl/resource_ledger.ipp>
 #include <covey/call/impl/resource_request.ipp>
+#include <covey/call/impl/running_calls.ipp>
 #include <covey/call/impl/served.ipp>
 #include <covey/call/impl/service.ipp>
 #include <covey/call/impl/service_choice.ipp>
 #include <covey/call/impl/service_connect.ipp>
+#include <covey/call/impl/service_crashes.ipp>
 #include <covey/call/impl/service_host.ipp>
 #include <covey/call/impl/span_log.ipp>
 #include <covey/call/impl/statistics.ipp>
@@ -150,6 +153,7 @@
 #include <covey/place/impl/invitations.ipp>
 #include <covey/place/impl/pending_queue.ipp>
 #include <covey/place/impl/placement.ipp>
+#include <covey/place/impl/quarantine.ipp>
 #include <covey/place/impl/reservations.ipp>
 #include <covey/place/impl/team.ipp>
 #include <covey/place/impl/work_finder.ipp>

@@ -1,10 +1,12 @@
 // Whole peers whose user code holds their workers, in virtual time.
 #include "started.hpp"
 
+#include <covey/call/detail/crash_report.hpp>
 #include <covey/covey.hpp>
 #include <covey/place/gang.hpp>
 
 #include <functional>
+#include <map>
 #include <numeric>
 #include <ranges>
 
@@ -390,6 +392,54 @@ TEST_CASE("a service is maintained and reachable on a held peer, then drained an
         CHECK(service->ticks == ticks);
     }
     CHECK(service->events == "drained closed");
+}
+
+/// Records who runs `risky`, and how many such calls were there at the time.
+struct crash_record {
+    std::map<peer_id, int> running;
+    std::vector<std::pair<peer_id, int>> starts;  // of input 0
+    bool was_disturbed = false;
+} crash_runs;
+
+task<int> risky(int input) {
+    const task_context& here = co_await get_context();
+    const peer_id self = here.peer->id();
+    const int others = crash_runs.running[self]++;
+    if (input == 0) crash_runs.starts.emplace_back(self, others);
+    co_await schedule_after(300ms);
+    if (input == 0 && crash_runs.starts.size() == 2) crash_runs.was_disturbed = crash_runs.running[self] != 1;
+    --crash_runs.running[self];
+    co_return 1;
+}
+task<int> keep_calling() {
+    int sum = 0;
+    for (int i = 0; i < 10; ++i) sum += co_await remote(fn<risky>, 1);
+    co_return sum;
+}
+
+TEST_CASE("a call that was in a crash runs alone on a worker while other calls continue", "[place][scheduling][crash]") {
+    sim_test::run_seeds(5, [](std::uint64_t seed) {
+        crash_runs = {};
+        cluster mesh(4, seed, {.role = member_role::serve});
+        const std::vector<peer_id> workers{mesh.id(1), mesh.id(2), mesh.id(3)};
+        sim_test::started<int> others(*mesh.peers[0], repeat(12, keep_calling));
+        sim_test::started<int> suspect(*mesh.peers[0], remote(on_any_of(workers), fn<risky>, 0));
+        REQUIRE(mesh.sim.run_until([] { return !crash_runs.starts.empty(); }, 10s));
+        const peer_id victim = crash_runs.starts.front().first;
+        service_of<call_service>(*mesh.peers[0]).on_crash_report({.peer = victim, .cause = crash_cause::out_of_memory, .number = 9});
+        for (const std::unique_ptr<peer>& each : mesh.peers) {
+            if (each->id() == victim) each->close();
+        }
+        REQUIRE(mesh.sim.run_until([&] { return suspect.done() && others.done(); }, 60s));
+        CHECK(suspect.result() == 1);
+        CHECK(others.result() == 120);
+        REQUIRE(crash_runs.starts.size() == 2);
+        CHECK(crash_runs.starts.back().second == 0);
+        CHECK_FALSE(crash_runs.was_disturbed);
+        // Only a peer that has the report knows that the victim is not behind a partition.
+        REQUIRE(mesh.sim.run_until([&] { return mesh.peers[0]->members().size() == 3; }, 60s));
+        CHECK(mesh.peers[0]->mesh_view()->members_at_most == 3);
+    });
 }
 
 }  // namespace covey_test_sim_scheduling

@@ -68,7 +68,10 @@ task<actor<T>> make_actor_there(context& ctx, std::uint32_t mailbox, Args... arg
 template <class T, class... Args>
 task<actor<T>> spawn_actor(actor_options options, std::tuple<Args...> args) {
     call_service& calls = calls_of(co_await get_context());
-    if (!options.target) options.target = calls.choose({});
+    if (!options.target) {
+        co_await calls.wait_for_member(nullptr);
+        options.target = calls.choose({});
+    }
     if (options.target != calls.self()) {
         const auto call = [&](auto&... each) {
             return start_remote<awaited_call>(on(options.target), fn<make_actor_there<T, Args...>>, options.mailbox, std::move(each)...);

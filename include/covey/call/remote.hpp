@@ -48,7 +48,7 @@ task<typename Signature::result> argument_stream_call(call_options options, requ
                                                       typename Signature::values arguments) {
     single_start call(co_await get_context(), options, what.get(), entry, locality_of(arguments));
     auto& written = std::get<Signature::stream_place()>(arguments);
-    if (call.terms.needs != nullptr) co_await call.take_place();
+    if (call.terms.needs != nullptr || !call.target) co_await call.take_place();
     if (call.target == call.service.self()) {
         own_writer writer;
         written = writer.begin(std::move(written));

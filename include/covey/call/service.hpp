@@ -29,6 +29,7 @@ struct function_entry;
 struct span_list;
 namespace detail {
 struct call_records;
+struct crash_report;
 struct resource_request;
 class call_scheduler;
 class once_numbers;
@@ -198,8 +199,14 @@ public:
     std::vector<peer_id> in_reach() const;
     /// Those of them that are there for everything, and not for their GPUs only; if there are none, all.
     std::vector<peer_id> for_everything() const;
-    /// Whether a call should wait although nobody suits it now; see resource_request::may_come.
+    /// Returns true if no member suits the request, but one is expected: a GPU process, or the replacement of a crashed worker.
     bool should_wait_for(const detail::resource_request& what) const;
+    /// Returns the request of a call without a target: `what`, or if that is null on an isolated main peer, one that only workers suit.
+    const detail::resource_request* effective_request(const detail::resource_request* what) const noexcept;
+    /// Waits while `should_wait_for` the effective request, for at most 30 seconds. Throws errc::timed_out at the deadline.
+    task<void> wait_for_member(const detail::resource_request* what, time_point deadline = never);
+    /// Records the crash of another peer, which explains the errors of the calls in flight there.
+    void on_crash_report(detail::crash_report report);
     /// How many calls that take so much can run at a time, at least 1; 0: they take nothing. @{
     std::size_t places_for(const call_options& options) const;
     std::size_t places_for(const detail::resource_request& what) const;
@@ -222,6 +229,9 @@ public:
     void end_parts() noexcept;
 
 private:
+    /// Returns false if no report is expected for the peer of a broken link, so that the caller closes the channel at once.
+    bool close_after_crash_report(const std::shared_ptr<call_channel>& channel, const std::string& text);
+
     class connect_awaiter;
     struct state;
     /// Neither there nor gone.
@@ -252,6 +262,7 @@ private:
 #include <covey/call/impl/service.ipp>
 #include <covey/call/impl/service_choice.ipp>
 #include <covey/call/impl/service_connect.ipp>
+#include <covey/call/impl/service_crashes.ipp>
 #include <covey/call/impl/service_host.ipp>
 #include <covey/call/impl/streams.ipp>
 #include <covey/call/impl/waiting.ipp>

@@ -62,24 +62,6 @@ inline gpu_shares share_gpus(peer_config& config) {
     return all;
 }
 
-/// How long to wait before a process that has ended is started again.
-class restart_pauses {
-public:
-    /// One that has lasted so long ends the row of those that have not.
-    static constexpr duration long_enough = std::chrono::seconds(10);
-    static constexpr duration first = std::chrono::milliseconds(100);
-    static constexpr duration longest = 128 * first;
-
-    /// Not at all at first, and then twice as long each time. A GPU is never given up: perhaps only some calls make it fail.
-    duration next(duration lasted) noexcept {
-        if (lasted >= long_enough) m_next = {};
-        return std::exchange(m_next, m_next == duration{} ? first : std::min(2 * m_next, longest));
-    }
-
-private:
-    duration m_next{};
-};
-
 /// Starts a process for each GPU, and starts it again when it ends, until `end`. Each has a thread here that waits for it: the kernel kills a
 /// process that wants to end with its parent when that thread ends.
 class gpu_processes {

@@ -19,7 +19,9 @@
 
 namespace covey {
 
-COVEY_INLINE peer::peer(peer_config config) {
+COVEY_INLINE peer::peer(peer_config config) : peer(std::move(config), [](peer&) {}) {}
+
+COVEY_INLINE peer::peer(peer_config config, function_ref<void(peer&)> before_joining) {
     auto runtime = std::make_unique<state::own_runtime>();
     runtime->workers = std::make_unique<pool>(
         pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true, .skip_pauses = true});
@@ -31,6 +33,7 @@ COVEY_INLINE peer::peer(peer_config config) {
     runtime->env = std::make_unique<asio_environment>(*runtime->workers);
     environment& env = *runtime->env;
     m_state = std::make_unique<state>(*this, std::move(runtime), env, std::move(config));
+    before_joining(*this);
     m_state->begin();
 }
 
@@ -150,6 +153,9 @@ COVEY_INLINE std::vector<waiting_calls> peer::why() const { return m_state->call
 
 COVEY_INLINE task<std::vector<waiting_calls>> peer::why_at(peer_id id) {
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_waiting>());
+}
+COVEY_INLINE task<std::vector<running_call>> peer::running_at(peer_id id) {
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_running>());
 }
 
 COVEY_INLINE placement_statistics peer::placement_statistics() const { return m_state->work->statistics(); }

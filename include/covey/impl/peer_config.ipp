@@ -80,6 +80,7 @@ COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
     if (gpus != nullptr || c.gpus == 0)
         c.gpus = gpus != nullptr ? detail::parse_gpus(gpus) : static_cast<std::uint16_t>(machine_gpus().size());
     if (const char* text = std::getenv("COVEY_GPU_PROCESSES")) c.gpu_processes = detail::parse_switch(text, "GPU processes");
+    if (const char* text = std::getenv("COVEY_ISOLATE")) c.isolate = detail::parse_switch(text, "isolation");
     const char* const memory = std::getenv("COVEY_MEMORY_MIB");
     if (memory != nullptr || c.memory_mib == 0) c.memory_mib = memory != nullptr ? detail::parse_memory(memory) : machine_memory_mib();
     if (const char* text = std::getenv("COVEY_ALLOW_UNENCRYPTED_RDMA"))

@@ -104,10 +104,11 @@ struct peer::state final : net::link_events {
         info.role = config.role;
         info.build_hash = fnv1a(build_id());
         info.table_digest = hello.table_digest;
-        info.threads = static_cast<std::uint16_t>(config.for_gpus_only ? 0 : std::min(thread_count, 65535u));
+        const bool is_isolated = config.isolate && config.role == member_role::main;
+        info.threads = static_cast<std::uint16_t>(config.for_gpus_only || is_isolated ? 0 : std::min(thread_count, 65535u));
         info.labels = config.labels;
         info.resources = config.resources;
-        info.gpus = config.gpus;
+        if (!is_isolated) info.gpus = config.gpus;
         info.memory_mib = config.memory_mib;
         check_description(info);
         const mesh::config numbers = config.membership_numbers(wanted);
@@ -154,6 +155,8 @@ struct peer::state final : net::link_events {
         calls.emplace(env, *links, root, id, config.call_credit, [this] { return membership->members(); });
         if (config.spans_max == 0 && !config.trace_file.empty()) config.spans_max = peer_config::spans_ordinary;
         if (config.spans_max != 0) calls->keep_spans(config.name, config.spans_max);
+        calls->records().crashes.is_isolated = is_isolated;
+        calls->records().crashes.on_crash = [this](peer_id crashed) { membership->report_exit(crashed); };
         work = &calls->part<place::placement>();
         detail::rdma_service::of(*calls).setup = std::move(rdma);
         calls->records().resources.set_total(detail::quantities::of(info));

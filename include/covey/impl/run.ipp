@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
+#include <covey/impl/crash_monitor.hpp>
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/run.hpp>
 #include <covey/task/when_any.hpp>
@@ -12,6 +13,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <iostream>
 #include <thread>
 
 #include <fcntl.h>
@@ -28,6 +30,7 @@ public:
             throw error(errc::overloaded, detail::concat({"cannot create the signal pipe: ", std::strerror(errno)}));
         write_end() = m_pipe[1];
         stage() = early;
+        owner() = ::getpid();
         struct sigaction action{};
         action.sa_handler = &signal_watch::handle;
         action.sa_flags = SA_RESTART;
@@ -68,7 +71,16 @@ private:
         static std::atomic<stages> now{early};
         return now;
     }
+    static std::atomic<pid_t>& owner() noexcept {
+        static std::atomic<pid_t> pid{0};
+        return pid;
+    }
     static void handle(int number) {
+        if (::getpid() != owner().load()) {  // a forked child shares the pipe, but has no peer
+            std::signal(number, SIG_DFL);
+            ::raise(number);
+            return;
+        }
         stages now = early;
         if (!stage().compare_exchange_strong(now, told_early) && now == told_early) _exit(128 + number);
         const int saved = errno;
@@ -182,6 +194,14 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
     return config;
 }
 
+/// A worker's output usually goes to a pipe, for which stdio would hold it back until the process exits.
+inline void flush_output_by_line() {
+    static std::array<char, BUFSIZ> buffer;
+    std::fflush(stdout);
+    std::setvbuf(stdout, buffer.data(), _IOLBF, buffer.size());
+    if (!std::ios::sync_with_stdio()) std::cout << std::unitbuf << std::flush;  // it has a buffer of its own
+}
+
 /// Tells the launcher where we listen.
 inline void report_ready(const endpoint& address) {
     const char* text = std::getenv("COVEY_READY_FD");
@@ -293,13 +313,20 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
         self.env().log(log_level::warning, detail::concat({"starting with fewer peers than asked for: ", self.members().size(),
                                                            " members (including GPU processes) joined within 30 s"}));
     }
-    co_return co_await main_task(self);
+    task_context context = co_await get_context();
+    running_calls::entry running;
+    running.begin(service_of<call_service>(self).records().running, nullptr, context, {self.id()});
+    task<int> body = main_task(self);
+    co_return co_await with_context(body, context);
 }
 
 COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults) {
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
+    launcher_socket launcher = launcher_socket::inherit();
+    std::optional<fatal_signals> faults;
     std::optional<peer> self;
+    std::optional<crash_monitor> monitor;
     std::optional<signal_watch> signals;
     bool serves = false;
     gpu_shares shares;
@@ -309,8 +336,12 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         shares = share_gpus(config);
         serves = config.role == member_role::serve;
         config.log_refusal = false;  // it ends the program with the same words
+        if (serves) flush_output_by_line();
+        const bool enforces_deadlines = serves && config.isolate;
+        faults.emplace();
         signals.emplace();
-        self.emplace(std::move(config));
+        self.emplace(std::move(config), [&launcher](peer& made) { crash_monitor::announce(made, launcher); });
+        monitor.emplace(*self, *faults, std::move(launcher), enforces_deadlines);
     } catch (const std::exception& e) {
         std::fprintf(stderr, "%s: %s\n", name, e.what());
         return 2;
@@ -339,6 +370,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             std::fprintf(stderr, "%s: the main coroutine threw an exception not derived from std::exception\n", name);
             code = 1;
         }
+        monitor->on_leaving();
         const bool has_gpu_failed = parent && gpu_has_failed().is_set();
         const bool is_told_to_end = signals->received() != 0;
         if (is_told_to_end) code = 128 + signals->received();

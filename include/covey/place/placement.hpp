@@ -57,5 +57,6 @@ private:
 #include <covey/place/impl/deadlock.ipp>
 #include <covey/place/impl/invitations.ipp>
 #include <covey/place/impl/placement.ipp>
+#include <covey/place/impl/quarantine.ipp>
 #include <covey/place/impl/work_stealer.ipp>
 #endif

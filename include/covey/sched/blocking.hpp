@@ -71,6 +71,7 @@ private:
     static void call(side_request& request) noexcept {
         auto& self = static_cast<blocking_awaiter&>(request);
         try {
+            const call_mark mark(self.m_context->ancestry.call);
             if constexpr (std::is_void_v<T>) {
                 self.m_f();
             } else {

@@ -23,6 +23,7 @@ struct call_ancestry {
     static constexpr std::uint32_t max_ticket = (std::uint32_t{1} << 24) - 1;
 
     std::uint64_t bits = 0;
+    std::uint64_t call = 0;  ///< the innermost running call on this peer; see call/detail/running_calls.hpp
 
     /// The resources of the nearest enclosing call that holds any, on whichever peer.
     std::uint64_t holder() const noexcept { return bits & max_holder; }
@@ -48,7 +49,11 @@ struct task_context {
 
     /// Tells this thread that it runs under this context now. Awaiters that may resume on another thread or under
     /// another context than they suspended on call it when they resume.
-    void enter() const noexcept { detail::this_thread_state().context = this; }
+    void enter() const noexcept {
+        detail::thread_state& state = detail::this_thread_state();
+        state.context = this;
+        state.set_call(ancestry.call);
+    }
 };
 
 namespace detail {

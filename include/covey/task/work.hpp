@@ -48,6 +48,9 @@ struct thread_state {
     std::uint32_t pauses = 0;  ///< how often its scheduler had nothing for it to run
     bool ends_long = false;    ///< a task that ends has to suspend: from its final_suspend to the await of what that gives
 
+    std::uint64_t call = 0;  ///< call_ancestry::call of what it runs; other threads read it atomically
+
+    void set_call(std::uint64_t id) noexcept { __atomic_store_n(&call, id, __ATOMIC_RELAXED); }
     bool running() const noexcept { return next != no_loop; }
     void leave_to_loop(std::coroutine_handle<> work) noexcept { next = reinterpret_cast<std::uintptr_t>(work.address()); }
 };
@@ -62,6 +65,18 @@ COVEY_NOINLINE
 inline thread_state& this_thread_state() noexcept { return this_thread; }
 
 inline constexpr std::uintptr_t most_stack = 8 * 1024;
+
+/// Attributes what this thread runs to a call for as long as it lives. It must not span a suspension.
+class call_mark {
+public:
+    explicit call_mark(std::uint64_t id) noexcept : m_outer(this_thread_state().call) { this_thread_state().set_call(id); }
+    call_mark(const call_mark&) = delete;
+    call_mark& operator=(const call_mark&) = delete;
+    ~call_mark() { this_thread_state().set_call(m_outer); }
+
+private:
+    std::uint64_t m_outer;
+};
 
 /// About where this thread's stack ends.
 [[gnu::always_inline]] inline std::uintptr_t stack_position() noexcept {
@@ -82,6 +97,7 @@ inline constexpr std::uintptr_t most_stack = 8 * 1024;
 inline void resume_work(std::coroutine_handle<> work, const void* context = nullptr) {
     detail::thread_state& state = detail::this_thread_state();
     const void* const outer_context = std::exchange(state.context, context);
+    const std::uint64_t outer_call = state.call;
     const std::uintptr_t outer_next = std::exchange(state.next, state.nothing);
     const std::uintptr_t outer_limit = std::exchange(state.stack_limit, detail::stack_position() - detail::most_stack);
     for (;;) {
@@ -91,6 +107,7 @@ inline void resume_work(std::coroutine_handle<> work, const void* context = null
         work = std::coroutine_handle<>::from_address(reinterpret_cast<void*>(next));
     }
     state.context = outer_context;
+    state.set_call(outer_call);
     state.next = outer_next;
     state.stack_limit = outer_limit;
 }

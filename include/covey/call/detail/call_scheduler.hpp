@@ -40,6 +40,11 @@ public:
     virtual void count_fetch(int change) noexcept = 0;
     /// Reserves resources on the first eligible peer that has them free. The arguments must outlive the task. Throws as `remote` does.
     virtual task<held_place> reserve(const resource_request& request, const function_entry& function, const call_terms& terms) = 0;
+    /// Holds another peer that suits the request, so that it steals nothing, once its stolen calls have ended. Prefers the replacement
+    /// of the peer `crashed`. Returns nothing if there is no such peer. Throws errc::timed_out.
+    virtual task<std::optional<held_place>> hold_worker(resource_request request, peer_id crashed, time_point deadline) = 0;
+    /// This process is about to end: it starts no more calls of other peers.
+    virtual void stop_stealing() noexcept = 0;
     /// Appends what the queued calls wait for.
     virtual void describe_waiting(std::vector<waiting_calls>& out) const = 0;
     /// The peer is closing: no call may keep waiting for another peer or a timer.

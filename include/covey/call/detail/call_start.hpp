@@ -74,7 +74,7 @@ struct single_start : call_start {
     single_start(const task_context& context, const call_options& options, const resource_request* what, const function_entry& entry,
                  const locality& near);
 
-    /// For one that takes something: waits until its peer has that, and chooses the peer by it unless one was named.
+    /// For a call that needs resources or has no target yet: waits for them, and chooses the peer unless one was named.
     task<void> take_place();
     /// On this very peer.
     task<void> run_here(function_run& run);

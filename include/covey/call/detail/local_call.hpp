@@ -3,6 +3,7 @@
 
 #include <covey/call/context.hpp>
 #include <covey/call/detail/outgoing.hpp>
+#include <covey/call/detail/running_calls.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/trace.hpp>
@@ -32,6 +33,8 @@ public:
 
     /// What the function runs under.
     const task_context& task() const noexcept { return m_task; }
+    /// The function has a worker and starts now.
+    void start() noexcept;
     /// The function holds these resources.
     void hold(const resource_place& resources) noexcept { m_task.ancestry.set_holder(id_of(resources)); }
     /// Otherwise than with a value; see call_counts::ends.
@@ -50,6 +53,7 @@ private:
     const time_point m_begun;
     const time_point m_offered;
     std::size_t m_how = call_counts::value;
+    running_calls::entry m_running;
 };
 
 /// Nothing is serialised, but errors look as they would from another peer. `offered`: when; never: it has waited for no worker yet.

@@ -2,8 +2,10 @@
 #pragma once
 
 #include <covey/call/detail/counters.hpp>
+#include <covey/call/detail/crash_log.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
+#include <covey/call/detail/running_calls.hpp>
 #include <covey/call/detail/serving_count.hpp>
 #include <covey/call/detail/span_log.hpp>
 #include <covey/call/detail/told_log.hpp>
@@ -32,6 +34,8 @@ struct call_records {
     call_counters counters;
     once_table once;
     told_log told;
+    crash_log crashes;
+    running_calls running;
     std::unique_ptr<span_log> spans;  ///< null: none are kept; set before the first call
 
     /// The span of a call within another; without one, the first of a trace if spans are kept, else none.

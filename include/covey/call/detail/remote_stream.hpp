@@ -88,6 +88,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
     const time_point deadline = own.deadline = terms.deadline;
     local_call call(service, entry, own);
     call.ended(call_counts::stopped);  // unless it comes to its end
+    call.start();
     context ctx(service.self(), service.self(), call.task());
     if (terms.taken != nullptr) call.hold(*terms.taken);
     ctx.use(std::move(terms.taken));
@@ -112,17 +113,14 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
         bool is_late = false;
         try {
             if (!items) items.emplace(Signature::invoke(f.value, ctx, arguments));
-            if (deadline == never && !call.task().trace && ctx.place() == nullptr) {
-                each = co_await items->next();
-            } else {
-                reading = co_await get_context();
-                reading.trace = call.task().trace;
-                reading.ancestry = call.task().ancestry;
-                task<std::optional<item>> next = next_of(*items);
-                if (deadline != never) next = timeout(std::move(next), left);
-                each = co_await with_context(next, reading);
-                is_late = deadline != never && service.env().now() >= deadline;
-            }
+
+            reading = co_await get_context();
+            reading.trace = call.task().trace;
+            reading.ancestry = call.task().ancestry;
+            task<std::optional<item>> next = next_of(*items);
+            if (deadline != never) next = timeout(std::move(next), left);
+            each = co_await with_context(next, reading);
+            is_late = deadline != never && service.env().now() >= deadline;
         } catch (const stopped&) {
             failure = std::current_exception();
         } catch (const std::exception& e) {
@@ -157,7 +155,7 @@ stream<typename Signature::item> remote_stream_call(call_options options, reques
     using item = typename Signature::item;
     const task_context& context = co_await get_context();  // of the first to read; not looked at afterwards
     single_start call(context, options, what.get(), entry, locality_of(arguments));
-    if (call.terms.needs != nullptr) co_await call.take_place();
+    if (call.terms.needs != nullptr || !call.target) co_await call.take_place();
     if (call.target == call.service.self()) {
         stream<item> here = stream_here<Signature>(call.service, entry, f, std::move(arguments), call.terms);
         while (std::optional<item> each = co_await here.next()) {

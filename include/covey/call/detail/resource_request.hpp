@@ -66,9 +66,10 @@ struct resource_request {
     std::vector<peer_id> among;  // empty: all members
     quantities needs;
     std::vector<label> labels;
-    bool spread = false;  // for long-lived work: prefer the eligible peers in turn, instead of the caller's own
+    bool spread = false;       // for long-lived work: prefer the eligible peers in turn, instead of the caller's own
+    bool avoids_main = false;  // the work may crash its process
 
-    bool empty() const noexcept { return among.empty() && needs.empty() && labels.empty(); }
+    bool empty() const noexcept { return among.empty() && needs.empty() && labels.empty() && !avoids_main; }
 
     /// Whether it is what is asked for, and has as much at all, free or not. Not whether it is among those named.
     bool suits(const member& m) const {
@@ -76,7 +77,10 @@ struct resource_request {
     }
     bool has_labels(const member& m) const;
     /// One that says that it has no threads is there for who names it or takes a GPU.
-    bool may_use(const member& m) const noexcept { return m.threads() != 0 || needs.gpus != 0 || !among.empty(); }
+    bool may_use(const member& m) const noexcept {
+        if (avoids_main && m.role() == member_role::main) return false;
+        return m.threads() != 0 || needs.gpus != 0 || !among.empty();
+    }
     /// None of these suits, but a peer among them says that it has processes for its GPUs, and one of those would: it has not come yet, or
     /// is being started again.
     bool may_come(const std::vector<const member*>& all) const;

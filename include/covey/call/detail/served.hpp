@@ -4,6 +4,7 @@
 #include <covey/call/context.hpp>
 #include <covey/call/detail/argument_stream.hpp>
 #include <covey/call/detail/credit_gate.hpp>
+#include <covey/call/detail/running_calls.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/statistics.hpp>
@@ -174,7 +175,7 @@ private:
 
     void begin_urgent(std::coroutine_handle<> self);
     /// On the thread that it runs on.
-    void has_begun(const detail::schedule_awaiter& after) const;
+    void has_begun(const detail::schedule_awaiter& after);
     bool wait_writable(std::coroutine_handle<> self) const;
     static bool is_sent(const net::lent_parts& parts) noexcept;
     bool wait_sent(net::lent_parts& parts, std::coroutine_handle<> self) const;
@@ -206,6 +207,7 @@ private:
     std::uint8_t m_worker = 0;        // thread that read it, if its span is kept
     covey::context m_context;
     const function_entry& m_function;
+    detail::running_calls::entry m_running;
     const time_point m_begun;
     const unsigned m_times;  // see detail::call_end
     std::size_t m_bytes_in;  // written by the reading thread

@@ -42,6 +42,7 @@ struct call_service::state {
     const view_source view;
     std::string name;
     detail::once_numbers numbers;
+    const detail::resource_request any_worker{};  // even an empty request excludes members without threads
 
     const std::shared_ptr<detail::call_records> records = std::make_shared<detail::call_records>();
     semaphore told_here;

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/crash_policy.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/local_call.hpp>
 #include <covey/call/detail/once_numbers.hpp>
@@ -24,6 +25,7 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
     task_context outer = co_await get_context();
     if (caller) outer.trace = &caller;
     local_call call(service, entry, outer);
+    call.start();
     context ctx(service.self(), service.self(), call.task());
     if (taken != nullptr) call.hold(*taken);
     ctx.use(std::move(taken));
@@ -32,6 +34,7 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
             task<void> running = run->run_coroutine(ctx);
             co_await with_context(running, call.task());
         } else {
+            const call_mark mark(call.task().ancestry.call);
             run->run(ctx);
         }
     } catch (const stopped&) {
@@ -60,6 +63,9 @@ private:
         placement_hints hints;
         std::optional<once_numbers::ticket> once;
         std::optional<held_place> reservation;
+        crash_policy crashes;
+        std::optional<resource_request> off_main;  // the request once the call avoids the main peer
+        std::optional<held_place> worker;          // where it runs alone
     };
 
     attempts(const task_context& caller, const attempt_options& options, const resource_request* request, const function_entry& entry,
@@ -69,12 +75,16 @@ private:
         if (m_past == nullptr) m_past = std::make_unique<history>();
         return *m_past;
     }
-    bool is_pinned() const noexcept { return m_options.target || (m_past != nullptr && m_past->pinned); }
+    bool is_pinned() const noexcept { return m_options.target || (m_past != nullptr && (m_past->pinned || m_past->worker)); }
     /// Awaits `step` under the control context.
     template <class T>
     with_context<T> as_control(task<T>& step) noexcept {
         m_is_on_control = true;
         return {step, m_control};
+    }
+    void avoid_main() {
+        past().off_main = m_request != nullptr ? *m_request : resource_request{};
+        m_past->off_main->avoids_main = true;
     }
     void prepare_queueing();
     /// Sets the target and terms from the scheduler's decision, if there is one.
@@ -90,6 +100,9 @@ private:
     task<void> back_off(std::exception_ptr failure);
     /// Returns the pause before the next attempt; none: there is no next attempt.
     std::optional<duration> plan_retry(const std::exception& failure);
+    crash_policy::verdict judge_loss(const std::exception& failure);
+    /// Keeps the next attempt off the main peer as the crash policy says. Returns false if it cannot run anywhere.
+    task<bool> contain();
 
     const attempt_options& m_options;
     const resource_request* const m_request;
@@ -111,7 +124,7 @@ inline attempts::attempts(const task_context& caller, const attempt_options& opt
                           const function_entry& entry, typed_call& call)
     : call_start(caller, options),
       m_options(options),
-      m_request(request),
+      m_request(options.target ? request : service.effective_request(request)),
       m_entry(entry),
       m_call(call),
       m_control(caller),
@@ -124,6 +137,7 @@ inline attempts::attempts(const task_context& caller, const attempt_options& opt
         m_local.scheduler = service.root_context().scheduler;
     if (request != nullptr && !request->needs.empty()) terms.needs = &request->needs;
     if (options.target) return;
+    if (service.records().crashes.suspects.load(std::memory_order_relaxed) != 0) avoid_main();
     if (locality near = call.near(); !near.all().empty()) past().hints.near = std::move(near);
     // If the function held the only worker here, the caller could not continue at the deadline.
     if (options.deadline > duration::zero() && caller.scheduler != m_control.scheduler && service.env().concurrency() == 1)
@@ -132,7 +146,7 @@ inline attempts::attempts(const task_context& caller, const attempt_options& opt
 
 inline void attempts::prepare_queueing() {
     pending_call& pending = m_pending.emplace(service.call_scheduler(), m_entry, m_options.priority);
-    pending.request = m_request;
+    pending.request = m_past != nullptr && m_past->off_main ? &*m_past->off_main : m_request;
     pending.hints = m_past != nullptr ? &m_past->hints : nullptr;
     pending.caller = service.self();
     pending.was_returned = m_was_returned;
@@ -149,7 +163,7 @@ inline void attempts::choose_target() {
         terms.taken = std::move(m_pending->resources);
         m_local.ancestry.set_ticket(m_pending->ticket);
     } else if (is_pinned()) {
-        m_target = m_options.target ? m_options.target : m_past->pinned;
+        m_target = m_options.target ? m_options.target : m_past->pinned ? m_past->pinned : m_past->worker->where;
     } else if (past().reservation) {
         m_target = m_past->reservation->where;
         terms.needs = &m_past->reservation->number;
@@ -181,10 +195,27 @@ inline task<void> attempts::tell_here(std::unique_ptr<function_run> function) {
                      m_local.job);
 }
 
+inline crash_policy::verdict attempts::judge_loss(const std::exception& failure) {
+    const auto* const crash = dynamic_cast<const crash_error*>(&failure);
+    if (m_options.target || m_past->once) return crash != nullptr ? crash_policy::verdict::fail : crash_policy::verdict::retry;
+    if (crash != nullptr && crash->cause() != crash_cause::killed) return m_past->crashes.on_crash(crash->call_role());
+    return m_past->crashes.on_loss(service.records().crashes.has_launcher.load(std::memory_order_relaxed));
+}
+
+inline task<bool> attempts::contain() {
+    history& all = *m_past;
+    avoid_main();
+    if (all.crashes.next_placement() != crash_policy::placement::alone) co_return true;
+    task<std::optional<held_place>> holding = service.call_scheduler().hold_worker(*all.off_main, m_target, terms.deadline);
+    all.worker = co_await std::move(holding);
+    co_return all.worker || !all.crashes.is_suspect();
+}
+
 inline std::optional<duration> attempts::plan_retry(const std::exception& failure) {
     const auto* const known = dynamic_cast<const error*>(&failure);
     const errc code = known != nullptr && known->code().category() == category() ? static_cast<errc>(known->code().value()) : errc{};
     history& all = past();
+    all.worker.reset();
     if (all.reservation) {
         all.reservation.reset();
         terms.needs = &m_request->needs;
@@ -201,7 +232,12 @@ inline std::optional<duration> attempts::plan_retry(const std::exception& failur
     if (const auto* const thrown = dynamic_cast<const remote_error*>(&failure); thrown != nullptr && code == errc{})
         is_wanted = m_options.retry_if != nullptr && !m_options.at_most_once && m_options.retry_if(*thrown);
     const bool found_nobody = code == errc::unreachable || code == errc::unknown_peer;
-    if (m_free_retries > 0 && (found_nobody || (m_options.idempotent && is_wanted))) {
+    const bool was_lost = code == errc::link_lost || code == errc::peer_lost;
+    const crash_policy::verdict verdict = was_lost ? judge_loss(failure) : crash_policy::verdict::retry;
+    if (verdict == crash_policy::verdict::fail) return std::nullopt;
+    if (verdict == crash_policy::verdict::free_retry) {
+        if (!is_wanted || (m_options.retries_of(m_call.is_awaited) == 0 && !m_options.idempotent)) return std::nullopt;
+    } else if (m_free_retries > 0 && (found_nobody || (m_options.idempotent && is_wanted))) {
         --m_free_retries;
     } else if (m_retries > 0 && is_wanted) {
         --m_retries;
@@ -238,6 +274,9 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
         co_await move_to{m_local.scheduler};
     }
     if (*pause != duration::zero()) co_await schedule_after(*pause);
+    if (m_past->crashes.next_placement() == crash_policy::placement::anywhere) co_return;
+    const bool can_run = co_await contain();
+    if (!can_run) std::rethrow_exception(failure);
 }
 
 inline task<void> attempts::run(const attempt_options& options, const resource_request* request, const function_entry& entry,
@@ -264,6 +303,9 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
                 }
             } else if (!self.is_pinned() && terms.needs != nullptr && terms.needs->reservation == 0) {
                 step = self.reserve();  // a one-way call cannot be returned to its caller
+                co_await self.as_control(step);
+            } else if (!self.is_pinned() && self.m_request != nullptr && self.service.should_wait_for(*self.m_request)) {
+                step = self.service.wait_for_member(self.m_request, terms.deadline);
                 co_await self.as_control(step);
             }
             self.choose_target();
@@ -308,6 +350,7 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
     }
     terms.taken.reset();
     self.m_pending.reset();
+    if (self.m_past != nullptr) self.m_past->worker.reset();
     if (self.m_is_on_control && caller.scheduler != self.m_control.scheduler) co_await move_to{caller.scheduler};
     caller.enter();
     if (failure != nullptr) std::rethrow_exception(failure);

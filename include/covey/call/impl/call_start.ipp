@@ -23,12 +23,12 @@ COVEY_INLINE call_start::call_start(const task_context& context, const attempt_o
 COVEY_INLINE single_start::single_start(const task_context& context, const call_options& options, const resource_request* what,
                                         const function_entry& entry, const locality& near)
     : call_start(context, options),
-      target(options.target                                      ? options.target
-             : what != nullptr && service.should_wait_for(*what) ? peer_id{}  // take_place() finds one
-                                                                 : service.choose_for(&entry, {}, what, near)),
-      m_chosen_by(options.target ? nullptr : what),
+      target(options.target),
+      m_chosen_by(options.target ? nullptr : service.effective_request(what)),
       m_entry(entry),
       m_loan(service, context, entry) {
+    const bool must_wait = m_chosen_by != nullptr && service.should_wait_for(*m_chosen_by);  // take_place() finds a peer
+    if (!target && !must_wait) target = service.choose_for(&entry, {}, what, near);
     if (what != nullptr && !what->needs.empty()) terms.needs = &what->needs;
     if (options.retries <= 0 && !options.at_most_once) return;
     throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries` and `at_most_once` from call_options");
@@ -70,6 +70,11 @@ COVEY_INLINE task<std::shared_ptr<resource_place>> place_here(call_service& serv
 }
 
 COVEY_INLINE task<void> single_start::take_place() {
+    if (terms.needs == nullptr) {
+        co_await service.wait_for_member(m_chosen_by, terms.deadline);
+        target = service.choose_for(&m_entry, {}, m_chosen_by, {});
+        co_return;
+    }
     if (m_chosen_by != nullptr) {
         held_place found = co_await service.call_scheduler().reserve(*m_chosen_by, m_entry, terms);
         m_held = std::make_shared<const held_place>(std::move(found));

@@ -364,6 +364,7 @@ COVEY_INLINE void call_channel::rethrow_failure(const function_entry& function, 
 
 COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
     detail::waiting_line sent;
+    std::size_t user_calls = 0;
     detail::waiting_line waiting;
     {
         const std::lock_guard lock(m_mutex);
@@ -377,6 +378,7 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
         for (slot& s : m_slots) {
             if (s.call == nullptr) continue;
             s.call->m_phase = outgoing_call::phase::done;
+            if (!s.call->m_function.is_control.load(std::memory_order_relaxed)) ++user_calls;
             sent.add(*std::exchange(s.call, nullptr));
         }
     }
@@ -399,6 +401,11 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
     // A link may be closed with a code that says of a call that it has not run, as errc::overloaded does. These may have.
     const errc sent_why = has_not_run.contains(why) ? errc::link_lost : why;
     end_all(sent, [&](const outgoing_call& call) {
+        if (const std::optional<detail::crash_log::crash> crash = m_records->crashes.find(m_link.peer())) {
+            const std::lock_guard lock(m_mutex);
+            detail::throw_crash_error(crash->report, sent_why, m_link.description(), call.m_function,
+                                      {m_self, call.m_slot, m_slots[call.m_slot].generation}, user_calls == 1);
+        }
         const std::string name = call.m_function.readable_name();
         throw error(sent_why, detail::concat({m_link.description(), ", while it ran ", name, ": ", text}), m_link.peer());
     });

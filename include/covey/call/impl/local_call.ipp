@@ -47,6 +47,8 @@ COVEY_INLINE local_call::~local_call() {
                         .worker = m_worker});
 }
 
+COVEY_INLINE void local_call::start() noexcept { m_running.begin(m_service.records().running, &m_function, m_task, {m_service.self()}); }
+
 COVEY_INLINE void local_call::ended(const std::exception_ptr& why) noexcept { m_how = how_it_ended(why); }
 
 COVEY_INLINE std::exception_ptr local_call::failed() noexcept {
@@ -79,6 +81,7 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
         const bool may_be_long = terms.priority != priority::high && !entry.is_control.load(std::memory_order_relaxed);
         while (may_be_long && should_yield_before_long_work()) co_await schedule();
     }
+    call.start();
     context ctx(service.self(), service.self(), call.task());
     ctx.use(terms.taken);
     std::exception_ptr failure;
@@ -88,6 +91,7 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
             task<void> running = run.run_coroutine(ctx);
             co_await with_context(running, call.task());
         } else {
+            const call_mark mark(call.task().ancestry.call);
             run.run(ctx);
         }
     } catch (...) {

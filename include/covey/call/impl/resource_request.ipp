@@ -214,7 +214,11 @@ COVEY_INLINE void resource_request::throw_impossible(const std::string& function
         throw error(errc::no_such_resources, concat({function, " requires the labels ", asked,
                                                      ", which no member matches; set labels with --label or COVEY_LABELS"}));
     }
-    prefer(there, [this](const member* m) { return may_use(*m); });
+    std::erase_if(there, [this](const member* m) { return !may_use(*m); });
+    if (there.empty()) {
+        throw error(errc::no_such_resources,
+                    concat({function, " needs a worker process, and none is left; see the job's output for why they ended"}));
+    }
     // The first thing of which nobody has enough, and who has most of it.
     const auto complain = [&](const quantities& need, auto amount_of) {
         const member* best = nullptr;

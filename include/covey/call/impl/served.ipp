@@ -194,7 +194,8 @@ COVEY_INLINE task<void> served_call::wait_for_place() {
 
 COVEY_INLINE void served_call::begin_urgent(std::coroutine_handle<> self) { m_channel->begin_urgent(self); }
 
-COVEY_INLINE void served_call::has_begun(const detail::schedule_awaiter& after) const {
+COVEY_INLINE void served_call::has_begun(const detail::schedule_awaiter& after) {
+    m_running.begin(m_channel->m_records->running, &m_function, m_task, {m_context.caller(), m_slot, m_generation}, m_was_offered);
     if (m_is_told) return after.m_context->enter();
     after.await_resume();
 }

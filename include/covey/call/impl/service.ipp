@@ -142,6 +142,7 @@ COVEY_INLINE void call_service::on_link_down(const std::shared_ptr<net::link>& l
         // The other side's goodbye: our own end has closed the channels before.
         if (why == errc::shut_down && !is_closed()) why = errc::peer_lost;
     }
+    if (why == errc::link_lost && close_after_crash_report(channel, text)) return;
     channel->close(why, text);
 }
 

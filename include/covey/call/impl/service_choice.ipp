@@ -49,6 +49,7 @@ COVEY_INLINE const endpoint* most_of(const locality& near, const mesh::view& mem
 
 COVEY_INLINE peer_id call_service::choose_for(const function_entry* function, std::span<const peer_id> failed,
                                               const detail::resource_request* what, const detail::locality& near) {
+    what = effective_request(what);
     const std::shared_ptr<const mesh::view> view = m_state->view();
     const std::span<const peer_id> among = what != nullptr ? std::span<const peer_id>(what->among) : std::span<const peer_id>();
     std::vector<const member*> all;
@@ -64,6 +65,7 @@ COVEY_INLINE peer_id call_service::choose_for(const function_entry* function, st
         detail::prefer(all, [](const member* m) { return m->threads() != 0; });
     }
     if (all.empty()) return among.empty() ? m_self : among.front();
+    detail::prefer(all, [this](const member* m) { return !m_state->records->crashes.find(m->id()); });
     const auto has_failed = [failed](const member* m) { return std::find(failed.begin(), failed.end(), m->id()) != failed.end(); };
     const detail::quantities* const needs = what != nullptr && !what->needs.empty() ? &what->needs : nullptr;
     // How many such calls it runs at a time.
@@ -118,14 +120,23 @@ COVEY_INLINE std::vector<peer_id> call_service::for_everything() const {
     return ids.empty() ? in_reach() : ids;
 }
 
+COVEY_INLINE const detail::resource_request* call_service::effective_request(const detail::resource_request* what) const noexcept {
+    if (what != nullptr || !m_state->records->crashes.is_isolated) return what;
+    return &m_state->any_worker;
+}
+
 COVEY_INLINE bool call_service::should_wait_for(const detail::resource_request& what) const {
-    if (what.needs.gpus == 0) return false;
+    const detail::crash_log& crashes = m_state->records->crashes;
+    if (what.needs.gpus == 0 && crashes.empty() && !crashes.is_isolated) return false;
     const std::shared_ptr<const mesh::view> view = m_state->view();
     std::vector<const member*> all;
     for (const member& m : view->members) {
-        if (is_in_reach(m, {})) all.push_back(&m);
+        if (!is_in_reach(m, what.among) || crashes.find(m.id())) continue;
+        if (what.suits(m)) return false;
+        all.push_back(&m);
     }
-    return what.may_come(all);
+    const bool is_alone = crashes.is_isolated && what.among.empty() && all.size() == 1;
+    return what.may_come(all) || crashes.expects_replacement(what, m_env.now()) || (is_alone && !crashes.has_given_up());
 }
 
 COVEY_INLINE std::size_t call_service::places_for(const call_options& options) const {

@@ -1,9 +1,13 @@
 // What everybody needs who starts another program: its variables, and how it has ended.
 #pragma once
 
+#include <covey/core/time.hpp>
+
+#include <algorithm>
 #include <cstring>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include <sys/wait.h>
@@ -39,5 +43,23 @@ inline std::string describe_status(int status) {
     if (WIFSIGNALED(status)) return "signal " + std::to_string(WTERMSIG(status)) + " (" + strsignal(WTERMSIG(status)) + ")";
     return "exit code " + std::to_string(WEXITSTATUS(status));
 }
+
+/// How long to wait before a process that has ended is started again.
+class restart_pauses {
+public:
+    /// One that has lasted so long ends the row of those that have not.
+    static constexpr duration long_enough = std::chrono::seconds(10);
+    static constexpr duration first = std::chrono::milliseconds(100);
+    static constexpr duration longest = 128 * first;
+
+    /// Not at all at first, and then twice as long each time.
+    duration next(duration lasted) noexcept {
+        if (lasted >= long_enough) m_next = {};
+        return std::exchange(m_next, m_next == duration{} ? first : std::min(2 * m_next, longest));
+    }
+
+private:
+    duration m_next{};
+};
 
 }  // namespace covey::detail

@@ -44,6 +44,7 @@ inline std::uint64_t group_id(const call_group& group) {
         for (const peer_id each : *peers) add(each.value);
     }
     add(group.job);
+    if (group.request.avoids_main) add(1);
     add(2 * static_cast<std::uint64_t>(group.rank) + (group.is_nested ? 1 : 0));
     return id | 1;
 }

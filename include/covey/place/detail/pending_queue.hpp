@@ -56,6 +56,8 @@ public:
         const std::lock_guard lock(m_lock);  // it may be cancelled meanwhile
         call.outcome = pending_call::state::direct;
     }
+    /// While the sum of the changes is positive, this peer steals nothing and returns the stolen calls that have not started.
+    void suspend_stealing(int change) noexcept;
     /// Resources have become free.
     void wake() noexcept;
     /// Does what is due by time.
@@ -142,6 +144,7 @@ private:
     std::size_t m_arriving = 0;       // stolen calls whose arguments are incomplete
     std::uint32_t m_turn_ticket = 0;  // keeps a worker free for the job whose turn it is
     unsigned m_started = 0;
+    int m_suspensions = 0;
     double m_completions = 0;  // of short stolen calls, decaying over `prefetch_time`
     time_point m_completed_at{};
     time_point m_dispatched_at{};

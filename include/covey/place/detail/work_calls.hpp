@@ -27,5 +27,7 @@ void announce_calls(context& ctx, peer_id where, std::uint32_t workers, std::uin
 bool invite_to_steal(context& ctx, const invitation& what);
 /// Returns who holds and awaits resources on this peer.
 resource_waits report_resource_waits();
+/// The caller has a call that must run alone; see quarantine::grant.
+stream<std::uint64_t> hold_this_worker(context& ctx);
 
 }  // namespace covey::detail

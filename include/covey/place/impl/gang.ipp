@@ -80,7 +80,8 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
         std::size_t room = 0;
         if (place::plan_gang(n, layout, most)) {
             possible = service.env().now();
-        } else if (!place::may_grow(*view, one) || after(possible, detail::gpu_process_patience) <= service.env().now()) {
+        } else if (!(place::may_grow(*view, one) || service.records().crashes.expects_replacement(asked, service.env().now())) ||
+                   after(possible, detail::gpu_process_patience) <= service.env().now()) {
             if (ids.empty()) asked.throw_impossible(name, all);
             for (const place::gang_candidate& c : most) room += c.room;
             throw error(errc::no_such_resources, detail::concat({name, " needs ", each, " per slot", place::describe(layout),

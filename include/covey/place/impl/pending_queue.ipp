@@ -43,6 +43,7 @@ COVEY_INLINE double pending_queue::recent_completions(time_point now) const noex
 COVEY_INLINE steal_request pending_queue::capacity() const noexcept {
     const time_point now = m_workers.now();
     const std::lock_guard lock(m_lock);
+    if (m_suspensions != 0) return {.ready = 0, .prefetch = 0};
     const std::size_t here = m_stolen.size + m_arriving;
     const auto ahead = static_cast<std::size_t>(std::min<double>(recent_completions(now) + 0.25, steal_request::max_batch));
     const std::size_t ready = m_admission.free_tickets() - std::min(m_admission.free_tickets(), here);
@@ -266,6 +267,12 @@ COVEY_INLINE void pending_queue::wake() noexcept {
     unlock_and_wake(lock);
 }
 
+COVEY_INLINE void pending_queue::suspend_stealing(int change) noexcept {
+    lock_type lock(m_lock);
+    m_suspensions += change;
+    unlock_and_wake(lock);
+}
+
 COVEY_INLINE void pending_queue::await_free_worker() noexcept {
     lock_type lock(m_lock);
     m_awaits_free_worker = true;
@@ -295,14 +302,14 @@ COVEY_INLINE pending_call* pending_queue::pop_stolen() noexcept {
 
 COVEY_INLINE pending_call* pending_queue::pop(time_point now, notifications& events) noexcept {
     const auto pop_group = [&](priority min_rank, bool by_rank) {
-        return m_groups.empty() ? nullptr : m_groups.pop(now, {min_rank, by_rank, m_arriving == 0}, m_wake_at);
+        return m_groups.empty() ? nullptr : m_groups.pop(now, {min_rank, by_rank, m_arriving == 0 && m_suspensions == 0}, m_wake_at);
     };
     // Stolen calls go first. The others go by priority, groups and unconstrained calls in turn. Now and then each kind goes first regardless.
     constexpr unsigned cycle = 16;
     const unsigned step = m_started % cycle;
     pending_call* call = nullptr;
     if (step == cycle - 1 && (m_stolen.size == 0 || m_stolen.oldest->request->needs.empty())) call = pop_group(priority::low, false);
-    if (call == nullptr) call = pop_stolen();
+    if (call == nullptr && m_suspensions == 0) call = pop_stolen();
     if (call == nullptr && m_fair.size() == 0) call = pop_group(priority::low, true);
     if (call == nullptr && m_fair.size() != 0 && !m_groups.empty() && step != cycle / 2) {
         const priority top = m_fair.top_rank();
@@ -319,7 +326,7 @@ COVEY_INLINE pending_call* pending_queue::pop(time_point now, notifications& eve
     }
 
     if (m_fair.size() == 0) {
-        if (m_arriving != 0) return nullptr;
+        if (m_arriving != 0 || m_suspensions != 0) return nullptr;
         events.free_worker = std::exchange(m_awaits_free_worker, false) || m_fair.awaits_turn();
         m_fair.forget_turns();
         return nullptr;

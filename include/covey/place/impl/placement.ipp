@@ -6,6 +6,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/place/detail/eligibility.hpp>
 #include <covey/place/detail/invitations.hpp>
+#include <covey/place/detail/quarantine.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/detail/work_stealer.hpp>
 #include <covey/place/placement.hpp>
@@ -22,7 +23,8 @@ public:
           m_stealer(calls, m_queue),
           m_inviter(calls, m_queue),
           m_inbox(calls, m_queue, [this](peer_id victim, steal_request request) { return m_stealer.steal_from(victim, request); }),
-          m_deadlocks(calls, m_queue) {
+          m_deadlocks(calls, m_queue),
+          m_quarantine(calls, m_queue) {
         calls.records().placement = this;
         calls.records().resources.set_listener(this);
     }
@@ -37,6 +39,7 @@ public:
     static peer_scheduler& current() { return static_cast<peer_scheduler&>(calls_of(*running_context()).call_scheduler()); }
     work_stealer& stealer() noexcept { return m_stealer; }
     invitation_inbox& inbox() noexcept { return m_inbox; }
+    quarantine& holds() noexcept { return m_quarantine; }
     const deadlock_detector& deadlocks() const noexcept { return m_deadlocks; }
 
     bool submit(pending_call& call) override {
@@ -55,6 +58,10 @@ public:
     task<held_place> reserve(const resource_request& request, const function_entry& function, const call_terms& terms) override {
         return starts_on(*m_calls.services().control_context().scheduler, reserve_anywhere(m_calls, request, function, terms));
     }
+    task<std::optional<held_place>> hold_worker(resource_request request, peer_id crashed, time_point deadline) override {
+        return m_quarantine.acquire(std::move(request), crashed, deadline);
+    }
+    void stop_stealing() noexcept override { m_quarantine.close(); }
     void describe_waiting(std::vector<waiting_calls>& out) const override;
 
 private:
@@ -85,6 +92,7 @@ private:
     inviter m_inviter;
     invitation_inbox m_inbox;
     deadlock_detector m_deadlocks;
+    quarantine m_quarantine;
     std::atomic<std::uint64_t> m_spread_turn{1};  // 0 would be this peer
 };
 
@@ -114,6 +122,7 @@ inline std::string peer_scheduler::describe(const call_group* group) const {
                                       : concat({"none of ", others.size(), " other members has asked for more work"})});
     }
     const resource_request& request = group->request;
+    if (request.needs.gpus == 0 && m_calls.should_wait_for(request)) return "for a worker: a lost one is being replaced";
     if (request.needs.empty()) return "for a thread: all members that may run it are busy";
     if (m_calls.should_wait_for(request)) return concat({"for ", request.needs.text(), ": a GPU process is starting"});
     const std::size_t capacity = m_calls.places_for(request);
@@ -167,6 +176,11 @@ COVEY_INLINE void announce_calls(context& ctx, peer_id where, std::uint32_t work
 
 COVEY_INLINE bool invite_to_steal(context& ctx, const invitation& what) {
     return peer_scheduler::current().inbox().accept(ctx.caller(), what);
+}
+
+COVEY_INLINE stream<std::uint64_t> hold_this_worker(context& ctx) {
+    if (ctx.caller_role() != net::link_role::peer) throw error(errc::auth_failed, "only a member may hold a worker");
+    return peer_scheduler::current().holds().grant(ctx.caller());
 }
 
 COVEY_INLINE resource_waits report_resource_waits() { return peer_scheduler::current().deadlocks().report(); }

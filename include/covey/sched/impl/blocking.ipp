@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/sched/detail/side_pool.hpp>
 
 #include <pthread.h>
@@ -97,6 +98,7 @@ COVEY_INLINE bool side_pool::start_thread(std::exception_ptr& why) noexcept {
 }
 
 COVEY_INLINE void side_pool::run(unsigned index) noexcept {
+    const monitored_thread monitored;
     std::unique_lock lock(m_mutex);
     for (;;) {
         if (side_request* const request = m_first) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/sched/impl/pool_state.hpp>
 #include <covey/task/work.hpp>
 
@@ -310,7 +311,10 @@ COVEY_INLINE pool::pool(pool_options options)
     : m_state(std::make_unique<state>(*this, options.threads != 0 ? options.threads : default_concurrency(), options.busy_poll)) {
     const std::string name = std::string(options.name).substr(0, 11) + "-";
     const auto start = [&](std::thread& thread, std::string_view suffix, auto run) {
-        thread = std::thread(run);
+        thread = std::thread([run] {
+            const detail::monitored_thread monitored;
+            run();
+        });
         pthread_setname_np(thread.native_handle(), (name + std::string(suffix)).substr(0, 15).c_str());
     };
     m_state->has_standby = options.standby_thread;

@@ -1,0 +1,142 @@
+// Turns code addresses into function names and source lines, with addr2line from binutils or LLVM. A separate process needs no link
+// dependency, and does not depend on the memory of a process that has crashed.
+#pragma once
+
+#include <covey/core/detail/child_process.hpp>
+#include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/descriptor.hpp>
+
+#include <array>
+#include <cerrno>
+#include <chrono>
+#include <cinttypes>
+#include <csignal>
+#include <cstdio>
+#include <map>
+#include <span>
+#include <sstream>
+#include <string>
+#include <vector>
+
+#include <fcntl.h>
+#include <link.h>
+#include <poll.h>
+#include <spawn.h>
+
+namespace covey::detail {
+
+struct stack_frame {
+    std::uintptr_t address = 0;  ///< relative to its module, if it has one
+    bool has_module = false;
+    std::string module_path{};         ///< empty: the program
+    std::vector<std::string> lines{};  ///< one for each inlined function, innermost first
+};
+
+inline std::string hex_address(std::uint64_t address) {
+    std::array<char, 24> text{};
+    std::snprintf(text.data(), text.size(), "0x%" PRIx64, address);
+    return text.data();
+}
+
+inline stack_frame locate_frame(std::uintptr_t address) {
+    const auto visit = [](dl_phdr_info* object, std::size_t, void* data) {
+        auto& found = *static_cast<stack_frame*>(data);
+        for (const auto& segment : std::span(object->dlpi_phdr, object->dlpi_phnum)) {
+            if (segment.p_type != PT_LOAD || found.address - object->dlpi_addr - segment.p_vaddr >= segment.p_memsz) continue;
+            found = {found.address - object->dlpi_addr, true, object->dlpi_name};
+            return 1;
+        }
+        return 0;
+    };
+    stack_frame frame{address};
+    ::dl_iterate_phdr(visit, &frame);
+    return frame;
+}
+
+/// Returns what a command has printed by the deadline; nothing if it cannot be started.
+inline std::string command_output(std::vector<std::string> command, std::chrono::steady_clock::time_point deadline) {
+    constexpr std::size_t max_size = std::size_t{1} << 20;
+    std::array<int, 2> ends{};
+    if (::pipe2(ends.data(), O_CLOEXEC) != 0) return {};
+    const descriptor reader(ends[0]);
+    descriptor writer(ends[1]);
+    std::vector<std::string> variables = changed_environment({"DEBUGINFOD_URLS", "LD_PRELOAD"});  // it must not use the network
+    const std::vector<char*> argv = pointers_to(command), envp = pointers_to(variables);
+    posix_spawn_file_actions_t files;
+    ::posix_spawn_file_actions_init(&files);
+    ::posix_spawn_file_actions_adddup2(&files, writer.get(), STDOUT_FILENO);
+    ::posix_spawn_file_actions_addopen(&files, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
+    pid_t pid = 0;
+    const int failure = ::posix_spawnp(&pid, argv[0], &files, nullptr, argv.data(), envp.data());
+    ::posix_spawn_file_actions_destroy(&files);
+    writer.reset();
+    if (failure != 0) return {};
+
+    std::string output;
+    std::array<char, 4096> chunk{};
+    while (output.size() < max_size && std::chrono::steady_clock::now() < deadline) {
+        pollfd readable{reader.get(), POLLIN, 0};
+        if (::poll(&readable, 1, 100) <= 0) continue;
+        const ssize_t size = ::read(reader.get(), chunk.data(), chunk.size());
+        if (size <= 0) break;
+        output.append(chunk.data(), static_cast<std::size_t>(size));
+    }
+    if (::waitpid(pid, nullptr, WNOHANG) == 0 && ::kill(pid, SIGKILL) == 0) ::waitpid(pid, nullptr, 0);
+    return output;
+}
+
+inline std::string module_offset(const stack_frame& frame) {
+    if (!frame.has_module) return hex_address(frame.address);
+    return concat({frame.module_path.empty() ? std::string(program_invocation_name) : frame.module_path, "+", hex_address(frame.address)});
+}
+
+/// Fills in the lines of frames of one module. Returns false if no addr2line answered.
+inline bool symbolize(const std::vector<stack_frame*>& frames, std::chrono::steady_clock::time_point deadline) {
+    constexpr std::size_t max_name_size = 160;
+    const std::string& path = frames.front()->module_path;
+    std::vector<std::string> command{"addr2line", "-afiC", "-e", path.empty() ? concat({"/proc/", ::getpid(), "/exe"}) : path};
+    for (const stack_frame* each : frames) command.push_back(hex_address(each->address));
+    std::string output = command_output(command, deadline);
+    command.front() = "llvm-addr2line";
+    if (output.empty()) output = command_output(command, deadline);
+
+    // Each address is followed by pairs of lines: a function and its source position.
+    std::istringstream lines(output);
+    std::size_t seen = 0;
+    for (std::string name, position; std::getline(lines, name);) {
+        if (name.starts_with("0x")) {
+            ++seen;
+        } else if (std::getline(lines, position) && seen - 1 < frames.size() && name != "??") {
+            stack_frame& frame = *frames[seen - 1];
+            if (name.size() > max_name_size) name = name.substr(0, max_name_size) + "...";
+            const bool has_line = !position.ends_with(":?") && !position.ends_with(":0");
+            frame.lines.push_back(concat({name, " at ", has_line ? position.substr(0, position.find(" (discr")) : module_offset(frame)}));
+        }
+    }
+    return seen != 0;
+}
+
+/// Formats a stack, innermost frame first. All addresses but the first are return addresses.
+inline std::string format_stack(std::span<void* const> addresses, std::chrono::seconds timeout) {
+    std::vector<stack_frame> frames;
+    for (void* const each : addresses) frames.push_back(locate_frame(reinterpret_cast<std::uintptr_t>(each) - (frames.empty() ? 0 : 1)));
+    std::map<std::string, std::vector<stack_frame*>> by_module;  // the program comes first
+    for (stack_frame& each : frames) {
+        if (each.has_module) by_module[each.module_path].push_back(&each);
+    }
+    const auto deadline = std::chrono::steady_clock::now() + timeout;
+    bool has_symbols = false;
+    for (const auto& [path, some] : by_module) has_symbols = symbolize(some, deadline) || has_symbols;
+
+    std::string text;
+    for (std::size_t i = 0; i < frames.size(); ++i) {
+        if (frames[i].lines.empty()) frames[i].lines.push_back(module_offset(frames[i]));
+        for (const std::string& line : frames[i].lines) {
+            text += concat({"  #", i, " ", line, "\n"});
+            if (i != 0 && line.starts_with("covey::resume_work")) return text;  // the rest is the scheduler's loop
+        }
+    }
+    return has_symbols ? text : text + "  (function names need addr2line, from the package binutils)\n";
+}
+
+}  // namespace covey::detail
