@@ -90,7 +90,7 @@ foreach(room IN LISTS covey_rooms)
   elseif(room STREQUAL "cluster")
     list(APPEND sources ${PROJECT_SOURCE_DIR}/tools/peerd/program_store.cpp)
     # They have a namespace agent, or peerd, which are a class and a function for the others.
-    set_source_files_properties(cluster/broken_calls.cpp cluster/near.cpp cluster/program_store.cpp ${PROJECT_SOURCE_DIR}/tools/peerd/program_store.cpp
+    set_source_files_properties(cluster/broken_calls.cpp cluster/crashes.cpp cluster/near.cpp cluster/program_store.cpp ${PROJECT_SOURCE_DIR}/tools/peerd/program_store.cpp
       PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
   endif()
   covey_add_test(test_${room} ${label} ${sources})

@@ -139,7 +139,8 @@ const std::string page_begins = "\x1b[?1049h", page_ends = "\x1b[?1049l";
 TEST_CASE("peerd's exit codes are the same in all commands", "[waits]") {
     temporary_directory directory;
     const std::string nobody = "127.0.0.1:" + std::to_string(free_port());
-    const std::vector<words> looking{{"members"}, {"top", "--once"}, {"top"}, {"calls"}, {"why"}, {"names"}, {"trace"}, {"keys", "list"}};
+    const std::vector<words> looking{{"members"}, {"top", "--once"}, {"top"},   {"calls"},       {"why"},
+                                     {"stack"},   {"names"},         {"trace"}, {"keys", "list"}};
     SECTION("3: nobody answers, and the line says what to do") {
         for (words command : looking) {
             command.insert(command.end(), {"--address", nobody});

@@ -317,7 +317,7 @@ TEST_CASE("data_parallel learns the same on four processes as on one, also when 
     CHECK(alone.wait(60s) == 0);
     process together(losses("together", {program("peerd"), "run", "-n", "4"}));
     CHECK(together.wait(60s) == 0);
-    std::vector<std::string> argv = losses("fewer", {program("peerd"), "run", "-n", "4"});
+    std::vector<std::string> argv = losses("fewer", {program("peerd"), "run", "--max-restarts", "0", "-n", "4"});
     argv.insert(argv.end(), {"--kill", "100"});
     process fewer(argv);
     CHECK(fewer.wait(60s) == 0);

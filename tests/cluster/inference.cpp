@@ -35,7 +35,7 @@ second parse(const std::string& line) {
 }  // namespace
 
 TEST_CASE("a peer killed under load loses no question, and the others keep answering") {
-    process job = peerd({"run", "-n", "3", program("inference"), "--rate", "200", "--seconds", "5", "--kill", "1"});
+    process job = peerd({"run", "-n", "3", "--max-restarts", "0", program("inference"), "--rate", "200", "--seconds", "5", "--kill", "1"});
     const int code = job.wait(60s);
     INFO(job.out() << job.err());
     REQUIRE(code == 0);

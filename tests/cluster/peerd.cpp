@@ -36,7 +36,8 @@ namespace {
 class agent_job : public process {
 public:
     explicit agent_job(int peers)
-        : process({program("peerd"), "run", "-n", std::to_string(peers), "--threads", "1", program("cluster_agent")}) {
+        : process(
+              {program("peerd"), "run", "-n", std::to_string(peers), "--max-restarts", "0", "--threads", "1", program("cluster_agent")}) {
         main_id = expect("ready ", 40s).substr(0, 16);
         send("pids all");
         std::istringstream answer(expect("all reply "));

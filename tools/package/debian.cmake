@@ -13,6 +13,7 @@ set(CPACK_DEBIAN_COVEY_PACKAGE_DEPENDS "libasio-dev (>= 1:1.22), libcereal-dev (
 set(CPACK_COMPONENT_COVEY_DESCRIPTION "Headers, static library, and what CMake and pkg-config need.")
 set(CPACK_DEBIAN_PEERD_PACKAGE_NAME peerd)
 set(CPACK_DEBIAN_PEERD_PACKAGE_SECTION net)
+set(CPACK_DEBIAN_PEERD_PACKAGE_RECOMMENDS binutils)  # symbolizes the stacks of crashed workers
 set(CPACK_DEBIAN_PEERD_PACKAGE_SHLIBDEPS ON)
 set(CPACK_COMPONENT_PEERD_DESCRIPTION "The launcher of covey programs, which also looks after meshes.")
 include(CPack)

@@ -41,6 +41,7 @@ struct happening {
         ended,    ///< `text` says how
         failed,   ///< it could not be started; `text` says why
         stopped,  ///< somebody else ends the job; `text` says who
+        crashed,  ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
     };
     what kind = what::output;
     std::uint32_t peer = 0;   ///< its number in the job

@@ -1,9 +1,11 @@
 #include <peerd/job.hpp>
 
+#include <peerd/local_jobs.hpp>
 #include <peerd/machines.hpp>
 #include <peerd/output.hpp>
 #include <peerd/pause.hpp>
 #include <peerd/process.hpp>
+#include <peerd/supervisor.hpp>
 
 #include <covey/sched/machine.hpp>
 
@@ -55,11 +57,16 @@ std::string random_name() {
 
 /// A peer of the job that only serves: its process and what it prints.
 struct server {
-    server(const program& what, unsigned its_number, sink& to_out, sink& to_err)
-        : process(what), number(its_number), out(prefix(its_number), to_out), err(prefix(its_number), to_err) {}
+    server(const program& what, unsigned its_number, unsigned max_restarts, sink& to_out, sink& to_err)
+        : lifecycle(its_number, max_restarts),
+          process(lifecycle.start(what)),
+          number(its_number),
+          out(prefix(its_number), to_out),
+          err(prefix(its_number), to_err) {}
 
     static std::string prefix(unsigned its_number) { return "[" + std::to_string(its_number) + "] "; }
 
+    supervisor lifecycle;
     child process;
     unsigned number;
     line_prefixer out;
@@ -95,6 +102,7 @@ private:
     /// Of the whole job.
     unsigned all_peers() const { return m_options.peers + (m_options.others != nullptr ? m_options.others->peers() : 0); }
     program peer_program(unsigned number) const;
+    program server_program(unsigned number) const;
     void start_main();
     void start_servers(const std::string& address);
     void wait_for_events();
@@ -104,7 +112,9 @@ private:
     void on_signal(int number);
     void reap();
     void on_main_end();
-    void on_server_end(const server& s);
+    void on_server_end(server& s);
+    void on_distant_crash(distant_server& s, const std::string& who, const std::string& encoded);
+    void restart_servers();
     void say_lost(const std::string& who, const std::string& why);
     void on_deadline();
     void suspend(bool from_terminal);
@@ -126,6 +136,9 @@ private:
     descriptor m_signals;
     descriptor m_ready;
     std::string m_ready_text;
+    std::string m_address;  // of the main peer
+    std::optional<local_job_file> m_listing;
+    supervisor m_main_lifecycle{0, 0};
     std::optional<child> m_main;
     sink m_out{STDOUT_FILENO};
     sink m_err{STDERR_FILENO};
@@ -146,7 +159,19 @@ program job::peer_program(unsigned number) const {
     p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
     if (m_options.others != nullptr) m_options.others->add_to(p.environment);
-    share_machine(p.environment, m_options.threads, number, m_options.peers);
+    if (m_options.isolate) p.environment.emplace_back("COVEY_ISOLATE=1");
+    // An isolated main process runs no calls, so the workers share all CPUs and GPUs.
+    const unsigned idle = m_options.isolate && m_options.peers > 1 ? 1 : 0;
+    share_machine(p.environment, m_options.threads, number - std::min(number, idle), m_options.peers - idle, idle);
+    if (idle != 0 && number == 0) p.environment.emplace_back("COVEY_GPUS=0");
+    return p;
+}
+
+program job::server_program(unsigned number) const {
+    program p = peer_program(number);
+    p.environment.push_back("COVEY_ROLE=serve");
+    p.environment.push_back("COVEY_JOIN=" + m_address);
+    p.detached = true;
     return p;
 }
 
@@ -157,20 +182,16 @@ void job::start_main() {
     p.environment.push_back("COVEY_PEERS=" + std::to_string(all_peers()));
     p.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.write.get()));
     p.inherited_fd = ready.write.get();
-    m_main.emplace(p);
+    m_main.emplace(m_main_lifecycle.start(p));
     m_ready = std::move(ready.read);
     set_non_blocking(m_ready.get());
     go(phase::starting, std::chrono::seconds(m_options.ready_limit_s));
 }
 
 void job::start_servers(const std::string& address) {
-    for (unsigned i = 1; i < m_options.peers; ++i) {
-        program p = peer_program(i);
-        p.environment.push_back("COVEY_ROLE=serve");
-        p.environment.push_back("COVEY_JOIN=" + address);
-        p.detached = true;
-        m_servers.emplace_back(p, i, m_out, m_err);
-    }
+    m_address = address;
+    m_listing.emplace(address, peer_program(0));
+    for (unsigned i = 1; i < m_options.peers; ++i) m_servers.emplace_back(server_program(i), i, m_options.max_restarts, m_out, m_err);
     if (m_options.others != nullptr) {
         for (unsigned i = 0; i < m_options.others->peers(); ++i) m_distant.emplace_back(m_options.peers + i, m_out, m_err);
         say(m_options.others->start(m_cluster, address));
@@ -181,10 +202,7 @@ void job::start_servers(const std::string& address) {
 }
 
 int job::run() {
-    sigset_t heeded;
-    sigemptyset(&heeded);
-    for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD}) sigaddset(&heeded, number);
-    for (const int number : {SIGTSTP, SIGCONT}) sigaddset(&heeded, number);
+    sigset_t heeded = signals_of_a_job();
     sigprocmask(SIG_BLOCK, &heeded, nullptr);
     sigdelset(&heeded, SIGCONT);  // it stays pending, for suspend_job
     std::signal(SIGPIPE, SIG_IGN);
@@ -219,9 +237,13 @@ void job::wait_for_events() {
         watch(m_err.full() ? -1 : s.process.err.get(), POLLIN);
     }
 
+    std::optional<steady::time_point> wake_at = m_deadline;
+    for (const server& s : m_servers) {
+        if (const auto due = s.lifecycle.restart_time()) wake_at = std::min(wake_at.value_or(*due), *due);
+    }
     int limit_ms = -1;
-    if (m_deadline) {
-        const auto left = std::chrono::ceil<std::chrono::milliseconds>(*m_deadline - steady::now());
+    if (wake_at) {
+        const auto left = std::chrono::ceil<std::chrono::milliseconds>(*wake_at - steady::now());
         limit_ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left.count(), 0));
     }
     if (poll(fds.data(), fds.size(), limit_ms) < 0 && errno != EINTR) throw std::system_error(errno, std::generic_category(), "poll");
@@ -251,6 +273,7 @@ void job::wait_for_events() {
     }
     if (fds[1].revents != 0 && m_ready) read_ready();
     if (m_deadline && steady::now() >= *m_deadline) on_deadline();
+    restart_servers();
 }
 
 void job::pass_output(descriptor& from, line_prefixer& lines) {
@@ -288,6 +311,8 @@ void job::heed_others() {
             s.out.feed(next->text);
         } else if (next->kind == what::error_output) {
             s.err.feed(next->text);
+        } else if (next->kind == what::crashed) {
+            on_distant_crash(s, who, next->text);
         } else if (next->kind == what::failed) {
             say(who + " cannot be started: " + next->text);
             if (m_phase == phase::running) stop(next->status);
@@ -365,22 +390,73 @@ void job::reap() {
 void job::on_main_end() {
     const int status = m_main->status();
     if (m_phase == phase::stopping || m_phase == phase::killing) return;
-    if (WIFSIGNALED(status)) say("the main process was ended by " + describe_status(status));
+    if (const std::optional<crash_report> crash = m_main_lifecycle.on_end(status, false); crash && WIFSIGNALED(status)) {
+        const bool ran_call =
+            !m_options.isolate && !crash->function.empty() && crash->function != covey::detail::running_calls::call{}.name();
+        say("the main process was ended by " + printable(describe_crash(*crash)) +
+            (ran_call ? "; peerd run --isolate keeps calls out of the main process" : ""));
+    }
     if (m_phase == phase::starting && all_peers() > 1 && !WIFSIGNALED(status)) {
         say(m_options.argv[0] + " ended with " + describe_status(status) + " before it listened, so no other peer was started");
     }
     if (WIFSIGNALED(status)) {
         stop(exit_code_of(status));
     } else {
+        for (const server& s : m_servers) {
+            if (s.lifecycle.was_just_restarted()) s.process.signal(SIGTERM);  // it would wait for the main peer
+        }
         go(phase::ending, farewell);
     }
 }
 
-void job::on_server_end(const server& s) {
+void job::on_server_end(server& s) {
     if (m_phase != phase::running) return;
     const int status = s.process.status();
-    if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return;  // the main peer has left, and its process ends at any moment
-    say_lost("peer " + std::to_string(s.number) + " (pid " + std::to_string(s.process.pid()) + ")", describe_status(status));
+    const std::optional<crash_report> crash = s.lifecycle.on_end(status, true);
+    if (!crash && status == 0) return;  // the main peer has left, and its process ends at any moment
+    if (crash) m_main_lifecycle.notify(*crash);
+    s.out.finish();
+    s.err.finish();
+    const std::string who = "peer " + std::to_string(s.number);
+    say_lost(who + " (pid " + std::to_string(s.process.pid()) + ")", crash ? printable(describe_crash(*crash)) : describe_status(status));
+    if (s.lifecycle.has_given_up())
+        say("not restarting " + who + ": it has reached --max-restarts " + std::to_string(m_options.max_restarts));
+}
+
+void job::on_distant_crash(distant_server& s, const std::string& who, const std::string& encoded) {
+    crash_report crash;
+    try {
+        covey::wire::decode_into(covey::as_bytes_view(encoded), crash);
+    } catch (const covey::error&) {
+        return;
+    }
+    m_main_lifecycle.notify(crash);
+    if (!crash.is_replaced || m_phase != phase::running) return;  // its end is reported next
+    s.out.finish();
+    s.err.finish();
+    s.is_running = false;
+    say_lost(who, printable(describe_crash(crash)));
+    s.is_running = true;
+    say("restarting " + who);
+}
+
+void job::restart_servers() {
+    for (server& s : m_servers) {
+        if (m_phase != phase::running) s.lifecycle.cancel_restart();
+        const std::optional<steady::time_point> due = s.lifecycle.restart_time();
+        if (!due || *due > steady::now()) continue;
+        const std::string who = "peer " + std::to_string(s.number);
+        try {
+            s.process = s.lifecycle.start(server_program(s.number));
+            say("restarting " + who + " (pid " + std::to_string(s.process.pid()) + ")");
+            continue;
+        } catch (const start_failure& failure) {
+            say("cannot restart " + who + ": " + failure.what);
+        } catch (const std::system_error& failure) {
+            say("cannot restart " + who + ": " + failure.what());
+        }
+        m_main_lifecycle.notify({.worker = s.number});
+    }
 }
 
 void job::say_lost(const std::string& who, const std::string& why) {
@@ -435,7 +511,7 @@ std::string peer_name(const std::string& program, unsigned number) {
     return program.substr(program.rfind('/') + 1).substr(0, 40) + "-" + std::to_string(number);
 }
 
-void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count) {
+void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle) {
     if (threads != 0) {
         environment.push_back("COVEY_THREADS=" + std::to_string(threads));
     } else if (std::getenv("COVEY_THREADS") == nullptr) {
@@ -443,7 +519,7 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     }
     // Each has its part of the machine, and the first ones one more where that does not come out even.
     if (std::getenv("COVEY_MEMORY_MIB") == nullptr)
-        environment.push_back("COVEY_MEMORY_MIB=" + std::to_string(covey::machine_memory_mib() / count));
+        environment.push_back("COVEY_MEMORY_MIB=" + std::to_string(covey::machine_memory_mib() / (count + idle)));
     const std::vector<std::string> gpus = std::getenv("COVEY_GPUS") == nullptr ? covey::machine_gpus() : std::vector<std::string>();
     if (gpus.empty()) return;
     std::string own = gpus[index % gpus.size()];

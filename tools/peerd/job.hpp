@@ -16,6 +16,8 @@ struct job_options {
     unsigned ready_limit_s = 30;    ///< the main process must listen by then
     std::vector<std::string> argv;  ///< the program and its arguments
     machines* others = nullptr;     ///< more peers, on other machines; null: none
+    unsigned max_restarts = 32;     ///< of one worker in a row
+    bool isolate = false;           ///< see covey::peer_config::isolate
 };
 
 /// Starts the processes, passes their output on, and returns the exit code of the main one; 128 + the signal when the main
@@ -26,7 +28,7 @@ int run_job(const job_options& options);
 /// What people know a peer by: the program's name and the number.
 std::string peer_name(const std::string& program, unsigned number);
 /// Adds what number `index` of `count` processes of one machine has of its threads, memory and GPUs. `threads`: of each; 0: what the environment says, else the
-/// CPUs shared out evenly.
-void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count);
+/// CPUs shared out evenly. `idle`: further processes, which share only the memory.
+void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle = 0);
 
 }  // namespace peerd

@@ -41,6 +41,21 @@ std::vector<std::string> without_own_variables() {
     return changes;
 }
 
+/// Returns nothing for a launcher that does not know about restarts.
+std::optional<unsigned> max_restarts_of(const job_order& order) {
+    const std::string prefix = std::string(max_restarts_variable) + "=";
+    const auto at =
+        std::find_if(order.environment.rbegin(), order.environment.rend(), [&](const auto& each) { return each.starts_with(prefix); });
+    if (at == order.environment.rend()) return std::nullopt;
+    return static_cast<unsigned>(std::strtoul(at->c_str() + prefix.size(), nullptr, 10));
+}
+
+descriptor pidfd_of(const child& process) {
+    descriptor end(static_cast<int>(syscall(SYS_pidfd_open, process.pid(), 0)));
+    if (!end) throw std::system_error(errno, std::generic_category(), "pidfd_open");
+    return end;
+}
+
 program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key) {
     program p;
     p.argv = order.argv;
@@ -270,9 +285,9 @@ bool job_host::look_around() {
         if (!job->m_has_begun) begin(*job);
         // What it says before its end stands before that.
         for (auto& process : job->m_processes) read_output(*job, process, false);
-        reap(*job);
         heed_wish(*job);
         apply_state(*job);
+        reap(*job);
         is_idle = is_idle && job->m_processes.empty();
     }
     if (is_closing && is_idle) return false;
@@ -286,12 +301,12 @@ void job_host::begin(hosted_job& job) {
     const job_order& order = job.m_order;
     std::uint32_t i = 0;
     try {
-        const descriptor key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
+        job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
         for (; i < order.count; ++i) {
-            child process(program_of(order, job.m_file, i, key.get()));
-            descriptor end(static_cast<int>(syscall(SYS_pidfd_open, process.pid(), 0)));
-            if (!end) throw std::system_error(errno, std::generic_category(), "pidfd_open");
-            job.m_processes.push_back({order.first + i, std::move(process), std::move(end)});
+            supervisor lifecycle(order.first + i, max_restarts_of(order).value_or(0));
+            child process = lifecycle.start(program_of(order, job.m_file, i, job.m_key.get()));
+            descriptor end = pidfd_of(process);
+            job.m_processes.push_back({order.first + i, std::move(process), std::move(end), std::move(lifecycle)});
         }
         return;
     } catch (const start_failure& failure) {
@@ -345,18 +360,46 @@ void job_host::read_output(hosted_job& job, hosted_job::peer_process& of, bool t
 }
 
 void job_host::reap(hosted_job& job) {
-    for (auto each = job.m_processes.begin(); each != job.m_processes.end();) {
-        if (!each->process.reap() && each->process.running()) {
-            ++each;
-            continue;
-        }
+    job.m_processes.remove_if([&](hosted_job::peer_process& each) {
+        if (supervise(job, each)) return false;
+        job.forget(each.number);
+        return true;
+    });
+    if (job.m_processes.empty()) job.m_key.reset();
+}
+
+bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
+    const bool has_just_ended = peer.process.reap();
+    if (peer.process.running()) return true;
+    const int status = peer.process.status();
+    const bool may_restart = job.m_done == hosted_job::wish::go_on;
+    std::string why = describe_status(status);
+    if (has_just_ended) {
         // Nobody writes there any more: what it has started has been killed.
-        read_output(job, *each, true);
-        happening h{happening::what::ended, each->number, each->process.status(), describe_status(each->process.status())};
-        job.add(std::move(h));
-        job.forget(each->number);
-        each = job.m_processes.erase(each);
+        read_output(job, peer, true);
+        peer.end.reset();
+        const std::optional<crash_report> crash = peer.lifecycle.on_end(status, may_restart);
+        if (crash) why = describe_crash(*crash) + (peer.lifecycle.has_given_up() ? ", and it has reached --max-restarts" : "");
+        if (crash && max_restarts_of(job.m_order)) {
+            covey::byte_buffer encoded;
+            covey::wire::encode(encoded, *crash);
+            job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
+        }
     }
+    if (const std::optional<steady::time_point> due = peer.lifecycle.restart_time(); due && may_restart) {
+        if (*due > steady::now()) return true;
+        try {
+            peer.process = peer.lifecycle.start(program_of(job.m_order, job.m_file, peer.number - job.m_order.first, job.m_key.get()));
+            peer.end = pidfd_of(peer.process);
+            return true;
+        } catch (const start_failure& failure) {
+            why = "it cannot be restarted: " + failure.what;
+        } catch (const std::system_error& failure) {
+            why = std::string("it cannot be restarted: ") + failure.what();
+        }
+    }
+    job.add({happening::what::ended, peer.number, status, why});
+    return false;
 }
 
 void job_host::forget_oldest() {
@@ -369,19 +412,21 @@ void job_host::forget_oldest() {
 void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all) {
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}};
     int limit_ms = -1;
+    const auto wake_at = [&limit_ms](steady::time_point when) {
+        const auto left = std::chrono::ceil<std::chrono::milliseconds>(when - steady::now()).count();
+        const int ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left, 0));
+        limit_ms = limit_ms < 0 ? ms : std::min(limit_ms, ms);
+    };
     for (const auto& job : all) {
         const bool is_full = job->is_full();
         for (const auto& each : job->m_processes) {
             fds.push_back({each.end.get(), POLLIN, 0});
+            if (const auto due = each.lifecycle.restart_time()) wake_at(*due);
             if (is_full) continue;
             fds.push_back({each.process.out.get(), POLLIN, 0});  // poll skips negative numbers
             fds.push_back({each.process.err.get(), POLLIN, 0});
         }
-        if (!job->m_processes.empty() && job->m_done == hosted_job::wish::end) {
-            const auto left = std::chrono::ceil<std::chrono::milliseconds>(job->m_kill_at - steady::now()).count();
-            const int ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left, 0));
-            limit_ms = limit_ms < 0 ? ms : std::min(limit_ms, ms);
-        }
+        if (!job->m_processes.empty() && job->m_done == hosted_job::wish::end) wake_at(job->m_kill_at);
     }
     // Where there is no memory for it now there may be soon.
     if (poll(fds.data(), fds.size(), limit_ms) < 0 && errno != EINTR) std::this_thread::sleep_for(std::chrono::milliseconds(10));

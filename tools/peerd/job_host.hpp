@@ -4,6 +4,7 @@
 #include <peerd/deploy.hpp>
 #include <peerd/pause.hpp>
 #include <peerd/process.hpp>
+#include <peerd/supervisor.hpp>
 
 #include <covey/task/event.hpp>
 
@@ -50,7 +51,8 @@ private:
     struct peer_process {
         std::uint32_t number;
         child process;
-        descriptor end;  // a pidfd
+        descriptor end;  // a pidfd; empty while the peer waits for its restart
+        supervisor lifecycle;
     };
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
@@ -80,6 +82,7 @@ private:
 
     // Of the host's thread alone.
     std::list<peer_process> m_processes;
+    descriptor m_key;  // for restarts
     bool m_has_begun = false;
     wish m_done = wish::go_on;
     std::chrono::steady_clock::time_point m_kill_at{};
@@ -128,6 +131,8 @@ private:
     void heed_wish(hosted_job& job);
     void read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end);
     void reap(hosted_job& job);
+    /// Returns true if the peer runs, or will run again.
+    bool supervise(hosted_job& job, hosted_job::peer_process& peer);
     void forget_oldest();
     void wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all);
     void wake() noexcept;

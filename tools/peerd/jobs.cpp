@@ -4,6 +4,7 @@
 #include <peerd/job.hpp>
 #include <peerd/machines.hpp>
 #include <peerd/output.hpp>
+#include <peerd/supervisor.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>
@@ -247,6 +248,13 @@ void add_run(command_line& line) {
         job.argv = command->remaining();  // the program and its arguments are what no option takes
         if (!job.argv.empty() && job.argv[0] == "--") job.argv.erase(job.argv.begin());
         const bool has_program = !job.argv.empty() && !job.argv[0].empty();
+        if (job.isolate && job.peers == 1) {
+            if (command->count("--peers") != 0) {
+                std::fputs("peerd: --isolate needs a worker as well as the main process; use -n 2 or more\n", stderr);
+                return misused;
+            }
+            job.peers = 2;
+        }
         if (has_program && job.argv[0][0] != '-') {
             if (chosen.across.mesh.address.empty()) return run_job(job);
             return run_across(job, chosen.across, command->count("--peers") != 0);
@@ -273,6 +281,14 @@ void add_run(command_line& line) {
     command.add_option("--ready-limit", job.ready_limit_s, "Seconds to wait for the main process to listen")
         ->check(CLI::Range(1, 3600))
         ->type_name("S")
+        ->capture_default_str();
+    command.add_flag("--isolate", job.isolate, "Run no calls in the main process, and end a worker whose function ignores its deadline")
+        ->envname("COVEY_ISOLATE");
+    command
+        .add_option("--max-restarts", job.max_restarts, "Restarts in a row of a worker that keeps crashing within 10 s; 0: never restart")
+        ->envname(max_restarts_variable)
+        ->check(CLI::Range(0, 1000000))
+        ->type_name("N")
         ->capture_default_str();
     across_options& across = options.across;
     across.mesh.address.clear();

@@ -1,5 +1,7 @@
 #include <peerd/machines.hpp>
 
+#include <peerd/supervisor.hpp>
+
 #include <covey/call/remote.hpp>
 #include <covey/core/endpoint.hpp>
 #include <covey/net/key.hpp>
@@ -73,13 +75,6 @@ covey::stream<std::string> pieces_of(std::string path) {
         piece.resize(static_cast<std::size_t>(n));
         co_yield covey::moved(piece);
     }
-}
-
-sigset_t signals_of_a_job() {
-    sigset_t all;
-    sigemptyset(&all);
-    for (const int number : {SIGINT, SIGTERM, SIGHUP, SIGCHLD, SIGTSTP, SIGCONT}) sigaddset(&all, number);
-    return all;
 }
 
 }  // namespace
@@ -307,6 +302,8 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
     across_options options = where;
+    options.environment.push_back(std::string(max_restarts_variable) + "=" + std::to_string(job.max_restarts));
+    if (job.isolate) options.environment.emplace_back("COVEY_ISOLATE=1");
     const char* const usual_key = std::getenv("COVEY_KEY_FILE");
     options.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? std::exchange(job.key_file, {}) : usual_key;
     try {
@@ -315,6 +312,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
         job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0, job.threads);
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
         job.others = &others;
+        if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
         return run_job(job);
     } catch (const start_failure& failure) {
         std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());

@@ -10,6 +10,7 @@
 #include <peerd/keys.hpp>
 #include <peerd/mesh.hpp>
 #include <peerd/names.hpp>
+#include <peerd/stack.hpp>
 #include <peerd/top.hpp>
 
 #include <covey/core/config.hpp>
@@ -37,6 +38,7 @@ constexpr const char* footer = R"(examples:
   peerd members                          list the members; --json for scripts
   peerd calls                            call statistics by function
   peerd why                              waiting calls and the reasons
+  peerd stack                            running calls and their age
   peerd dashboard                        web dashboard and Prometheus metrics
   peerd keys list                        each member's keys; see also keys install, use, remove
   peerd certs authority ca               an authority; then for each machine: peerd certs issue ca NAME
@@ -82,6 +84,7 @@ int run(int argc, char** argv) {
     peerd::add_top(line);
     peerd::add_calls(line);
     peerd::add_why(line);
+    peerd::add_stack(line);
     peerd::add_names(line);
     peerd::add_dashboard(line);
     peerd::add_trace(line);

@@ -52,6 +52,7 @@ start_failure describe_exec_error(const std::string& program, int error) {
     if (what.detached && what.inherited_fd >= 0) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
 #endif
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
+    if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
     const char* const file = what.file.empty() ? argv[0] : what.file.c_str();
     execvpe(file, argv, env);
     // A program that was written a moment ago is busy while a process that another thread has forked meanwhile still has its file.
@@ -143,6 +144,15 @@ bool child::reap() noexcept {
     waitpid(m_pid.value, &m_status, 0);
     m_ended = true;
     return true;
+}
+
+sigset_t signals_of_a_job() {
+    sigset_t all;
+    sigemptyset(&all);
+    for (const int number : {SIGINT, SIGTERM, SIGCHLD, SIGTSTP, SIGCONT}) sigaddset(&all, number);
+    struct sigaction hangup{};
+    if (sigaction(SIGHUP, nullptr, &hangup) != 0 || hangup.sa_handler != SIG_IGN) sigaddset(&all, SIGHUP);
+    return all;
 }
 
 int exit_code_of(int status) noexcept { return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status); }

@@ -5,6 +5,7 @@
 #include <covey/core/detail/descriptor.hpp>
 
 #include <chrono>
+#include <csignal>
 #include <string>
 #include <vector>
 
@@ -42,6 +43,7 @@ struct program {
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
     int inherited_fd = -1;  ///< one more descriptor that the program gets, under the same number
+    int launcher_fd = -1;   ///< the same for its end of the launcher socket
 };
 
 /// The program could not be started: one line for a person, and the exit code that shells use (127: not found, 126: found,
@@ -58,7 +60,8 @@ public:
     /// Throws start_failure, or std::system_error when this machine has no room for a process.
     explicit child(const program& what);
     child(child&&) noexcept = default;
-    child& operator=(child&&) = delete;
+    /// Only for a child that has been reaped.
+    child& operator=(child&&) noexcept = default;
     ~child();
 
     pid_t pid() const noexcept { return m_pid.value; }
@@ -78,6 +81,10 @@ private:
     struct owned_pid {
         owned_pid() noexcept = default;
         owned_pid(owned_pid&& other) noexcept : value(std::exchange(other.value, 0)) {}
+        owned_pid& operator=(owned_pid&& other) noexcept {
+            value = std::exchange(other.value, 0);
+            return *this;
+        }
         pid_t value = 0;
     };
 
@@ -86,6 +93,9 @@ private:
     bool m_ended = false;
     int m_status = 0;
 };
+
+/// Returns the signals that a launcher handles. SIGHUP is left out if it is ignored, as under nohup.
+sigset_t signals_of_a_job();
 
 using covey::detail::describe_status;
 /// The exit code, or 128 + the signal.
