@@ -302,7 +302,7 @@ private:
     std::array<ledger, 6> m_ledgers;
     std::size_t m_next_ledger = 0;
     std::array<lane, 8> m_lanes{{{"short calls", &workload::short_calls, 250ms, false},
-                                 {"blocking calls", &workload::blocking_calls, 300ms, false},
+                                 {"blocking calls", &workload::blocking_calls, 1500ms, false},
                                  {"targeted calls", &workload::targeted_call, 80ms, true},
                                  {"long calls", &workload::long_call, 10ms, true},
                                  {"objects", &workload::put_object, 300ms, true},
