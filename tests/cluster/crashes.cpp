@@ -62,6 +62,16 @@ TEST_CASE("an input that crashes fails by itself and never reaches the main proc
     check_contained(output_of(launch({"-n", "3", "--max-restarts", "0"}, {"poison", "abort"})), "crash: signal 6:");
 }
 
+TEST_CASE("an input that crashes an actor fails by itself, and the actor restarts on a worker", "[waits]") {
+    check_contained(output_of(launch({"-n", "2"}, {"actor", "segv"})), "crash: signal 11:");
+    check_contained(output_of(launch({"--isolate"}, {"actor", "exit"})), "the process ended: exit code 0");
+}
+
+TEST_CASE("named actors stay out of an isolated main process, and their loss names the signal", "[waits]") {
+    CHECK_THAT(output_of(launch({"--isolate"}, {"isolated_actors"})),
+               Contains("in main: 0\n") && Contains("it has no restarts left, and the process ended: signal 6"));
+}
+
 TEST_CASE("an input that crashes is contained without a launcher") {
     const std::string address = "127.0.0.1:" + std::to_string(free_port());
     const words command{program("cluster_crashing"), "poison", "segv", "--covey-threads=1"};

@@ -373,6 +373,7 @@ template <class T, class... Args>
 task<actor_mesh<T>> make_mesh(actor_options options, std::uint64_t n, std::tuple<Args...> args) {
     constexpr std::size_t lanes_max = 64;
     call_service& calls = calls_of(co_await get_context());
+    if (!options.target) co_await calls.wait_for_member(nullptr);
     const std::vector<mesh_share> shares = spread_mesh(calls, options, n);
     std::vector<actor<T>> made(n);
     std::vector<std::exception_ptr> failures(shares.size());

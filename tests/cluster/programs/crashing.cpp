@@ -133,6 +133,45 @@ task<int> isolated(peer* self) {
     co_return 0;
 }
 
+struct tally {
+    int sum = 0;
+    int add(int input, const std::string& fault) { return sum += parse(input, fault); }
+    int slow() const {
+        std::this_thread::sleep_for(2s);
+        return sum;
+    }
+    int total() const { return sum; }
+};
+
+task<int> poison_actor(peer_id worker, std::string fault) {
+    const actor<tally> sums = co_await spawn_actor<tally>({.target = worker, .replicas = 1});
+    std::vector<task<int>> calls(40);
+    for (std::size_t i = 0; i < calls.size(); ++i) calls[i] = show(sums.call<&tally::add>(static_cast<int>(i), fault));
+    co_await when_all(std::move(calls));
+    const int sum = co_await sums.call<&tally::total>();
+    std::printf("sum: %d\n", sum);
+    co_return 0;
+}
+
+task<int> isolated_actors() {
+    int count = 0;
+    for (int round = 0; round < 3; ++round) {
+        co_await show(remote({.retries = 0}, fn<fail>, "exit"));
+        actor<probe> one;
+        if (round == 0) one = co_await spawn_actor<probe>({.name = "probe"});
+        if (round == 1) one = co_await get_actor<probe>("key");
+        if (round == 2) {
+            const actor_mesh<probe> all = co_await spawn_mesh<probe>(1);
+            one = all[0];
+        }
+        count += co_await one.call<&probe::where>();
+    }
+    std::printf("in main: %d\n", count);
+    const actor<tally> fragile = co_await spawn_actor<tally>({.name = "fragile"});
+    co_await show(fragile.call_with<&tally::slow>({.deadline = 200ms}));  // it cannot see the deadline, so its worker lives
+    co_return co_await show(fragile.call<&tally::add>(17, "abort"));
+}
+
 task<int> scenario(peer* self) {
     is_main_process = true;
     const std::string name = self->args()[1];
@@ -140,6 +179,8 @@ task<int> scenario(peer* self) {
     const call_options worker = on(self->members().back().id());
     if (name == "poison") co_return co_await poison(self, fault);
     if (name == "isolated") co_return co_await isolated(self);
+    if (name == "actor") co_return co_await poison_actor(worker.target, fault);
+    if (name == "isolated_actors") co_return co_await isolated_actors();
     if (name == "target") co_await show(remote(worker, fn<fail>, fault));
     if (name == "coroutine") co_await show(remote(worker, fn<fail_later>, fault));
     if (name == "anywhere") {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/tenure.hpp>
+#include <covey/core/function.hpp>
 #include <covey/core/time.hpp>
 
 #include <chrono>
@@ -87,6 +88,8 @@ public:
 
     /// The names that this peer, `self`, is to take over now, each not more often than it has patience.
     std::vector<orphan> due(peer_id self, time_point now);
+    /// Fails the names that cannot restart and whose holder is known to have ended. `cause_of` returns an empty text for any other peer.
+    void fail_crashed(function_ref<std::string(peer_id)> cause_of);
     /// Names whose holder lives and has not spoken of them for a while: perhaps he does not have them any more, and could not say so when he lost them. Each not
     /// more often than that.
     std::vector<name_stamp> doubtful(time_point now);

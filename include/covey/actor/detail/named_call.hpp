@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/actor_call.hpp>
+#include <covey/call/detail/crash_policy.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/detail/outcome.hpp>
@@ -105,6 +106,7 @@ private:
     time_point m_limit = never;  // after the first failure
     int m_failures = 0;          // in a row
     peer_id m_asked;
+    crash_policy m_crashes;
 };
 
 /// Runs it beside the caller, with the permit of `to` that it has. What it throws is logged.

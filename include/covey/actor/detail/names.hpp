@@ -112,6 +112,11 @@ private:
         bool fails = false;  // to begin, and its keepers are being told
     };
 
+    /// Returns true if the actor may have crashed its last holder, so that it must stay out of the main process.
+    static bool has_crashed(call_service& calls, const name_record& last);
+    /// `is_main`: this peer's role.
+    static bool may_restart_here(call_service& calls, bool is_main, const name_record& last);
+
     void maintain(call_service& calls);
     /// At the actors here: tells their keepers, and ends those that nobody needs.
     void look_after(call_service& calls, const std::vector<hosted>& all);

@@ -79,6 +79,7 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     if (to == nullptr) throw refusal(errc::actor_lost, concat({"the actor \"", m_extra->name, "\" is not at this peer"}), calls.self());
     task_context context = calls.root_context();
     const task_context& of_caller = co_await get_context();
+    if (of_caller.deadline != never) calls.records().running.clear_deadline(of_caller.ancestry.call);
     context.job = of_caller.job;
     context.ancestry = of_caller.ancestry;
     const actor_turn outer = before();

@@ -2,6 +2,7 @@
 
 #include <covey/actor/actor_mesh.hpp>
 #include <covey/actor/detail/actors.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/core/detail/concat.hpp>
 
@@ -149,6 +150,8 @@ COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const acto
     } else {
         const std::shared_ptr<const mesh::view> view = calls.members();
         std::vector<peer_id> peers = calls.for_everything();
+        const crash_log& crashes = calls.records().crashes;
+        std::erase_if(peers, [&](peer_id each) { return crashes.find(each) || (crashes.is_isolated && each == calls.self()); });
         // Not always the same ones are first, for meshes of few actors.
         if (!peers.empty())
             std::rotate(peers.begin(), peers.begin() + static_cast<std::ptrdiff_t>(calls.env().random() % peers.size()), peers.end());
@@ -159,7 +162,7 @@ COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const acto
             }
             if (!seats.empty()) break;
         }
-        if (seats.empty()) add(calls.self(), 1);
+        if (seats.empty()) add(calls.choose({}), 1);
     }
 
     // Each actor goes where there are fewest for each thread; where there are as many, to who comes first.

@@ -176,6 +176,17 @@ COVEY_INLINE std::vector<orphan> name_keeper::due(peer_id self, time_point now) 
     return found;
 }
 
+COVEY_INLINE void name_keeper::fail_crashed(function_ref<std::string(peer_id)> cause_of) {
+    if (!m_has_some_to_watch) return;
+    for (auto& [name, e] : m_all) {
+        if (!e.record.held || !e.is_gone || e.is_over || e.record.may_go_on()) continue;
+        std::string cause = cause_of(e.record.held.holder);
+        if (cause.empty()) continue;
+        e.record.vacant = name_record::vacancy::failed;
+        e.record.why = "it has no restarts left, and the process ended: " + std::move(cause);
+    }
+}
+
 COVEY_INLINE std::vector<name_stamp> name_keeper::doubtful(time_point now) {
     std::vector<name_stamp> found;
     for (auto& [name, e] : m_all) {

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/named_call.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
@@ -72,7 +73,10 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
         }
         const bool is_unheard = said.is == name_answer::state::unknown && said.is_settled && after(begin, std::chrono::seconds(2)) <= now;
         if (said.has_ended() || is_unheard || after(begin, patience) <= now) {
-            const std::string why = is_unheard ? "no peer knows the name" : said.has_ended() ? said.why : "no peer has restarted it";
+            std::string why = is_unheard ? "no peer knows the name" : said.has_ended() ? said.why : "no peer has restarted it";
+            const std::optional<crash_log::crash> crash = calls.records().crashes.find(said.held.holder);
+            if (crash && (!said.has_ended() || why.empty()))
+                why = concat({"no worker has restarted it after the process ended: ", describe_crash(crash->report)});
             throw error(errc::actor_lost, concat({"the actor \"", self->m_name, "\" is gone: ", why}), said.held.holder);
         }
         if (now >= deadline)
@@ -125,6 +129,12 @@ COVEY_INLINE task<call_options> named_call::next() {
             throw error(errc::actor_lost, concat({"the actor \"", m_to->name(), "\" cannot be reached at its registered peer"}), m_asked);
         co_await schedule_after(retry_pause(std::min(m_failures, 4), calls.env().random()));
     }
+    if (m_crashes.is_suspect()) {
+        // One at a time, so that the next crash identifies its cause. The wait is bounded because an earlier call may wait for this one.
+        const time_point limit = std::min(m_deadline, m_limit - named_handle::patience / 2);
+        while (m_to->number_of(m_number).first_open != m_number && calls.env().now() < limit)
+            co_await schedule_after(std::chrono::milliseconds(5));
+    }
     task<peer_id> finding = named_handle::find_holder(m_to, m_deadline);
     if (m_deadline != never) finding = timeout(std::move(finding), m_deadline - calls.env().now());
     m_asked = co_await std::move(finding);
@@ -148,6 +158,9 @@ COVEY_INLINE void named_call::failed(const error& e) {
     if (!was_not_there && !m_options.retry_on.contains(e.code())) throw;
     m_to->forget_holder(m_asked);
     ++m_failures;
+    const auto* const crash = dynamic_cast<const crash_error*>(&e);
+    if (crash == nullptr || crash->cause() == crash_cause::killed) return;
+    if (m_crashes.on_crash(crash->call_role()) == crash_policy::verdict::fail) throw;
 }
 
 /// At the actor: nothing happens in this place of the order.

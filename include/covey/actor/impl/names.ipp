@@ -115,12 +115,17 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     std::vector<peer_id> all = calls.in_reach();
     std::sort(all.begin(), all.end());
     std::vector<peer_id> may_keep = calls.for_everything();
+    for (const member& m : view->members) {
+        if (m.role() == member_role::main && call_service::is_in_reach(m, {})) may_keep.push_back(m.id());  // also an isolated one
+    }
     std::sort(may_keep.begin(), may_keep.end());
+    may_keep.erase(std::unique(may_keep.begin(), may_keep.end()), may_keep.end());
     const auto unknown = std::count_if(view->members.begin(), view->members.end(), [](const member& m) { return !m.is_described(); });
     const std::size_t lost = view->members_at_most - view->members.size();
     std::size_t missed = lost + static_cast<std::size_t>(unknown);
     // Among the lost ones are none that are there for GPUs only, so they do not count on this side either.
-    const auto seen = std::count_if(view->members.begin(), view->members.end(), [](const member& m) { return m.threads() != 0; });
+    const auto seen = std::count_if(view->members.begin(), view->members.end(),
+                                    [](const member& m) { return m.threads() != 0 || m.role() == member_role::main; });
     const bool sees_half = static_cast<std::size_t>(seen) >= lost;
     const std::lock_guard lock(m_mutex);
     if (view->number < m_view.load(std::memory_order_relaxed)) return;

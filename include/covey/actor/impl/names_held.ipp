@@ -31,13 +31,16 @@ COVEY_INLINE task<held_place> find_place_for(const resource_request& request, pe
 }
 
 COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string name) {
-    self->see_members(calls_of(co_await get_context()));
-    peer_id where;
+    call_service& calls = calls_of(co_await get_context());
+    co_await calls.wait_for_member(nullptr);
+    const std::vector<peer_id> hosts = calls.for_everything();
     {
         const std::lock_guard lock(self->m_mutex);
         self->check_open();
-        where = keepers_of(name, self->m_may_keep, 1).front();
     }
+    peer_id where = keepers_of(name, hosts, 1).front();
+    const crash_log& crashes = calls.records().crashes;
+    if (crashes.find(where) || (crashes.is_isolated && where == self->m_here)) where = calls.choose({});
     const actor_plan plan = actor_maker::find_virtual(name);
     try {
         co_await remote(on(where), fn<hold_name>, name, plan);
@@ -163,6 +166,15 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
     std::rethrow_exception(failure);
 }
 
+COVEY_INLINE bool names::has_crashed(call_service& calls, const name_record& last) {
+    const std::optional<crash_log::crash> known = calls.records().crashes.find(last.held.holder);
+    return known && known->report.cause != crash_cause::killed;
+}
+
+COVEY_INLINE bool names::may_restart_here(call_service& calls, bool is_main, const name_record& last) {
+    return !is_main || (!calls.records().crashes.is_isolated && !has_crashed(calls, last));
+}
+
 COVEY_INLINE void names::begin_take_over(const std::shared_ptr<names>& self, orphan found, std::shared_ptr<resource_place> resources) {
     const std::lock_guard lock(self->m_mutex);
     self->check_open();
@@ -175,6 +187,8 @@ COVEY_INLINE void names::begin_take_over(const std::shared_ptr<names>& self, orp
 COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orphan found) {
     call_service& calls = calls_of(co_await get_context());
     const name_record& last = found.last;
+    resource_request request = last.plan.request;
+    request.avoids_main = calls.records().crashes.is_isolated || has_crashed(calls, last);
     std::string why;
     try {
         const name_answer known = co_await locate(self, last.name);
@@ -183,16 +197,20 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
         } else if (known.is == name_answer::state::held && known.held > last.held) {
             const std::lock_guard lock(self->m_mutex);
             self->m_keeper.forget(last.name, last.held);
+        } else if (last.plan.request.empty()) {
+            co_await calls.wait_for_member(&request);
+            const peer_id worker = calls.choose({&last.held.holder, 1}, &request);
+            co_await remote(on(worker, {.deadline = std::chrono::seconds(10)}), fn<take_over_name>, last, found.term);
         } else {
             // A holder that lives is about to leave, or could not begin it: others are better, but if there are none it may be he again.
             const peer_id but = last.vacant != name_record::vacancy::none ? last.held.holder : peer_id{};
             std::optional<held_place> place;
             try {
-                place = co_await find_place_for(last.plan.request, {}, but, but ? std::chrono::seconds(5) : std::chrono::seconds(30));
+                place = co_await find_place_for(request, {}, but, but ? std::chrono::seconds(5) : std::chrono::seconds(30));
             } catch (const error& e) {
                 if (!but || !error_set(errc::no_such_resources, errc::timed_out).contains(e.code())) throw;
             }
-            if (!place) place = co_await find_place_for(last.plan.request, {}, {}, std::chrono::seconds(30));
+            if (!place) place = co_await find_place_for(request, {}, {}, std::chrono::seconds(30));
             call_options there = on(place->where, {.deadline = std::chrono::seconds(10)});
             there.reservation = place->number.reservation;
             co_await remote(there, fn<take_over_name>, last, found.term);
@@ -203,7 +221,8 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
     if (!why.empty())
         calls.env().log(log_level::warning, concat({"the actor \"", last.name, "\" is waiting for resources to restart: ", why}));
     const std::lock_guard lock(self->m_mutex);
-    if (self->m_calls != nullptr) self->m_placing[last.name] = after(self->now(), place_again_after);
+    const duration pause = why.empty() && last.plan.request.empty() ? name_keeper::patience : place_again_after;
+    if (self->m_calls != nullptr) self->m_placing[last.name] = after(self->now(), pause);
 }
 
 COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan found, std::shared_ptr<resource_place> resources) {
@@ -244,9 +263,10 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                 if (std::pair(r.held, r.version) > std::pair(last.held, last.version)) last = std::move(r);
             }
         }
+        const bool is_main = calls.members()->members.front().role() == member_role::main;
         // Otherwise somebody sees its holder, or one who may know more does not answer yet: this peer is told to try again.
-        if (is_granted && !last.may_go_on()) {
-            // This peer had missed that it has begun anew since, for the last time.
+        if (is_granted && (!last.may_go_on() || !may_restart_here(calls, is_main, last))) {
+            // This peer had missed that it has begun anew since, for the last time or on a peer that crashed.
             const std::lock_guard lock(self->m_mutex);
             self->m_keeper.learn(std::move(last), calls.env().now());
         } else if (is_granted) {

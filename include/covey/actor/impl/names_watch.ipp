@@ -5,6 +5,7 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 
@@ -29,6 +30,7 @@ COVEY_INLINE void names::maintain(call_service& calls) {
         look_later();
     }
     see_members(calls);
+    const bool is_main = calls.members()->members.front().role() == member_role::main;
     std::vector<hosted> all;
     {
         const std::lock_guard lock(m_mutex);
@@ -36,10 +38,16 @@ COVEY_INLINE void names::maintain(call_service& calls) {
             m_unsure_until = {};
             m_view.store(0, std::memory_order_relaxed);  // so that it looks again
         }
+        if (const crash_log& crashes = calls.records().crashes; !crashes.empty()) {
+            m_keeper.fail_crashed([&crashes](peer_id holder) {
+                const std::optional<crash_log::crash> known = crashes.find(holder);
+                return known ? describe_crash(known->report) : std::string();
+            });
+        }
         for (orphan& each : m_keeper.due(m_here, now())) {
             const name_record& last = each.last;
             if (!last.plan.may_run(m_members.size(), m_sees_half)) continue;
-            if (!last.plan.request.empty()) {
+            if (!last.plan.request.empty() || !may_restart_here(calls, is_main, last)) {
                 time_point& until = m_placing[last.name];
                 if (until > now()) continue;
                 until = never;

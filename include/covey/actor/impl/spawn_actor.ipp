@@ -63,6 +63,7 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
     call_options where;
     std::optional<held_place> place;
     if (plan.request.empty()) {
+        if (!target) co_await calls.wait_for_member(nullptr);
         where.target = target ? target : calls.choose({});
     } else if (plan.has_given_name) {
         // What it takes may be in use by the very actor that has the name.

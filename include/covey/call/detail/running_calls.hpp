@@ -71,6 +71,8 @@ public:
 
     running_calls() noexcept;
     snapshot read() const;
+    /// For a call that is meant to continue after its deadline.
+    void clear_deadline(std::uint64_t id) noexcept;
 
 private:
     static constexpr std::size_t shard_count = 16;

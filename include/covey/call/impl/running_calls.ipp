@@ -48,6 +48,14 @@ COVEY_INLINE running_calls::entry::~entry() {
     m_shard->has_finished_any = true;
 }
 
+COVEY_INLINE void running_calls::clear_deadline(std::uint64_t id) noexcept {
+    const shard& home = m_shards[id % shard_count];
+    const std::lock_guard lock(home.lock);
+    entry* at = home.first;
+    while (at != nullptr && at->m_call.id > id) at = at->m_next;  // newest first
+    if (at != nullptr && at->m_call.id == id) at->m_call.deadline = never;
+}
+
 COVEY_INLINE running_calls::snapshot running_calls::read() const {
     snapshot all;
     for (const shard& each : m_shards) {

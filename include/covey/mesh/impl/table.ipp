@@ -306,7 +306,7 @@ COVEY_INLINE std::size_t table::died_since(time_point since) const noexcept {
     std::size_t count = 0;
     for (const std::uint32_t slot : m_retry) {
         const row& r = m_rows[slot];
-        count += r.changed >= since && !r.is_replaced && (!r.is_described() || r.threads() != 0);
+        count += r.changed >= since && !r.is_replaced && (!r.is_described() || r.threads() != 0 || r.role() == member_role::main);
     }
     return count;
 }
