@@ -184,3 +184,4 @@
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>
 #include <covey/wire/impl/nesting.ipp>
+#include <covey/wire/impl/shared_table.ipp>

@@ -104,11 +104,11 @@ TEST_CASE("plain aggregates are told from other classes", "[wire]") {
     STATIC_REQUIRE(plain_aggregate<m16>);
     STATIC_REQUIRE(plain_aggregate<greedy>);
     STATIC_REQUIRE(plain_aggregate<defaults>);
-    STATIC_REQUIRE_FALSE(plain_aggregate<m17>);
-    STATIC_REQUIRE_FALSE(plain_aggregate<from_empty>);
+    STATIC_REQUIRE(plain_aggregate<m17>);
+    STATIC_REQUIRE(plain_aggregate<from_empty>);
     STATIC_REQUIRE_FALSE(plain_aggregate<from_full>);
     STATIC_REQUIRE_FALSE(plain_aggregate<constant>);
-    STATIC_REQUIRE_FALSE(plain_aggregate<holds_no_default>);
+    STATIC_REQUIRE(plain_aggregate<holds_no_default>);
     STATIC_REQUIRE_FALSE(plain_aggregate<constructed>);
     STATIC_REQUIRE_FALSE(plain_aggregate<hidden>);
     STATIC_REQUIRE_FALSE(plain_aggregate<std::string>);

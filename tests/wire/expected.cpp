@@ -94,7 +94,7 @@ TEST_CASE("a value or an error travels as what it is", "[wire][expected]") {
 }
 
 TEST_CASE("what holds neither a value nor an error that can travel does not travel", "[wire][expected]") {
-    static_assert(!serializable<expected<int*, int>> && !serializable<expected<int, std::shared_ptr<int>>>);
+    static_assert(!serializable<expected<int*, int>> && !serializable<expected<int, std::weak_ptr<int>>>);
     static_assert(!expected_like<std::optional<int>>);
     byte_buffer wrong;
     encode(wrong, std::uint8_t{2}, 1);

@@ -22,7 +22,7 @@ struct covey::wire::layout<known> {
     using parts = type_list<int>;
 };
 
-TEST_CASE("numbers are what any bytes or a written enumeration make", "[wire]") {
+TEST_CASE("numbers are what any bytes or an enumeration make", "[wire]") {
     STATIC_REQUIRE(number<int>);
     STATIC_REQUIRE(number<bool>);
     STATIC_REQUIRE(number<char8_t>);
@@ -30,7 +30,7 @@ TEST_CASE("numbers are what any bytes or a written enumeration make", "[wire]") 
     STATIC_REQUIRE(number<fixed>);
     STATIC_REQUIRE(number<written>);
     STATIC_REQUIRE(number<std::byte>);
-    STATIC_REQUIRE_FALSE(number<loose>);
+    STATIC_REQUIRE(number<loose>);
     STATIC_REQUIRE_FALSE(number<long double>);
     STATIC_REQUIRE_FALSE(number<const int>);
     STATIC_REQUIRE_FALSE(number<int*>);

@@ -140,6 +140,10 @@ TEST_CASE("types that travel", "[wire]") {
     STATIC_REQUIRE(serializable<covey::endpoint>);
     STATIC_REQUIRE(serializable<covey::peer_id>);
     STATIC_REQUIRE(serializable<covey::cluster_id>);
+    STATIC_REQUIRE(serializable<loose>);
+    STATIC_REQUIRE(serializable<std::shared_ptr<int>>);
+    STATIC_REQUIRE(serializable<seventeen>);
+    STATIC_REQUIRE(serializable<no_default>);
     STATIC_REQUIRE(serializable<shape>);
 }
 
@@ -155,7 +159,6 @@ TEST_CASE("types that do not travel", "[wire]") {
     STATIC_REQUIRE_FALSE(serializable<int plain::*>);
     STATIC_REQUIRE_FALSE(serializable<std::nullptr_t>);
     STATIC_REQUIRE_FALSE(serializable<long double>);
-    STATIC_REQUIRE_FALSE(serializable<loose>);
     STATIC_REQUIRE_FALSE(serializable<either>);
     STATIC_REQUIRE_FALSE(serializable<std::string_view>);
     STATIC_REQUIRE_FALSE(serializable<std::span<int>>);
@@ -167,7 +170,6 @@ TEST_CASE("types that do not travel", "[wire]") {
     STATIC_REQUIRE_FALSE(serializable<std::thread>);
     STATIC_REQUIRE_FALSE(serializable<std::future<int>>);
     STATIC_REQUIRE_FALSE(serializable<std::atomic<int>>);
-    STATIC_REQUIRE_FALSE(serializable<std::shared_ptr<int>>);
     STATIC_REQUIRE_FALSE(serializable<std::weak_ptr<int>>);
     STATIC_REQUIRE_FALSE(serializable<std::unique_ptr<shape>>);
     STATIC_REQUIRE_FALSE(serializable<std::unique_ptr<int[]>>);
@@ -184,9 +186,7 @@ TEST_CASE("types that do not travel", "[wire]") {
     STATIC_REQUIRE_FALSE(serializable<with_mutex>);
     STATIC_REQUIRE_FALSE(serializable<with_const>);
     STATIC_REQUIRE_FALSE(serializable<derived>);
-    STATIC_REQUIRE_FALSE(serializable<seventeen>);
     STATIC_REQUIRE_FALSE(serializable<save_only>);
-    STATIC_REQUIRE_FALSE(serializable<no_default>);
     const auto closure = [] {};
     STATIC_REQUIRE_FALSE(serializable<std::remove_const_t<decltype(closure)>>);
 }

@@ -4,6 +4,8 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/wire/aggregate.hpp>
 #include <covey/wire/apart.hpp>
+#include <covey/wire/detail/cannot_send.hpp>
+#include <covey/wire/detail/shared_table.hpp>
 #include <covey/wire/expected.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/nesting.hpp>
@@ -21,31 +23,7 @@
 
 namespace covey::wire {
 
-class output_archive;
-class input_archive;
-
 namespace detail {
-
-template <class T, template <class...> class Of>
-inline constexpr bool is_a = false;
-template <template <class...> class Of, class... Ts>
-inline constexpr bool is_a<Of<Ts...>, Of> = true;
-
-template <class T>
-inline constexpr bool is_span = false;
-template <class T, std::size_t N>
-inline constexpr bool is_span<std::span<T, N>> = true;
-
-template <class T>
-inline constexpr bool never = false;
-
-/// A class that user code gave cereal functions for: at least one way to save it or to load it.
-template <class T>
-inline constexpr bool mentions_cereal = cereal::traits::detail::count_output_serializers<T, output_archive>::value != 0 ||
-                                        cereal::traits::detail::count_input_serializers<T, input_archive>::value != 0;
-template <class T>
-inline constexpr bool has_cereal =
-    cereal::traits::is_output_serializable<T, output_archive>::value && cereal::traits::is_input_serializable<T, input_archive>::value;
 
 /// So many elements make a range large.
 template <class T>
@@ -53,25 +31,6 @@ inline constexpr std::size_t apart_count = (apart_min + sizeof(T) - 1) / sizeof(
 
 template <class T>
 inline constexpr bool is_base_wrapper = is_a<T, cereal::base_class> || is_a<T, cereal::virtual_base_class>;
-
-/// std::shared_ptr is refused whatever headers are included: cereal's format lets the sender say that two pointers of
-/// different types share one object, and believes it.
-template <class T>
-consteval void refuse_what_cannot_travel() {
-    static_assert(!std::is_pointer_v<T> && !std::is_member_pointer_v<T> && !std::is_null_pointer_v<T>,
-                  "covey: a raw pointer is invalid on another peer: send the value it points to");
-    static_assert(!is_a<T, std::shared_ptr> && !is_a<T, std::weak_ptr>,
-                  "covey: a shared_ptr cannot be sent: sharing ends at the edge of a process; send the value, or use unique_ptr");
-    static_assert(!is_a<T, std::unique_ptr> || has_layout<T>,
-                  "covey: only a unique_ptr to one object of a class without virtual functions can be sent (with the default deleter)");
-    static_assert(!is_a<T, std::basic_string_view>, "covey: a string_view does not own its characters: use std::string");
-    static_assert(!is_span<T>, "covey: a span does not own its elements: use std::vector");
-    static_assert(!std::is_enum_v<T> || fixed_enum<T>,
-                  "covey: give this enumeration an underlying type (`enum class e` or `enum e : int`), so that every value is valid");
-    static_assert(!std::same_as<T, long double>, "covey: long double differs between machines: use double");
-    static_assert(!std::is_union_v<T>, "covey: a union does not say which member is alive: use std::variant");
-    static_assert(!is_a<T, cereal::DeferredData>, "covey: cereal::defer is not supported: pass the value itself");
-}
 
 /// What both writers share: everything but cereal.
 template <class Self>
@@ -100,6 +59,7 @@ public:
     std::size_t written() const noexcept { return m_out.buffer().size() - m_start; }
 
     // For layouts.
+    shared_table& shared() noexcept { return m_shared; }
     void size(std::size_t n) { m_out.varint(n); }
     void raw(const void* data, std::size_t n) { m_out.buffer().append(data, n); }
     void nothing() { m_out.number(std::uint8_t{0}); }
@@ -163,8 +123,9 @@ private:
             raw(value.data, static_cast<std::size_t>(value.size));
         } else if constexpr (is_base_wrapper<T>) {
             self().by_cereal(value);
+        } else if constexpr (is_refused<T>) {
+            cannot_send<T>();
         } else {
-            refuse_what_cannot_travel<T>();
             const level guard(m_depth, errc::bad_argument);
             if constexpr (has_layout<T>) {
                 ++m_layouts;
@@ -181,13 +142,12 @@ private:
                     with_members(value, [this](const auto&... members) { (this->one(members), ...); });
                 }
             } else {
-                static_assert(never<T>,
-                              "covey: this type cannot be sent to another peer: give it a cereal serialize() or make it an "
-                              "aggregate of types that can");
+                cannot_send<T>();
             }
         }
     }
 
+    shared_table m_shared;
     byte_writer m_out;
     std::size_t m_start;
     apart_output* m_apart;  // null: nothing travels apart
@@ -223,6 +183,7 @@ public:
     std::size_t left() const noexcept { return m_in.left(); }
 
     // For layouts.
+    shared_table& shared() noexcept { return m_shared; }
     std::uint64_t varint() { return m_in.varint(); }
     bytes_view raw(std::size_t n) { return m_in.raw(n); }
     void raw(void* to, std::size_t n) {
@@ -308,8 +269,9 @@ private:
             raw(value.data, static_cast<std::size_t>(value.size));
         } else if constexpr (is_base_wrapper<T>) {
             self().by_cereal(value);
+        } else if constexpr (is_refused<T>) {
+            cannot_send<T>();
         } else {
-            refuse_what_cannot_travel<T>();
             const level guard(m_depth, errc::bad_message);
             if constexpr (has_layout<T>) {
                 ++m_layouts;
@@ -326,13 +288,12 @@ private:
                     with_members(value, [this](auto&... members) { (this->one(members), ...); });
                 }
             } else {
-                static_assert(never<T>,
-                              "covey: this type cannot be received from another peer: give it a cereal serialize() or make it "
-                              "an aggregate of types that can");
+                cannot_send<T>();
             }
         }
     }
 
+    shared_table m_shared;
     byte_reader m_in;
     apart_input* m_apart;  // null: nothing travels apart
     std::size_t m_budget;
@@ -355,7 +316,7 @@ public:
 
 /// A cereal output archive over a byte_buffer, which must outlive it. Takes numbers, the standard types of standard.hpp,
 /// every type with cereal functions (serialize, save/load, save_minimal/load_minimal; member or free; versioned), and
-/// plain aggregates. Pointers that are shared, polymorphic or raw are refused when the program is compiled.
+/// plain aggregates. Pointers that are weak, polymorphic or raw are refused when the program is compiled.
 /// Not thread-safe.
 class output_archive final : public cereal::OutputArchive<output_archive>, public detail::output_core<output_archive> {
     using cereal_base = cereal::OutputArchive<output_archive>;

@@ -111,11 +111,9 @@ void decode_apart(bytes_view in, apart_input& apart, Ts&... values) {
 template <class T>
 [[nodiscard]] T decode(bytes_view in) {
     require_serializable<T>();
-    if constexpr (serializable<T>) {
-        T value{};
-        decode_into(in, value);
-        return value;
-    }
+    T value = make_placeholder<T>();
+    decode_into(in, value);
+    return value;
 }
 
 /// As decode_into, returning the values.
@@ -123,7 +121,7 @@ template <class... Ts>
 [[nodiscard]] std::tuple<Ts...> decode_tuple(bytes_view in) {
     (require_serializable<Ts>(), ...);
     if constexpr ((serializable<Ts> && ...)) {
-        std::tuple<Ts...> values;
+        auto values = make_placeholder<std::tuple<Ts...>>();
         std::apply([in](Ts&... each) { decode_into(in, each...); }, values);
         return values;
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/wire/layout.hpp>
+#include <covey/wire/placeholder.hpp>
 
 #include <concepts>
 #include <type_traits>
@@ -11,7 +12,7 @@
 namespace covey::wire {
 
 /// A type that holds a value (perhaps void) or an error, tells which, and can be made of either: std::expected, those of libraries that
-/// came before it, and a program's own. It must have a default constructor, as everything that is read.
+/// came before it, and a program's own. It must have a default constructor or a placeholder.
 template <class T>
 concept expected_like = requires(const T& t) {
     typename T::value_type;
@@ -43,13 +44,13 @@ struct layout<T> {
         bool there = false;
         in(there);
         if (!there) {
-            error_type error{};
+            auto error = make_placeholder<error_type>();
             in(error);
             t = made_of(std::move(error));
         } else if constexpr (is_void) {
             if (!t.has_value()) t = T();
         } else {
-            value_type value{};
+            auto value = make_placeholder<value_type>();
             in(value);
             t = T(std::move(value));
         }

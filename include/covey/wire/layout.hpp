@@ -15,7 +15,7 @@ struct type_list {};
 /// The layout of a class that the archives know by themselves. A specialisation has
 ///   `using parts = type_list<...>;`                          the types of the values it consists of
 ///   `template <class Out> static void save(Out&, const T&);` writes them
-///   `template <class In> static void load(In&, T&);`         reads them over a default-constructed or used value
+///   `template <class In> static void load(In&, T&);`         reads them over a placeholder or a used value
 /// The primary template has none: such a type needs a cereal serialize(), or must be an aggregate. A layout takes
 /// precedence over cereal. Written for the standard types in standard.hpp; other rooms may add their own types.
 template <class T>
@@ -32,7 +32,7 @@ concept fixed_enum = std::is_enum_v<T> && requires { T{std::underlying_type_t<T>
 
 /// A value that is written as its little-endian bytes. Not `long double`: its layout differs between machines.
 template <class T>
-concept number = std::same_as<T, std::remove_cv_t<T>> && ((std::is_arithmetic_v<T> && !std::same_as<T, long double>) || fixed_enum<T>);
+concept number = std::same_as<T, std::remove_cv_t<T>> && ((std::is_arithmetic_v<T> && !std::same_as<T, long double>) || std::is_enum_v<T>);
 
 namespace detail {
 

@@ -15,6 +15,9 @@ enum class way { native, cereal, no };
 
 constexpr way worse(way a, way b) { return a < b ? b : a; }
 
+template <class T>
+concept is_receivable = !is_refused<T> && std::move_constructible<T> && has_placeholder<T>;
+
 template <class T, class... Seen>
 consteval way find_way();
 
@@ -36,8 +39,7 @@ consteval way find_way() {
         return find_way<std::remove_extent_t<T>, Seen...>();
     } else if constexpr (!std::same_as<T, std::remove_cvref_t<T>> || !std::is_class_v<T>) {
         return way::no;
-    } else if constexpr (!std::default_initializable<T> || !std::move_constructible<T> || is_a<T, std::shared_ptr> ||
-                         is_a<T, std::weak_ptr> || is_a<T, cereal::DeferredData> || (is_a<T, std::unique_ptr> && !has_layout<T>)) {
+    } else if constexpr (!is_receivable<T>) {
         return way::no;
     } else if constexpr (has_layout<T>) {
         return way_of_all<T, Seen...>(typename layout<T>::parts{});
@@ -57,8 +59,8 @@ inline constexpr way way_of = find_way<T>();
 
 }  // namespace detail
 
-/// True for the types that `encode` takes and `decode` returns: objects (not references, not const) that can be made
-/// without arguments and moved, and whose parts all can travel. What happens inside a cereal serialize() is not looked
+/// True for the types that `encode` takes and `decode` returns: objects (not references, not const) that have a
+/// placeholder and can be moved, and whose parts all can travel. What happens inside a cereal serialize() is not looked
 /// into: a pointer met there is an error when the archive is compiled.
 template <class T>
 concept serializable = std::is_object_v<T> && !std::is_array_v<T> && detail::way_of<T> != detail::way::no;
@@ -77,7 +79,7 @@ template <class T, class... Seen>
 consteval bool find_copyable() {
     if constexpr ((std::same_as<T, Seen> || ...)) {
         return true;
-    } else if constexpr (!std::is_class_v<T>) {
+    } else if constexpr (!std::is_class_v<T> || is_a<T, std::shared_ptr>) {
         return true;
     } else if constexpr (!std::is_copy_constructible_v<T>) {
         return false;
@@ -97,15 +99,54 @@ consteval bool find_copyable() {
 template <class T>
 inline constexpr bool copyable = detail::find_copyable<T>();
 
+namespace detail {
+
+template <class T>
+auto parts_of() {
+    if constexpr (is_refused<T> || std::is_const_v<T>) {
+        return type_list<>{};
+    } else if constexpr (has_layout<T>) {
+        return typename layout<T>::parts{};
+    } else if constexpr (mentions_cereal<T>) {
+        return type_list<>{};
+    } else if constexpr (plain_aggregate<T> && !has_bit_fields<T>) {
+        return member_types<T>{};
+    } else {
+        return type_list<>{};
+    }
+}
+
+/// Finds the innermost type that keeps T from being serializable. The argument lists the parts of T that are left to check.
+template <class T, class... Seen>
+std::type_identity<T> find_culprit(type_list<>) {
+    return {};
+}
+template <class T, class... Seen, class First, class... Rest>
+auto find_culprit(type_list<First, Rest...>) {
+    using part = std::remove_all_extents_t<First>;
+    if constexpr (find_way<part, T, Seen...>() == way::no) {
+        return find_culprit<part, T, Seen...>(parts_of<part>());
+    } else {
+        return find_culprit<T, Seen...>(type_list<Rest...>{});
+    }
+}
+
+template <class T>
+using culprit = typename decltype(find_culprit<T>(parts_of<T>()))::type;
+
+template <class T>
+void report_unserializable() {
+    cannot_send<culprit<T>>();
+}
+
+}  // namespace detail
+
 /// Does not compile, and says why, unless T is serializable.
 template <class T>
-consteval void require_serializable() {
-    static_assert(!std::is_reference_v<T> && !std::is_const_v<T>, "covey: a serialized type must not be a reference or const");
-    static_assert(!std::is_array_v<T>, "covey: an array cannot be passed by value: use std::array, or std::string for a literal");
-    detail::refuse_what_cannot_travel<T>();
-    static_assert(serializable<T>,
-                  "covey: this type cannot be sent to another peer: give it a cereal serialize() or make it an "
-                  "aggregate of types that can");
+constexpr void require_serializable() {
+    if constexpr (!serializable<T>) {
+        if (!std::is_constant_evaluated()) detail::cannot_send<detail::culprit<T>>();
+    }
 }
 
 }  // namespace covey::wire

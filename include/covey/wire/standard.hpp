@@ -4,6 +4,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/time.hpp>
 #include <covey/wire/layout.hpp>
+#include <covey/wire/placeholder.hpp>
 
 #include <array>
 #include <concepts>
@@ -11,6 +12,7 @@
 #include <optional>
 #include <string>
 #include <tuple>
+#include <typeinfo>
 #include <unordered_map>
 #include <unordered_set>
 #include <utility>
@@ -77,7 +79,13 @@ struct sequence_layout {
         const std::size_t n = in.count(MemoryOfElement);
         c.clear();
         if constexpr (requires { c.reserve(n); }) c.reserve(n);
-        for (std::size_t i = 0; i < n; ++i) in(c.emplace_back());
+        for (std::size_t i = 0; i < n; ++i) {
+            if constexpr (std::is_default_constructible_v<value_type>) {
+                in(c.emplace_back());
+            } else {
+                in(c.emplace_back(make_placeholder<value_type>()));
+            }
+        }
     }
 };
 
@@ -107,10 +115,10 @@ struct associative_layout {
         c.clear();
         if constexpr (requires { c.reserve(n); }) c.reserve(n);
         for (std::size_t i = 0; i < n; ++i) {
-            key k{};
+            auto k = make_placeholder<key>();
             in(k);
             if constexpr (is_map) {
-                typename C::mapped_type value{};
+                auto value = make_placeholder<typename C::mapped_type>();
                 in(value);
                 c.emplace_hint(c.end(), std::move(k), std::move(value));
             } else {
@@ -143,14 +151,19 @@ struct maybe_layout {
             return;
         }
         in.claim(1, Memory);
-        if constexpr (requires { p.emplace(); }) {
-            p.emplace();
+        if constexpr (std::is_same_v<P, std::optional<T>>) {
+            detail::emplace_placeholder(p);
         } else {
-            p = P(new T());
+            p = P(new T(make_placeholder<T>()));
         }
         in(*p);
     }
 };
+
+/// A pointer to T points to exactly one T. A derived object would have to name its class, which input must not choose.
+template <class T>
+concept exact_pointee =
+    std::is_object_v<T> && !std::is_array_v<T> && requires { sizeof(T); } && (!std::is_polymorphic_v<T> || std::is_final_v<T>);
 
 /// One zero byte: a value that carries nothing still has a size, so that a container of a million of them has one too.
 struct nothing_layout {
@@ -299,10 +312,43 @@ struct layout<std::unordered_multimap<K, V, H, E, A>> : detail::associative_layo
 template <class T>
 struct layout<std::optional<T>> : detail::maybe_layout<std::optional<T>, T, 0> {};
 
-/// A polymorphic object would have to name its class, and bytes from the network must not choose one: refused.
-template <class T>
-    requires(!std::is_array_v<T> && !std::is_polymorphic_v<T>)
+template <detail::exact_pointee T>
 struct layout<std::unique_ptr<T>> : detail::maybe_layout<std::unique_ptr<T>, T, sizeof(T) + 16> {};
+
+/// 0 for null; 1 and the object; or 1 plus the distance back to an object of the same message.
+template <detail::exact_pointee T>
+struct layout<std::shared_ptr<T>> {
+    using object = std::remove_const_t<T>;
+    using parts = type_list<object>;
+    static constexpr std::size_t memory = sizeof(T) + 2 * bounds::node_overhead;
+
+    template <class Out>
+    static void save(Out& out, const std::shared_ptr<T>& p) {
+        if (p == nullptr) return out.size(0);
+        const std::uint64_t distance = out.shared().find(p.get(), typeid(T));
+        out.size(1 + distance);
+        if (distance != 0) return;
+        out.claim(1, memory);
+        out.shared().begin();
+        out(*p);
+        out.shared().end(std::const_pointer_cast<object>(p), typeid(T));
+    }
+    template <class In>
+    static void load(In& in, std::shared_ptr<T>& p) {
+        const std::uint64_t tag = in.varint();
+        if (tag == 0) return p.reset();
+        if (tag != 1) {
+            p = std::static_pointer_cast<T>(in.shared().resolve(tag - 1, typeid(T)));
+            return;
+        }
+        in.claim(1, memory);
+        std::shared_ptr<object> made(new object(make_placeholder<object>()));
+        in.shared().begin();
+        in(*made);
+        in.shared().end(made, typeid(T));
+        p = std::move(made);
+    }
+};
 
 template <class A, class B>
 struct layout<std::pair<A, B>> {
@@ -350,10 +396,20 @@ struct layout<std::variant<Ts...>> {
     static void load(In& in, variant& v) {
         const std::uint64_t index = in.varint();
         const bool known = [&]<std::size_t... I>(std::index_sequence<I...>) {
-            return ((index == I && (in(v.template emplace<I>()), true)) || ...);
+            return ((index == I && (in(emplace<I, Ts>(v)), true)) || ...);
         }(std::index_sequence_for<Ts...>());
         if (!known) {
             throw error(errc::bad_message, covey::detail::concat({"alternative ", index, " of a variant that has ", sizeof...(Ts)}));
+        }
+    }
+
+private:
+    template <std::size_t I, class T>
+    static T& emplace(variant& v) {
+        if constexpr (std::is_default_constructible_v<T>) {
+            return v.template emplace<I>();
+        } else {
+            return v.template emplace<I>(make_placeholder<T>());
         }
     }
 };

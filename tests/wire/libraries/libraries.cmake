@@ -1,0 +1,26 @@
+# The optional headers of wire/, each tested where its library is installed.
+if(NOT TARGET nlohmann_json::nlohmann_json)
+  find_package(nlohmann_json 3.10 QUIET CONFIG)
+endif()
+find_package(Eigen3 QUIET CONFIG)
+# The packaged protobuf is built with libstdc++.
+include(CheckCXXSymbolExists)
+check_cxx_symbol_exists(__GLIBCXX__ cstddef COVEY_USES_LIBSTDCXX)
+find_package(PkgConfig QUIET)
+if(PkgConfig_FOUND AND COVEY_USES_LIBSTDCXX)
+  pkg_check_modules(covey_protobuf QUIET IMPORTED_TARGET protobuf)
+endif()
+
+function(covey_wire_library name target package)
+  if(TARGET ${target})
+    target_sources(test_wire PRIVATE ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/${name}.cpp)
+    target_link_libraries(test_wire PRIVATE ${target})
+  else()
+    add_test(NAME wire.${name} COMMAND echo "SKIPPED: covey/wire/${name}.hpp needs ${package}")
+    set_tests_properties(wire.${name} PROPERTIES LABELS unit SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endif()
+endfunction()
+
+covey_wire_library(json nlohmann_json::nlohmann_json nlohmann-json3-dev)
+covey_wire_library(eigen Eigen3::Eigen libeigen3-dev)
+covey_wire_library(protobuf PkgConfig::covey_protobuf "libprotobuf-dev and libstdc++")
