@@ -33,6 +33,7 @@
 
 #include <covey/mesh/member.hpp>
 
+#include <covey/call/exception.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/job.hpp>
 #include <covey/call/map.hpp>

@@ -40,6 +40,7 @@
 #include <covey/call/impl/chrome_trace.ipp>
 #include <covey/call/impl/counters.ipp>
 #include <covey/call/impl/crash_report.ipp>
+#include <covey/call/impl/exception_table.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/link_room.ipp>

@@ -182,6 +182,9 @@ private:
                     call.is_answered();
                     co_return result;
                 }
+            } catch (const detail::received_exception&) {
+                call.is_answered();
+                throw;
             } catch (const remote_error&) {
                 call.is_answered();
                 throw;

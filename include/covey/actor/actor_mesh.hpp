@@ -346,10 +346,10 @@ task<void> make_shares(const std::vector<mesh_share>& shares, actor_options opti
                 std::vector<actor<T>> some = co_await std::move(running);
                 for (std::size_t k = 0; k < std::min(some.size(), share.places.size()); ++k) made[share.places[k]] = std::move(some[k]);
             }
-        } catch (const remote_error&) {
+        } catch (const std::exception& e) {
             // Those that a peer makes together it names itself.
-            failures[i] =
-                outlives_peer ? caught([&] { rethrow_for_member_made(share.places.front(), share.of); }) : std::current_exception();
+            const bool needs_name = outlives_peer || as_remote_error(e) == nullptr;
+            failures[i] = needs_name ? caught([&] { rethrow_for_member_made(share.places.front(), share.of); }) : std::current_exception();
         } catch (...) {
             failures[i] = caught([&] { rethrow_for_member_made(share.places.front(), share.of); });
         }

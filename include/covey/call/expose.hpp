@@ -5,6 +5,7 @@
 #include <covey/call/detail/argument_stream.hpp>
 #include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/function_run.hpp>
+#include <covey/call/detail/member_function.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/service.hpp>
@@ -192,7 +193,7 @@ struct lambda_signature<L, Args...> : signature_of<decltype(&L::operator())> {};
 /// Serves a call of a function that gives a stream: sends each item as soon as there is credit for it, and asks for no more before.
 template <class Signature, class F>
 task<void> serve_stream(served_call& call, boxed<F> f, bytes_view arguments) {
-    typename Signature::values values;
+    auto values = wire::make_placeholder<typename Signature::values>();
     decode_arguments<Signature>(call, arguments, values);
     if (call.has_to_wait()) co_await call.wait_for_place();
     co_await call.begin();
@@ -217,7 +218,7 @@ task<void> serve_stream(served_call& call, boxed<F> f, bytes_view arguments) {
 /// are values (or const references to values) of types that can travel; one may be a stream<T>, which the caller writes while f reads it.
 /// What f keeps of that after its end gives what had come, and then throws `stopped`.
 template <auto F>
-    requires std::is_function_v<std::remove_pointer_t<decltype(F)>>
+    requires std::is_function_v<std::remove_pointer_t<decltype(F)>> || detail::member_function_pointer<decltype(F)>
 struct expose {
     /// For the library, as all that follows: result and parameters of f.
     using signature = detail::signature_of<decltype(F)>;
@@ -243,6 +244,15 @@ struct expose {
         type_name(), signature::schema(), 0, true, reinterpret_cast<void (*)()>(F), &serve, shorter_schemas.size(), shorter_schemas.data()};
     static inline const function_registration registration{entry};
     /// @}
+};
+
+/// `template struct covey::expose<&T::f>;` exposes a const member function. `remote(&T::f, object, args...)` calls it on a copy of the object.
+template <auto M>
+    requires detail::member_function_pointer<decltype(M)>
+struct expose<M> {
+    /// Registers the function during static initialization.
+    static inline const detail::exposed_member<decltype(M)> registration{
+        M, (static_cast<void>(&expose<detail::as_function<M>()>::registration), detail::as_function<M>())};
 };
 
 namespace detail {
@@ -290,9 +300,9 @@ struct lambda_entry {
 }  // namespace detail
 
 /// Names a function by itself: `remote(fn<f>, args...)` both exposes and calls it, and picks one of several overloads when
-/// cast: `fn<static_cast<int (*)(int)>(f)>`.
+/// cast: `fn<static_cast<int (*)(int)>(f)>`. `fn<&T::f>` names a const member function, whose first argument is the object.
 template <auto F>
-inline constexpr detail::fn_t<F> fn{};
+inline constexpr detail::fn_t<detail::as_function<F>()> fn{};
 
 /// Names a function as `fn<f>` does, and makes it a control function in this program: `remote(on(id), control_fn<f>(), args...)` is
 /// served even while user code holds every worker of that peer. f must be short, thread-safe and must not block; see scheduler::control.

@@ -9,6 +9,7 @@
 #include <covey/call/detail/remote_stream.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/detail/typed_call.hpp>
+#include <covey/call/exception.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/service.hpp>
 #include <covey/call/threw.hpp>

@@ -244,7 +244,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
             } else {
                 std::partition(ended.begin(), ended.end(), [](const object<value>& each) { return each.is_here(); });
                 for (const object<value>& each : ended) {
-                    R got{};
+                    R got = wire::make_placeholder<R>();
                     if (co_await copy_if_there(each, got)) co_return got;  // or from another one, who has the same
                 }
             }
@@ -256,7 +256,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
 /// `model m = co_await run_team({.least = 2, .gpus = 1}, fn<train>, args...)` with `task<model> train(team& mine, parameters...)`: calls the function on
 /// several peers at the same time, one place on each, and again on all that are left or have come whenever one of them is lost or others have
-/// room; see place/README.md. Gives what it returns at one place that has got to its end, a type that has a default. The arguments are copied for each call.
+/// room; see place/README.md. Gives what it returns at one place that has got to its end. The arguments are copied for each call.
 ///
 /// Where this throws, what the team has committed is lost with it: a state that must outlive the team, or this peer, has to be written to a disk.
 ///

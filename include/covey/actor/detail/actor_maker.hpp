@@ -76,7 +76,7 @@ struct maker_of {
         auto& cell = static_cast<actor_cell<T>&>(made);
         if (!state.empty() && restore(cell, state)) return;
         const reading_handles inner(nullptr);
-        std::tuple<Args...> values;
+        auto values = wire::make_placeholder<std::tuple<Args...>>();
         std::apply([&](auto&... each) { wire::decode_into(arguments, each...); }, values);
         std::apply([&](auto&... each) { cell.construct(std::move(each)...); }, values);
     }

@@ -23,10 +23,12 @@ COVEY_INLINE member_failure caught_member_failure(peer_id self) {
         return {code(errc_of(e)), {}, without_code(e.code(), e.what()), e.peer() ? e.peer() : self};
     } catch (const remote_error& e) {
         return {0, e.type_name(), e.message(), e.peer()};
+    } catch (const received_exception& e) {
+        return {0, e.origin.type_name(), current_exception_record(), e.origin.peer()};
     } catch (const stopped&) {
         return {code(errc::peer_lost), {}, "the peer is shutting down and stopped the method before it had a result", self};
     } catch (...) {
-        return {0, current_exception_type(), current_exception_text(), self};
+        return {0, current_exception_type(), current_exception_record(), self};
     }
 }
 
@@ -46,7 +48,7 @@ COVEY_INLINE bool has_surely_not_run(const member_failure& why) noexcept {
 }
 
 COVEY_INLINE std::exception_ptr exception_of(const member_failure& why) {
-    if (why.code == 0) return std::make_exception_ptr(remote_error(why.type, why.text, why.peer));
+    if (why.code == 0) return remote_exception(why.type, why.text, why.peer);
     return std::make_exception_ptr(error(errc_from(why.code, errc::protocol_error), why.text, why.peer));
 }
 
@@ -204,8 +206,10 @@ COVEY_INLINE void rethrow_for_member_made(std::uint32_t place, std::uint32_t of)
         throw error(errc_of(e), concat({which, without_code(e.code(), e.what())}), e.peer());
     } catch (const remote_error& e) {
         throw remote_error(e.type_name(), concat({which, e.message()}), e.peer());
+    } catch (const received_exception& e) {
+        throw_remote(e.origin.type_name(), concat({which, current_exception_record()}), e.origin.peer());
     } catch (...) {
-        throw carried_exception(current_exception_type(), concat({which, current_exception_text()}));
+        throw carried_exception(current_exception_type(), concat({which, current_exception_record()}));
     }
 }
 

@@ -16,7 +16,7 @@ COVEY_INLINE void rethrow_from_method(peer_id self, bool is_here) {
         throw error(e);
     } catch (...) {
         if (!is_here) throw;
-        throw remote_error(current_exception_type(), current_exception_text(), self);
+        throw_remote(current_exception_type(), current_exception_record(), self);
     }
 }
 

@@ -256,7 +256,7 @@ inline method_outcome caught_in_method() {
     } catch (const refusal& e) {  // of an actor that this one has called
         return {method_outcome::outcome::exception, 0, e.what(), "covey::error"};
     } catch (...) {
-        return {method_outcome::outcome::exception, 0, current_exception_text(), current_exception_type()};
+        return {method_outcome::outcome::exception, 0, current_exception_record(), current_exception_type()};
     }
 }
 
@@ -308,7 +308,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     }
     fails = fails && how.how == method_outcome::outcome::exception;
     if (fails) {
-        std::string why = concat({how.type, ": ", how.bytes});
+        std::string why = concat({how.type, ": ", message_of_record(how.bytes)});
         co_await begin_anew(std::move(why));
     }
     const std::lock_guard lock(m_mutex);

@@ -219,7 +219,7 @@ stream<T> argument_stream(std::shared_ptr<argument_items> items) {
         if (!items->queue().has_item()) co_await items->queue().arrival();
         const std::optional<bytes_view> body = items->queue().front();
         if (!body) co_return;
-        T item{};
+        T item = wire::make_placeholder<T>();
         wire::decode_into(*body, item);
         const item_queue::grant again = items->queue().consumed();
         if (again.credit.items != 0) {

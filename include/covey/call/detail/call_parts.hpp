@@ -1,6 +1,7 @@
 // What calls of all kinds are made of.
 #pragma once
 
+#include <covey/call/detail/exception_table.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/bytes.hpp>
 #include <covey/task/stream.hpp>

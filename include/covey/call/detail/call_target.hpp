@@ -74,6 +74,17 @@ struct call_target<R (*)(Ps...), Args...> {
 };
 template <class R, class... Ps, class... Args>
 struct call_target<R (*)(Ps...) noexcept, Args...> : call_target<R (*)(Ps...), Args...> {};
+template <member_function_pointer Pointer, class... Args>
+struct call_target<Pointer, Args...> {
+    using kept = typename exposed_member<Pointer>::function;
+    using signature = typename call_target<kept, Args...>::signature;
+    static const function_entry& entry(Pointer member) { return entry_of(keep(member)); }
+    static kept keep(Pointer member) {
+        const kept found = exposed_member<Pointer>::find(member);
+        if (found == nullptr) throw_not_exposed(typeid(Pointer).name());
+        return found;
+    }
+};
 template <class L, class... Args>
     requires std::is_class_v<L>
 struct call_target<L, Args...> {

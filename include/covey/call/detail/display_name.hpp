@@ -26,7 +26,8 @@ inline std::string display_name(std::string_view name) {
         bool is_second;           // which argument names the user's code
         std::string_view before, after;
     };
-    static constexpr std::array<wrapper, 8> wrappers{{{"::named_function<", false, "", ""},
+    static constexpr std::array<wrapper, 9> wrappers{{{"::member_function<", false, "", ""},
+                                                      {"::named_function<", false, "", ""},
                                                       {"::putting<", false, "", ""},
                                                       {"::lambda_entry<", false, "", ""},
                                                       {"::serve_method<", true, "", ""},

@@ -107,7 +107,7 @@ public:
     using result = typename Signature::result;
 
     /// For another peer.
-    explicit typed_run(const F& f) : m_f(f), m_arguments(std::in_place) {}
+    explicit typed_run(const F& f) : m_f(f) { wire::detail::emplace_placeholder(m_arguments); }
     /// For the caller's own. `again`: he needs them once more. `outlives`: them, and what views among them show.
     typed_run(const F& f, const values& arguments, bool again, bool outlives) noexcept
         : m_f(f), m_from(&arguments), m_again(again), m_outlives(outlives) {}

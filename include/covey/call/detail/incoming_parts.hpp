@@ -41,7 +41,7 @@ template <class Values>
 class incoming_values final : public incoming_parts {
 public:
     explicit incoming_values(std::uint64_t bytes) : incoming_parts(bytes) {}
-    Values values{};
+    Values values = wire::make_placeholder<Values>();
 };
 
 }  // namespace covey::detail

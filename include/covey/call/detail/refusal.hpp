@@ -18,11 +18,14 @@ public:
 /// An exception of which only this is known any more. Arrives at the caller as if it were thrown there.
 class carried_exception : public std::runtime_error {
 public:
-    carried_exception(std::string type, const std::string& text) : runtime_error(text), m_type(std::move(type)) {}
+    carried_exception(std::string type, std::string record) : runtime_error(record), m_type(std::move(type)), m_record(std::move(record)) {}
     const std::string& type() const noexcept { return m_type; }
+    /// See exception_table.hpp.
+    const std::string& record() const noexcept { return m_record; }
 
 private:
     std::string m_type;
+    std::string m_record;
 };
 
 }  // namespace covey::detail

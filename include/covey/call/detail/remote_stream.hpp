@@ -123,10 +123,10 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
             is_late = deadline != never && service.env().now() >= deadline;
         } catch (const stopped&) {
             failure = std::current_exception();
-        } catch (const std::exception& e) {
+        } catch (const std::exception&) {
             is_late = deadline != never && service.env().now() >= deadline;
             type = current_exception_type();
-            text = e.what();
+            text = current_exception_record();
         } catch (...) {
             type = current_exception_type();
             text = "(not a std::exception)";
@@ -139,7 +139,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
         if (failure) std::rethrow_exception(failure);
         if (!type.empty()) {
             call.ended(call_counts::exception);
-            throw remote_error(type, text, service.self());
+            throw_remote(type, text, service.self());
         }
         if (!each) {
             call.ended(call_counts::value);
@@ -179,7 +179,7 @@ stream<typename Signature::item> remote_stream_call(call_options options, reques
         if (!items->has_item()) co_await items->arrival();
         const std::optional<bytes_view> body = items->front();
         if (!body) co_return;
-        item each{};
+        item each = wire::make_placeholder<item>();
         wire::decode_into(*body, each);
         const item_queue::grant again = items->consumed();
         if (again.credit.items != 0) {

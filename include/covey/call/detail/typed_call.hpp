@@ -79,7 +79,7 @@ public:
         if constexpr (std::is_void_v<result>) {
             wire::decode_into(body);
         } else {
-            wire::decode_into(body, m_result.emplace());
+            wire::decode_into(body, wire::detail::emplace_placeholder(m_result));
         }
     }
     outgoing_call::parts_maker makes_parts() const noexcept override { return Signature::large_result ? &make_parts : nullptr; }

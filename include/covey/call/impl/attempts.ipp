@@ -11,6 +11,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/remote_awaiter.hpp>
 #include <covey/call/detail/typed_call.hpp>
+#include <covey/call/exception.hpp>
 #include <covey/task/on.hpp>
 #include <covey/task/schedule.hpp>
 
@@ -229,7 +230,7 @@ inline std::optional<duration> attempts::plan_retry(const std::exception& failur
     }
 
     bool is_wanted = code != errc{} && m_options.retry_on.contains(code);
-    if (const auto* const thrown = dynamic_cast<const remote_error*>(&failure); thrown != nullptr && code == errc{})
+    if (const auto* const thrown = as_remote_error(failure); thrown != nullptr && code == errc{})
         is_wanted = m_options.retry_if != nullptr && !m_options.at_most_once && m_options.retry_if(*thrown);
     const bool found_nobody = code == errc::unreachable || code == errc::unknown_peer;
     const bool was_lost = code == errc::link_lost || code == errc::peer_lost;
@@ -264,7 +265,7 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
         try {
             std::rethrow_exception(failure);
         } catch (const std::exception& e) {
-            const bool runs_user_code = m_options.retry_if != nullptr && dynamic_cast<const remote_error*>(&e) != nullptr;
+            const bool runs_user_code = m_options.retry_if != nullptr && as_remote_error(e) != nullptr;
             if (is_on_worker || !runs_user_code) {
                 pause = plan_retry(e);
                 if (!pause) throw;

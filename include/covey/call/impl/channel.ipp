@@ -4,6 +4,7 @@
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/called_name.hpp>
 #include <covey/call/detail/channel.hpp>
+#include <covey/call/detail/exception_table.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
 
@@ -351,7 +352,7 @@ COVEY_INLINE void call_channel::rethrow_failure(const function_entry& function, 
     const auto code = errc_from(in.number<std::uint16_t>(), errc::protocol_error);
     std::string type(in.text(1024));
     std::string text(in.text(64 * 1024));
-    if (kind == failure_kind::exception) throw remote_error(std::move(type), std::move(text), m_link.peer());
+    if (kind == failure_kind::exception) detail::throw_remote(std::move(type), text, m_link.peer());
     if (kind == failure_kind::returned) throw detail::call_returned(m_link.peer());
     if (kind == failure_kind::stopped) {
         throw error(

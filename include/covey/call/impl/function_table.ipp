@@ -36,8 +36,10 @@ COVEY_INLINE function_table& function_table::instance() noexcept {
 COVEY_INLINE void function_table::add(const function_entry& entry) noexcept {
     state& s = data();
     if (s.frozen.load(std::memory_order_acquire)) {
-        std::fprintf(stderr, "covey: %s was registered after the first peer had started; load its library before starting a peer\n",
-                     entry.name);
+        std::fprintf(stderr,
+                     "covey: %s was registered after the first peer had started; load its library in main(), before covey::run or the "
+                     "peer's constructor\n",
+                     entry.name != nullptr ? entry.readable_name().c_str() : "a function");
         std::abort();
     }
     const std::lock_guard lock(s.mutex);
@@ -71,6 +73,11 @@ inline std::string matching_name(const char* name) {
     if (const std::size_t at = text.find(server); at != text.npos) {
         const std::size_t begin = text.find(method, at), end = text.find(")>(covey::context&", at);
         if (begin != text.npos && end != text.npos && begin < end) return text.substr(begin + method.size(), end - begin - method.size());
+    }
+    if (text.starts_with("covey::expose<&covey::detail::member_function<") ||
+        text.starts_with("covey::expose<&(covey::detail::member_function<")) {
+        text = display_name(text);
+        return text.substr(0, text.rfind(')') != text.npos ? text.rfind(')') + 1 : text.npos);  // without " const"
     }
     // "covey::expose<&(count_words(std::string))>" says more than a person wants.
     static constexpr std::string_view head = "covey::expose<&(";

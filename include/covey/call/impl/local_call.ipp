@@ -63,9 +63,9 @@ COVEY_INLINE std::exception_ptr local_call::failed() noexcept {
         } catch (const refusal& e) {
             throw error(e);
         } catch (const carried_exception& e) {
-            throw remote_error(e.type(), e.what(), self);
+            throw_remote(e.type(), e.record(), self);
         } catch (...) {
-            throw remote_error(current_exception_type(), current_exception_text(), self);
+            throw_remote(current_exception_type(), current_exception_record(), self);
         }
     });
 }

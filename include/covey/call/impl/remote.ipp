@@ -15,10 +15,12 @@ COVEY_INLINE void throw_build_mismatch(const function_entry& entry, const net::l
 }
 
 COVEY_INLINE void throw_not_exposed(const char* mangled_type) {
+    const char* const name = mangled_type[0] == 'M' ? "&its_class::its_name" : "its_name";  // M: a pointer to a member
     throw error(errc::unknown_function,
-                detail::concat({"a function of type ", demangle(mangled_type),
-                                " is not exposed; write `template struct covey::expose<its_name>;` next to it at namespace scope, "
-                                "or call it as remote(covey::fn<its_name>, ...)"}));
+                detail::concat({"a function of type ", demangle(mangled_type), " is not exposed; write `template struct covey::expose<",
+                                name, ">;` next to it at namespace scope, or call it as remote(covey::fn<", name,
+                                ">, ...). If that line is in a static library, link the library with -Wl,--whole-archive; if it is in a "
+                                "plugin, link the program with -rdynamic"}));
 }
 
 COVEY_INLINE void throw_stream_timed_out(const function_entry& entry, peer_id self) {

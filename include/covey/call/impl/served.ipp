@@ -93,6 +93,11 @@ COVEY_INLINE void throw_takes_no_parts() { throw error(errc::bad_message, "unexp
 COVEY_INLINE std::string current_exception_type() noexcept {
     const std::type_info* type = abi::__cxa_current_exception_type();
     try {
+        if (type != nullptr) throw;
+    } catch (const received_exception& e) {
+        type = e.exposed_type;
+    } catch (...) {}
+    try {
         return type != nullptr ? demangle(type->name()) : "unknown exception";
     } catch (const std::exception&) {
         return {};
@@ -328,7 +333,7 @@ COVEY_INLINE void served_call::fail() noexcept {
                 : kind == failure_kind::exception ? call_counts::exception
                                                   : static_cast<std::size_t>(code);
         if (m_is_told) {
-            if (kind != failure_kind::stopped) m_channel->told_failed(m_function.readable_name(), type, text);
+            if (kind != failure_kind::stopped) m_channel->told_failed(m_function.readable_name(), type, detail::message_of_record(text));
             return acknowledge(wire::frame_kind::failure);
         }
         if (m_once != nullptr && m_is_first) {
@@ -354,9 +359,9 @@ COVEY_INLINE void served_call::fail() noexcept {
             answer(failure_kind::library, static_cast<errc>(e.code().value()), {}, e.what());
         }
     } catch (const detail::carried_exception& e) {
-        answer(failure_kind::exception, {}, e.type(), e.what());
+        answer(failure_kind::exception, {}, e.type(), e.record());
     } catch (...) {
-        answer(failure_kind::exception, {}, detail::current_exception_type(), detail::current_exception_text());
+        answer(failure_kind::exception, {}, detail::current_exception_type(), detail::current_exception_record());
     }
 }
 

@@ -43,7 +43,7 @@ struct object_form {
         } else {
             if (std::shared_ptr<const void> made = value_of(state)) return std::static_pointer_cast<const T>(std::move(made));
             const reading_handles inner(all);
-            auto value = std::make_shared<T>();
+            std::shared_ptr<T> value(new T(wire::make_placeholder<T>()));
             wire::decode_into(detail::see(*all), *value);
             set_value(state, value);
             return value;

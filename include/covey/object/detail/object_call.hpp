@@ -129,7 +129,7 @@ public:
         : recipe(std::move(all)), m_f(f), m_priority(options.priority), m_request(rerun_request_of(options)) {}
 
     task<std::shared_ptr<object_state>> make() const override {
-        Values values;
+        auto values = wire::make_placeholder<Values>();
         const std::shared_ptr<const void> alive = revive(co_await get_context());
         decode(values, alive);
         call_options options;

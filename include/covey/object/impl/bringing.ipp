@@ -1,6 +1,7 @@
 // How the bytes of an object come from another peer: what that one is asked, and one object on its way.
 #pragma once
 
+#include <covey/call/detail/exception_table.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/carrier.hpp>
@@ -190,6 +191,8 @@ public:
                 if (a.source == m_keeper && ++failures == failures_max) throw;
             } catch (const remote_error&) {
                 if (a.source == m_keeper) throw;  // its device has failed
+            } catch (const received_exception&) {
+                if (a.source == m_keeper) throw;
             }
             // Its keepers are asked again in any case; if they are gone, that says so.
             if (a.source != m_keeper) q.failed.push_back(a.source);

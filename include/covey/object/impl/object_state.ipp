@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/call_scheduler.hpp>
+#include <covey/call/detail/exception_table.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/detail/objects.hpp>
@@ -290,6 +291,8 @@ COVEY_INLINE task<std::shared_ptr<const content>> object_state::make_again(std::
             made = co_await get(again, false);
         } catch (const remote_error& e) {
             throw self->lost(concat({"its peer is gone and reconstruction failed: ", e.what()}));
+        } catch (const received_exception& e) {
+            throw self->lost(concat({"its peer is gone and reconstruction failed: ", e.origin.what()}));
         } catch (const error& e) {
             if ((!is_out_of_reach(e) && e.code() != errc::object_lost) || --left == 0) throw;
         }
