@@ -48,8 +48,8 @@ if(CHECK STREQUAL "order")
   endforeach()
 elseif(CHECK STREQUAL "heavy")
   foreach(file IN LISTS files)
-    # use_task.hpp is for programs that use Asio themselves; no other header includes it.
-    if(file MATCHES "\\.ipp$" OR file MATCHES "/(impl|detail)/" OR file STREQUAL "covey/sched/use_task.hpp")
+    # use_task.hpp and asio.hpp are for programs that use Asio themselves; no other header includes them.
+    if(file MATCHES "\\.ipp$" OR file MATCHES "/(impl|detail)/" OR file MATCHES "^covey/(sched/use_task|asio)\\.hpp$")
       continue()
     endif()
     read_includes(${file})

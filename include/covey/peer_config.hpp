@@ -17,6 +17,8 @@
 
 namespace covey {
 
+class peer;
+
 /// How a peer is set up. The defaults make an embedded one: a whole cluster of one, on loopback, that others may join.
 struct peer_config {
     /// Where it listens, TCP and UDP on one port; port 0: any free one. Anything but loopback needs a key or a certificate. It is also what
@@ -98,6 +100,11 @@ struct peer_config {
     /// Contains faults in worker processes, as `peerd run --isolate` or COVEY_ISOLATE=1 does. A main peer offers no threads or GPUs, and runs
     /// only calls that name it. Under covey::run, a serving peer ends when a function ignores its deadline.
     bool isolate = false;
+    /// Runs in the peer's constructor, before the peer joins or serves any call: the place to load a model or set globals. It may block,
+    /// and may use its own peer but no other. The constructor rethrows its exception.
+    void (*on_start)(peer& self) = nullptr;
+    /// Set by from_environment: if `peerd run` started this process, the peer tells it its address.
+    bool reports_to_launcher = false;
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

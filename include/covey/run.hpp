@@ -10,13 +10,18 @@ namespace covey {
 
 namespace detail {
 
-int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults);
+/// `main_function`, if any, runs on the calling thread after `main_task`.
+int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults,
+                unique_function<int(peer&)> main_function = {});
 
 }  // namespace detail
 
 /// `int main(int argc, char** argv) { return covey::run(argc, argv, run); }` with `task<int> run(covey::peer& self)` (or
 /// task<void>): makes this process a peer, runs the coroutine on it if this is the main peer of its job, and leaves. A serving
 /// peer instead serves until the main one has left (exit code 0) or is lost (1).
+///
+/// An ordinary function `int(peer&)` can take the coroutine's place. It runs on the calling thread, and sees a signal as a stop request
+/// on `self.root_context().stop`.
 ///
 /// Takes the flags --covey-bind, --covey-join, --covey-key-file, --covey-certificate-file, --covey-private-key-file, --covey-authority-file, --covey-cluster, --covey-name, --covey-threads, --covey-serve,
 /// --covey-help and the variables of peer_config::from_environment, of which flags win; the rest is left in `self.args()`.
@@ -37,8 +42,11 @@ int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {
     using result = std::invoke_result_t<F&, peer&>;
     if constexpr (std::is_same_v<result, task<int>>) {
         return detail::run_program(argc, argv, std::move(main_task), defaults);
+    } else if constexpr (std::is_same_v<result, int>) {
+        return detail::run_program(argc, argv, [](peer&) -> task<int> { co_return 0; }, defaults, std::move(main_task));
     } else {
-        static_assert(std::is_same_v<result, task<void>>, "covey: run() takes a coroutine function task<int>(covey::peer&)");
+        static_assert(std::is_same_v<result, task<void>>,
+                      "covey: run() takes a coroutine function task<int>(covey::peer&) or a function int(covey::peer&)");
         return detail::run_program(
             argc, argv,
             [f = std::move(main_task)](peer& self) mutable -> task<int> {
@@ -48,6 +56,10 @@ int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {
             defaults);
     }
 }
+
+/// For a program that constructs its own peer: blocks while `self` serves its job. Returns 0 when the main peer has left, and 1 when it
+/// is lost or after `self.request_stop()`. Throws as peer::wait_until_joined does. Must not be called from a worker.
+int serve_until_job_ends(peer& self);
 
 }  // namespace covey
 

@@ -479,7 +479,7 @@ void job::on_deadline() {
     switch (m_phase) {
         case phase::starting:
             say(m_options.argv[0] + " did not start listening within " + std::to_string(m_options.ready_limit_s) +
-                " s: is it a covey program, one whose main() calls covey::run()?");
+                " s: is it a covey program, one whose main() calls covey::run() or uses peer_config::from_environment()?");
             stop(1);
             break;
         case phase::ending:

@@ -44,13 +44,10 @@ COVEY_INLINE peer::peer(environment& env, peer_config config) : m_state(std::mak
 COVEY_INLINE peer::~peer() {
     if (m_state->owned) {
         leave();
-        while (!drain(std::chrono::seconds(5))) {
-            m_state->env.log(log_level::warning, "shutdown is waiting for running functions that ignore their stop request");
-        }
     } else {
         close();
     }
-    m_state->calls->end_parts();
+    m_state->finish();
     m_state->write_trace();
 }
 

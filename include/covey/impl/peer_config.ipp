@@ -59,6 +59,7 @@ COVEY_INLINE peer_config peer_config::from_environment() { return from_environme
 
 COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
     peer_config c = std::move(defaults);
+    c.reports_to_launcher = true;
     if (const char* text = std::getenv("COVEY_BIND")) c.bind = text;
     if (const char* text = std::getenv("COVEY_JOIN")) c.join = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_KEY_FILE")) c.key_file = text;

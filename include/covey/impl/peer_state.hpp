@@ -7,6 +7,7 @@
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/impl/report_ready.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_seal.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -164,15 +165,21 @@ struct peer::state final : net::link_events {
 
     /// Once the peer has this state: what others call here from now on finds it there.
     void begin() {
-        ready.store(true, std::memory_order_release);
         try {
+            if (config.on_start != nullptr) {
+                if (config.reports_to_launcher) detail::report_ready(bound);  // so that the job's peers run their hooks in parallel
+                config.on_start(*root.peer);
+            }
+            ready.store(true, std::memory_order_release);
             membership->start();
         } catch (...) {
             close();
+            finish();
             throw;
         }
         if (!config.join.empty()) membership->join(config.join);
         work->begin();
+        if (config.reports_to_launcher) detail::report_ready(bound);
         env.log(log_level::info, detail::concat({"peer ", to_string(id), " (", config.name, ") listens on ", to_string(bound)}));
     }
 
@@ -377,6 +384,14 @@ struct peer::state final : net::link_events {
     }
 
     // ---- the end
+
+    /// After close(): waits for running tasks, then closes the services.
+    void finish() {
+        while (owned && !root.peer->drain(std::chrono::seconds(5))) {
+            env.log(log_level::warning, "shutdown is waiting for running functions that ignore their stop request");
+        }
+        calls->end_parts();
+    }
 
     /// When nothing is served any more.
     void write_trace() noexcept {

@@ -202,17 +202,6 @@ inline void flush_output_by_line() {
     if (!std::ios::sync_with_stdio()) std::cout << std::unitbuf << std::flush;  // it has a buffer of its own
 }
 
-/// Tells the launcher where we listen.
-inline void report_ready(const endpoint& address) {
-    const char* text = std::getenv("COVEY_READY_FD");
-    if (text == nullptr) return;
-    const int fd = std::atoi(text);
-    const std::string line = detail::concat({to_string(address), "\n"});
-    static_cast<void>(!::write(fd, line.data(), line.size()));
-    ::close(fd);
-    unsetenv("COVEY_READY_FD");
-}
-
 inline constexpr duration main_join_limit = std::chrono::seconds(10);
 inline constexpr duration serve_join_limit = std::chrono::hours(24);  // whoever serves may be started first
 
@@ -320,7 +309,8 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
     co_return co_await with_context(body, context);
 }
 
-COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults) {
+COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults,
+                             unique_function<int(peer&)> main_function) {
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
     launcher_socket launcher = launcher_socket::inherit();
@@ -352,7 +342,6 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         try {
             // A service manager signals all processes of a service, and the peer then its own ones once more; it also kills those that take too long.
             signals->begin(*self, serves, parent.has_value());
-            report_ready(self->address());
             const bool is_member = self->mesh_view()->members.front().role() != member_role::observer;
             if (is_member && !shares.devices.empty()) processes.emplace(*self, std::move(shares), argv);
             if (serves) {
@@ -360,6 +349,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
                 code = sync_wait(self->services().control_context(), serve_until(*self, signals->told()));
             } else {
                 code = self->run(main_job(*self, main_task));
+                if (main_function) code = main_function(*self);
             }
         } catch (const stopped&) {
             code = 1;
@@ -401,3 +391,11 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
 }
 
 }  // namespace covey::detail
+
+COVEY_INLINE int covey::serve_until_job_ends(peer& self) {
+    try {
+        return sync_wait(self.services().control_context(), detail::serve_job(self));
+    } catch (const stopped&) {
+        return 1;
+    }
+}

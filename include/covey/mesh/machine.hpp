@@ -85,7 +85,10 @@ public:
             std::shared_ptr<record_pool> records = nullptr);
 
     /// Where others reach this peer; before `start` only.
-    void set_address(const endpoint& address) { m_self.address = address; }
+    void set_address(const endpoint& address) {
+        m_self.address = address;
+        if (fault(m_self) == nullptr) m_self_record = std::make_shared<const record>(m_self);  // for views made before `start`
+    }
     /// Throws errc::bad_address when the own address is none that others can send to.
     void start(time_point now);
     /// Where seeds are may be known once and for all, for the moment (their names may stand for others later), or not yet of all.

@@ -1,4 +1,4 @@
-// use_task: awaits Asio operations in the library's coroutines. The one public header that includes Asio's, for those who use
+// use_task: awaits Asio operations in the library's coroutines. It includes Asio's headers, for those who use
 // Asio's sockets beside tasks; covey.hpp leaves it out.
 #pragma once
 

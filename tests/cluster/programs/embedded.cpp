@@ -1,0 +1,52 @@
+// A program with its own main(), for embedded.cpp. Its argument selects what it does.
+#include <covey/covey.hpp>
+
+#include <cstdio>
+#include <future>
+#include <thread>
+
+#include <unistd.h>
+
+namespace {
+
+std::atomic<int> factor{0};
+
+int scale(int x) { return x * factor; }
+
+void load(covey::peer& self) {
+    if (self.args().back() == "no-model") throw std::runtime_error("cannot open the model");
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    factor = 7;
+}
+
+int application(covey::peer& self) {
+    if (::gettid() != ::getpid()) return 3;
+    std::printf("listening %s\n", to_string(self.address()).c_str());
+    std::fflush(stdout);
+    if (self.args().back() == "idle") {
+        std::promise<void> ended;
+        const covey::stop_callback on_signal(self.root_context().stop, [&ended] { ended.set_value(); });
+        ended.get_future().wait();
+        return 0;
+    }
+    if (self.args().back() != "now") self.run(self.wait_for_members(3, std::chrono::seconds(60)));
+    int sum = 0;
+    std::thread([&] {
+        for (const covey::member& each : self.members()) sum += self.run(covey::remote(covey::on(each.id()), covey::fn<scale>, 2));
+    }).join();
+    return sum;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+    if (std::string_view(argv[argc - 1]) != "own-peer") return covey::run(argc, argv, application, {.on_start = load});
+    covey::peer_config config = covey::peer_config::from_environment();
+    config.args.assign(argv, argv + argc);
+    factor = 7;
+    // [serve]
+    covey::peer self(config);
+    if (config.role == covey::member_role::serve) return covey::serve_until_job_ends(self);
+    // [/serve]
+    return application(self);
+}
