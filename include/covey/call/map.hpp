@@ -162,7 +162,7 @@ private:
 
     task<void> run_lane() {
         const task_context& here = co_await get_context();
-        while (auto one = m_inputs.next()) {
+        while (auto one = co_await next_input(m_inputs)) {
             result<R> ended;
             try {
                 if constexpr (std::is_void_v<R>) {
@@ -229,6 +229,24 @@ task<std::vector<result<R>>> map_all(std::vector<Input> inputs, F f, map_options
     co_return results;
 }
 
+template <bool keeps_errors, class R, class Input, class F>
+task<std::vector<result<R>>> map_all(stream<Input> inputs, F f, map_options options) {
+    std::mutex mutex;
+    std::vector<result<R>> results;
+    const auto keep = [&](std::size_t i, result<R> ended) {
+        const std::lock_guard lock(mutex);
+        if (i >= results.size()) results.resize(i + 1);
+        results[i] = std::move(ended);
+    };
+    co_await map_each<keeps_errors, R>(std::move(inputs), map_sink::stores, std::move(f), options, keep);
+    co_return results;
+}
+
+template <class T>
+stream<T> taken(stream<T>& inputs) noexcept {
+    return std::move(inputs);
+}
+
 template <class Range>
 std::vector<input_of<Range>> taken(Range& inputs) {
     if constexpr (owns_elements<Range>) {
@@ -262,7 +280,7 @@ struct completions {
 
     static task<void> work(std::shared_ptr<completions> self) {
         try {
-            while (auto next = self->inputs.next()) {
+            while (auto next = co_await next_input(self->inputs)) {
                 item one(next->first, result<R>());
                 try {
                     if constexpr (std::is_void_v<R>) {
@@ -280,8 +298,9 @@ struct completions {
             }
             if (self->left.fetch_sub(1, std::memory_order_acq_rel) == 1) self->out.close();
         } catch (...) {
-            self->is_stopped.store(true, std::memory_order_release);
-            self->out.close();  // nobody reads any more, or the peer ends
+            if (self->has_failed.exchange(true, std::memory_order_relaxed)) co_return;
+            self->failure = std::current_exception();  // the inputs threw, nobody reads any more, or the peer ends
+            self->out.close();
         }
     }
 
@@ -289,7 +308,8 @@ struct completions {
     const F f;
     const lasting_options options;
     std::atomic<std::size_t> left;  // coroutines
-    std::atomic<bool> is_stopped{false};
+    std::atomic<bool> has_failed{false};
+    std::exception_ptr failure;  // written before `out` is closed
     channel<item> out;
 };
 
@@ -297,7 +317,7 @@ struct completions {
 
 /// `std::vector<R> all = co_await map(inputs, f)`: calls f with each input, on any peer, a bounded number at a time, and gives
 /// the results in the order of the inputs (std::monostate for void). The inputs are taken by value. The first error that
-/// is not cured by retries stops the rest and is thrown.
+/// is not cured by retries stops the rest and is thrown. Here and below, `inputs` may be a stream, which is read as calls are made.
 template <class Range, class F = detail::overloaded_name>
 auto map(Range inputs, F f, map_options options = {})
     -> task<std::vector<detail::value_or_monostate<remote_result<F, detail::input_of<Range>>>>> {
@@ -339,7 +359,7 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
         progress.report();
         co_yield covey::moved(each);
     }
-    if (all->is_stopped.load(std::memory_order_acquire)) throw stopped{};
+    if (all->failure != nullptr) std::rethrow_exception(std::exchange(all->failure, nullptr));
 }
 
 }  // namespace covey

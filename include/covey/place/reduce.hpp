@@ -84,6 +84,17 @@ private:
     std::vector<input_of<Range>> m_piece;
 };
 
+/// The same for a stream.
+template <class T>
+stream<std::vector<T>> stream_pieces(stream<T> values, std::size_t size) {
+    std::vector<T> piece;
+    while (std::optional<T> each = co_await values.next()) {
+        piece.push_back(std::move(*each));
+        if (piece.size() >= size) co_yield std::exchange(piece, std::vector<T>());
+    }
+    if (!piece.empty()) co_yield std::move(piece);
+}
+
 }  // namespace detail
 
 /// `double sum = co_await reduce(values, 0.0, std::plus{})`: combines all elements of a range with `combine(a, b)`, which gives a value of the type of
@@ -98,10 +109,14 @@ task<T> reduce(Range values, T initial, Combine combine, map_options options = {
         for (std::size_t i = 1; i < some.size(); ++i) all_of_them = combine(std::move(all_of_them), std::move(some[i]));
         return all_of_them;
     };
-    const std::optional<std::uint64_t> elements = options.show_progress ? detail::known_size(values) : std::nullopt;
-    detail::input_queue<Range> all(std::move(values));
-    detail::in_pieces<Range> pieces(all, pieces_of != 0 ? pieces_of : 1, elements);
-    co_return co_await map_reduce(std::move(pieces), fold, std::move(initial), combine, options);
+    if constexpr (detail::is_stream<Range>) {
+        co_return co_await map_reduce(detail::stream_pieces(std::move(values), pieces_of), fold, std::move(initial), combine, options);
+    } else {
+        const std::optional<std::uint64_t> elements = options.show_progress ? detail::known_size(values) : std::nullopt;
+        detail::input_queue<Range> all(std::move(values));
+        detail::in_pieces<Range> pieces(all, pieces_of != 0 ? pieces_of : 1, elements);
+        co_return co_await map_reduce(std::move(pieces), fold, std::move(initial), combine, options);
+    }
 }
 
 }  // namespace covey

@@ -1,6 +1,10 @@
 // The elements of a range, which several coroutines take one by one.
 #pragma once
 
+#include <covey/task/async_mutex.hpp>
+#include <covey/task/stream.hpp>
+#include <covey/task/task.hpp>
+
 #include <cstddef>
 #include <iterator>
 #include <mutex>
@@ -11,7 +15,11 @@
 namespace covey::detail {
 
 template <class Range>
-using input_of = std::decay_t<decltype(*std::begin(std::declval<Range&>()))>;
+std::decay<decltype(*std::begin(std::declval<Range&>()))> input_type(Range&);
+template <class T>
+std::decay<T> input_type(stream<T>&);
+template <class Range>
+using input_of = typename decltype(detail::input_type(std::declval<Range&>()))::type;
 
 /// Whether its elements go with it. Those of a view are somebody else's, and are copied.
 template <class Range>
@@ -45,5 +53,41 @@ private:
     decltype(std::begin(std::declval<Range&>())) m_next;
     std::size_t m_count = 0;
 };
+
+/// The same for a stream, whose `next` is awaited.
+template <class T>
+class input_queue<stream<T>> {
+public:
+    explicit input_queue(stream<T> all) noexcept : m_all(std::move(all)) {}
+
+    task<std::optional<std::pair<std::size_t, T>>> next() {
+        const async_mutex::guard lock = co_await m_mutex.lock();
+        std::optional<T> item = co_await m_all.next();
+        std::optional<std::pair<std::size_t, T>> one;
+        if (item) one.emplace(m_count++, std::move(*item));
+        co_return one;
+    }
+
+private:
+    async_mutex m_mutex;
+    stream<T> m_all;
+    std::size_t m_count = 0;
+};
+
+/// `co_await next_input(queue)` takes the next input of a range or a stream. @{
+template <class Range>
+auto next_input(input_queue<Range>& queue) noexcept {
+    struct ready : std::suspend_never {
+        explicit ready(input_queue<Range>& q) noexcept : from(&q) {}
+        auto await_resume() const { return from->next(); }
+        input_queue<Range>* from;
+    };
+    return ready(queue);
+}
+template <class T>
+auto next_input(input_queue<stream<T>>& queue) {
+    return queue.next();
+}
+/// @}
 
 }  // namespace covey::detail
