@@ -45,6 +45,7 @@
 
 #include <covey/object/object.hpp>
 #include <covey/object/remote_object.hpp>
+#include <covey/object/spawn_object.hpp>
 #include <covey/object/wait.hpp>
 
 #include <covey/actor/actor.hpp>

@@ -133,6 +133,8 @@
 #include <covey/object/impl/carrier.ipp>
 #include <covey/object/impl/content.ipp>
 #include <covey/object/impl/copies.ipp>
+#include <covey/object/impl/flow_graph.ipp>
+#include <covey/object/impl/flow_value.ipp>
 #include <covey/object/impl/handle.ipp>
 #include <covey/object/impl/holders.ipp>
 #include <covey/object/impl/landing.ipp>

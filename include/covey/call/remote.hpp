@@ -6,6 +6,7 @@
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/call_target.hpp>
 #include <covey/call/detail/function_run.hpp>
+#include <covey/call/detail/pending_arguments.hpp>
 #include <covey/call/detail/remote_stream.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/detail/typed_call.hpp>
@@ -111,11 +112,22 @@ template <template <class> class Way, class F, class... Args>
 auto start_remote(call_options options, const F& f, Args&&... args) {
     using signature = typename call_target<F, Args...>::signature;
     static_assert(signature::arity == sizeof...(Args), "covey: remote() is called with the wrong number of arguments for this function");
-    static_assert(signature::arity != sizeof...(Args) || signature::template accepts<Args&&...>,
-                  "covey: an argument of remote() does not convert to the parameter type of the function");
+    constexpr bool has_stored_input = (is_stored_input<std::decay_t<Args>> || ...);
     if constexpr (signature::template accepts<Args&&...>) {
         return start_fitting<Way, F>(options, request_of(options), f, std::forward<Args>(args)...);
+    } else if constexpr (signature::arity == sizeof...(Args) && has_stored_input) {
+        static_assert(Way<signature>::gives_result, "covey: tell() cannot pass an object as a value: take the object<T>, or use spawn()");
+        return flow_starter<F>::call(options, f, std::forward<Args>(args)...);
+    } else if constexpr (signature::arity == sizeof...(Args) && (is_future<std::decay_t<Args>> || ...)) {
+        static_assert(!signature::gives_stream && !signature::reads_stream, "covey: a streaming call cannot take a future: await it first");
+        auto start = [options, what = request_of(options), f](auto&&... values) mutable {
+            return start_fitting<Way, F>(options, std::move(what), f, std::forward<decltype(values)>(values)...);
+        };
+        return start_when_ready<typename Way<signature>::result>(std::move(start), std::type_identity<typename signature::values>(),
+                                                                 std::forward<Args>(args)...);
     } else {
+        static_assert(signature::arity != sizeof...(Args),
+                      "covey: an argument of remote() does not convert to the parameter type of the function");
         return task<typename signature::result>();  // so that the compiler says no more than that
     }
 }
@@ -131,7 +143,7 @@ using remote_result = typename detail::call_target<std::decay_t<F>, Args...>::si
 
 /// `int n = co_await remote(f, args...)`: runs f on a peer that the library chooses, perhaps this one, and awaits its
 /// result. f is an exposed function, `fn<f>`, or a lambda that captures nothing or plain values. Arguments are converted to
-/// the parameter types here and travel by value.
+/// the parameter types here and travel by value. A moved future<T>, an object<T> or an object_future<T> can stand for a T.
 /// Throws remote_error for what f throws, and `error`: see call/README.md. Asking the awaiting coroutine to stop cancels the
 /// call and the function's stop token fires. Runs on the peer of the awaiting coroutine; elsewhere use `self.remote`.
 template <class F = detail::overloaded_name, class... Args>

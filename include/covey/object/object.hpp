@@ -99,6 +99,9 @@ struct put_options {
 
 namespace detail {
 
+template <class T>
+inline constexpr bool is_stored_input<object<T>> = true;
+
 /// `kept`: a T, or a reference to one that is there as long as this is awaited.
 template <class T, class Kept>
 task<object<T>> put_value(Kept kept, put_options options) {

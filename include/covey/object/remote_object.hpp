@@ -28,7 +28,11 @@ auto remote_object(call_options options, const F& f, Args&&... args) {
     static_assert(std::tuple_size_v<values> == sizeof...(Args),
                   "covey: remote_object() is called with the wrong number of arguments for this function");
     static_assert(detail::are_not_braced<Args...>());
-    if constexpr (!target::signature::reads_stream) {
+    if constexpr (!target::signature::template accepts<Args&&...>) {
+        if (options.idempotent)
+            throw error(errc::bad_argument,
+                        "remote_object() cannot recompute a call with a future or object for a value; use spawn_object()");
+    } else if constexpr (!target::signature::reads_stream) {
         if (options.idempotent) {
             values kept(std::forward<Args>(args)...);
             auto how = detail::call_recipe<putting, typename putting::handle::value_type, values>::of(putting(call::callable(f), false),

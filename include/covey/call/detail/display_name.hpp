@@ -26,15 +26,16 @@ inline std::string display_name(std::string_view name) {
         bool is_second;           // which argument names the user's code
         std::string_view before, after;
     };
-    static constexpr std::array<wrapper, 9> wrappers{{{"::member_function<", false, "", ""},
-                                                      {"::named_function<", false, "", ""},
-                                                      {"::putting<", false, "", ""},
-                                                      {"::lambda_entry<", false, "", ""},
-                                                      {"::serve_method<", true, "", ""},
-                                                      {"::mesh_method<", true, "", ""},
-                                                      {"::make_actor_there<", false, "spawn_actor<", ">"},
-                                                      {"::make_members<", false, "spawn_mesh<", ">"},
-                                                      {">::run<", false, "", ""}}};
+    static constexpr std::array<wrapper, 10> wrappers{{{"::member_function<", false, "", ""},
+                                                       {"::named_function<", false, "", ""},
+                                                       {"::putting<", false, "", ""},
+                                                       {"::flow_runner<", false, "", ""},
+                                                       {"::lambda_entry<", false, "", ""},
+                                                       {"::serve_method<", true, "", ""},
+                                                       {"::mesh_method<", true, "", ""},
+                                                       {"::make_actor_there<", false, "spawn_actor<", ">"},
+                                                       {"::make_members<", false, "spawn_mesh<", ">"},
+                                                       {">::run<", false, "", ""}}};
     if (name.find("covey::detail::") == std::string_view::npos) return std::string(name);
     for (const wrapper& each : wrappers) {
         const std::size_t at = name.find(each.marker);

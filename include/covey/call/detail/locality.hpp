@@ -47,6 +47,12 @@ struct bytes_of_handle<std::vector<T, A>> {
     }
 };
 
+/// True for handles that can stand for their value, which the called peer then fetches. Specialized next to each such type.
+template <class T>
+inline constexpr bool is_stored_input = false;
+template <class T>
+inline constexpr bool is_stored_input<std::vector<T>> = is_stored_input<T>;
+
 template <class Values>
 inline constexpr bool has_handles = false;
 template <class... Ts>

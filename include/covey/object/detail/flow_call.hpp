@@ -1,0 +1,204 @@
+// The typed part of a dataflow call: its arguments at the caller, and the wrapper that runs the function.
+#pragma once
+
+#include <covey/call/remote.hpp>
+#include <covey/object/detail/object_call.hpp>
+#include <covey/object/object_future.hpp>
+
+#include <tuple>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+namespace covey::detail {
+
+// ---- arguments
+
+/// The type of the value that an argument stands for.
+template <class Arg>
+struct input_value : unmoved<Arg> {};
+template <class T>
+struct input_value<future<T>> : std::type_identity<T> {};
+template <class T>
+struct input_value<object<T>> : std::type_identity<T> {};
+template <class T>
+struct input_value<object_future<T>> : std::type_identity<T> {};
+template <class T>
+    requires is_stored_input<T>
+struct input_value<std::vector<T>> : std::type_identity<std::vector<typename input_value<T>::type>> {};
+template <class Arg>
+using input_value_t = typename input_value<std::decay_t<Arg>>::type;
+
+template <class Input>
+void add_stored_input(flow_builder& call, const Input& input) {
+    if constexpr (is_object<Input>) {
+        call.add(flow_value_of(input.state()));
+    } else if constexpr (wire::detail::is_a<Input, std::vector>) {
+        call.add(encode_flow_value<std::uint64_t>(input.size(), flow_value::kind::list));
+        for (const auto& each : input) detail::add_stored_input(call, each);
+    } else {
+        call.add(input.output());
+    }
+}
+
+template <class Kept, class T>
+task<flow_value> encode_when_ready(future<T> input) {
+    T value = co_await std::move(input);
+    co_return encode_flow_value<Kept>(static_cast<Kept>(std::move(value)));
+}
+
+template <class Parameter, class Arg>
+void add_flow_argument(flow_builder& call, Arg&& argument) {
+    using kept = wire::kept_t<Parameter>;
+    if constexpr (std::is_same_v<std::decay_t<Arg>, kept>) {
+        call.add(encode_flow_value(argument));
+    } else if constexpr (std::is_convertible_v<Arg, kept>) {
+        const std::tuple<kept> converted(std::forward<Arg>(argument));
+        call.add(encode_flow_value(std::get<0>(converted)));
+    } else if constexpr (is_future<std::decay_t<Arg>>) {
+        check_future_argument<kept, Arg>();
+        call.add(encode_when_ready<kept>(std::forward<Arg>(argument)));
+    } else if constexpr (is_stored_input<std::decay_t<Arg>>) {
+        static_assert(std::is_same_v<input_value_t<Arg>, wire::owned_t<Parameter>>,
+                      "covey: an object<T> or object_future<T> needs a parameter of type T, const T&, or a span or string_view of it");
+        add_stored_input(call, argument);
+    } else {
+        static_assert(wire::detail::never<Arg>, "covey: an argument does not convert to the parameter type of the function");
+    }
+}
+
+// ---- the function
+
+/// An exposed function by its index, which is the same on all peers of one program.
+template <class Pointer>
+struct indexed_function {
+    std::uint32_t index;
+
+    template <class... Args>
+    decltype(auto) operator()(Args&&... arguments) const {
+        const function_entry* const entry = function_table::instance().at(index);
+        static const std::uint64_t schema = signature_of<Pointer>::schema();
+        if (entry == nullptr || entry->address == nullptr || entry->schema != schema) throw_not_exposed(typeid(Pointer).name());
+        return reinterpret_cast<Pointer>(entry->address)(std::forward<Args>(arguments)...);
+    }
+};
+
+/// Returns a callable that can be sent as its bytes. @{
+template <class Target, auto G>
+named_function<G> portable_function(const fn_t<G>&) noexcept {
+    return {};
+}
+template <class Target, class F>
+auto portable_function(const F& f) {
+    if constexpr (std::is_class_v<F>) {
+        return f;
+    } else {
+        return indexed_function<typename Target::kept>{Target::entry(f).index.load(std::memory_order_relaxed)};
+    }
+}
+/// @}
+
+/// What becomes of a function's result.
+enum class flow_mode : std::uint8_t { returned, stored, split };
+
+/// Fetches the inputs, runs the function and stores its result. It is sent as a lambda is.
+template <class F, class Signature, flow_mode Mode>
+class flow_runner {
+public:
+    explicit constexpr flow_runner(const F& f) noexcept : m_f(f) {}
+
+    task<flow_reply> operator()(context& ctx, std::vector<flow_value> values) const { return run(&ctx, flow_reader(std::move(values))); }
+
+private:
+    using result = typename Signature::result;
+
+    task<flow_reply> run(context* ctx, flow_reader inputs) const {
+        flow_reply reply;
+        reply.lost = co_await inputs.fetch();
+        if (!reply.lost.empty()) co_return reply;
+        if constexpr (std::is_void_v<result>) {
+            co_await invoke(ctx, &inputs);
+            reply.results.emplace_back();
+        } else {
+            const result value = co_await invoke(ctx, &inputs);
+            std::vector<task<flow_value>> outputs = store(value);
+            for (task<flow_value>& each : outputs) reply.results.push_back(co_await std::move(each));
+        }
+        co_return reply;
+    }
+
+    task<result> invoke(context* ctx, flow_reader* inputs) const {
+        auto arguments = inputs->read_all(std::type_identity<typename Signature::values>());
+        if constexpr (Signature::is_coroutine) {
+            co_return co_await Signature::invoke(m_f, *ctx, arguments);
+        } else {
+            co_return Signature::invoke(m_f, *ctx, arguments);
+        }
+    }
+
+    static std::vector<task<flow_value>> store(const value_or_monostate<result>& value) {
+        std::vector<task<flow_value>> outputs;
+        if constexpr (Mode == flow_mode::split) {
+            std::apply([&](const auto&... each) { (outputs.push_back(detail::store_result(each)), ...); }, value);
+        } else if constexpr (Mode == flow_mode::stored) {
+            outputs.push_back(detail::store_result(value));
+        } else {
+            outputs.push_back(keep_inline(encode_flow_value(value)));
+        }
+        return outputs;
+    }
+
+    [[no_unique_address]] F m_f;
+};
+
+template <class Runner>
+class typed_flow_call final : public flow_call {
+public:
+    typed_flow_call(const call_options& how, const Runner& runner) : flow_call(how), m_runner(runner) {}
+
+    task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values) const override {
+        return start_fitting<awaited_call>(how, std::move(what), m_runner, std::move(values));
+    }
+
+private:
+    const Runner m_runner;
+};
+
+template <class F, class... Args>
+using flow_result_of = remote_result<F, input_value_t<Args>...>;
+
+template <class F>
+struct flow_starter<F, void> {
+    template <flow_mode Mode, class... Args>
+    static flow_builder build(const call_options& options, const F& f, Args&&... args) {
+        using target = call_target<F, input_value_t<Args>...>;
+        using signature = typename target::signature;
+        static_assert(signature::arity == sizeof...(Args), "covey: wrong number of arguments for this function");
+        static_assert(!signature::reads_stream && !signature::gives_stream, "covey: a dataflow call cannot take or return a stream");
+        static_assert(signature::check());
+        using runner = flow_runner<decltype(portable_function<target>(f)), signature, Mode>;
+        flow_builder builder(std::make_shared<typed_flow_call<runner>>(options, runner(portable_function<target>(f))));
+        add_arguments(builder, std::type_identity<typename signature::parameters>(), std::forward<Args>(args)...);
+        return builder;
+    }
+
+    /// For remote() and spawn().
+    template <class... Args>
+    static auto call(const call_options& options, const F& f, Args&&... args) {
+        return read_result<flow_result_of<F, Args...>>(build<flow_mode::returned>(options, f, std::forward<Args>(args)...).call());
+    }
+
+private:
+    template <class... Parameters, class... Args>
+    static void add_arguments([[maybe_unused]] flow_builder& builder, std::type_identity<std::tuple<Parameters...>>, Args&&... args) {
+        (add_flow_argument<std::decay_t<Parameters>>(builder, std::forward<Args>(args)), ...);
+    }
+
+    template <class T>
+    static task<T> read_result(task<std::vector<flow_value>> calling) {
+        flow_reader reader(co_await std::move(calling));
+        if constexpr (!std::is_void_v<T>) co_return reader.read(std::type_identity<T>());
+    }
+};
+
+}  // namespace covey::detail

@@ -1,0 +1,143 @@
+// The arguments and results of dataflow calls, without their types.
+#pragma once
+
+#include <covey/call/detail/locality.hpp>
+#include <covey/object/detail/form.hpp>
+#include <covey/wire/held_view.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+namespace covey::detail {
+
+struct flow_value {
+    enum class kind : std::uint8_t {
+        encoded,  ///< `bytes` hold the value, and `objects` the handles inside it
+        object,   ///< the value is that of the one object
+        list      ///< `bytes` hold a count; that many values follow, and form a vector
+    };
+    kind is = kind::encoded;
+    std::string bytes{};
+    std::vector<any_object> objects{};
+};
+
+template <class T>
+flow_value encode_flow_value(const T& value, flow_value::kind is = flow_value::kind::encoded) {
+    const writing_handles inner;
+    byte_buffer out;
+    wire::encode(out, value);
+    flow_value result{is, std::string(as_text(out)), {}};
+    for (std::shared_ptr<object_state>& each : inner.written()) result.objects.push_back({std::move(each)});
+    return result;
+}
+
+/// Throws errc::bad_argument for an empty handle.
+flow_value flow_value_of(std::shared_ptr<object_state> object);
+
+template <>
+struct bytes_of_handle<flow_value> {
+    static void add(const flow_value& value, locality& to) {
+        for (const any_object& each : value.objects) add_to(*each.state, to);
+    }
+};
+
+struct lost_input {
+    std::uint64_t position = 0;
+    std::string why{};
+};
+
+/// The results of a call, or the inputs for lack of which it has not run.
+struct flow_reply {
+    std::vector<flow_value> results{};
+    std::vector<lost_input> lost{};
+};
+
+/// Turns values back into their types, in order.
+class flow_reader {
+public:
+    explicit flow_reader(std::vector<flow_value> values) noexcept : m_values(std::move(values)) {}
+
+    /// Fetches the objects among the values, which then stay in memory as long as this reader. Returns those that are lost.
+    task<std::vector<lost_input>> fetch();
+
+    template <class... Ts>
+    std::tuple<Ts...> read_all(std::type_identity<std::tuple<Ts...>>) {
+        return std::tuple<Ts...>{read(std::type_identity<Ts>())...};
+    }
+
+    template <class T>
+    T read(std::type_identity<T>) {
+        const std::size_t at = m_next++;
+        const flow_value& value = m_values.at(at);
+        if (value.is == flow_value::kind::object) return copy_of_object<T>(at);
+        if constexpr (wire::detail::is_a<T, std::vector>) {
+            if (value.is == flow_value::kind::list) return read_list<T>(wire::decode<std::uint64_t>(as_bytes_view(value.bytes)));
+        }
+        const reading_handles inner(value.objects.empty() ? nullptr : std::make_shared<std::vector<any_object>>(value.objects));
+        return wire::decode<T>(as_bytes_view(value.bytes));
+    }
+
+    template <class View>
+    wire::held_view<View> read(std::type_identity<wire::held_view<View>>) {
+        using owner = wire::owned_t<View>;
+        if constexpr (object_form<owner>::is_range) {
+            if (m_values.at(m_next).is == flow_value::kind::object) return object_form<owner>::see(m_contents.at(m_next++));
+        }
+        return read(std::type_identity<owner>());
+    }
+
+private:
+    template <class Vector>
+    Vector read_list(std::uint64_t count) {
+        Vector all;
+        for (; count != 0; --count) all.push_back(read(std::type_identity<typename Vector::value_type>()));
+        return all;
+    }
+
+    template <class T>
+    T copy_of_object(std::size_t at) const {
+        const std::shared_ptr<const content>& stored = m_contents.at(at);
+        if constexpr (object_form<T>::is_range) {
+            const auto elements = object_form<T>::see(stored);
+            return T(elements.begin(), elements.end());
+        } else if constexpr (object_form<T>::is_encoded) {
+            const reading_handles inner(stored);
+            return wire::decode<T>(see(*stored));
+        } else {
+            return *object_form<T>::see(*m_values[at].objects.front().state, stored);
+        }
+    }
+
+    task<std::vector<lost_input>> fetch_some(std::vector<std::size_t> positions);
+
+    std::vector<flow_value> m_values;
+    std::vector<std::shared_ptr<const content>> m_contents;
+    std::size_t m_next = 0;
+};
+
+/// A result of at most this size returns to the caller, which saves each reader a round trip.
+inline constexpr std::size_t inline_result_max = 1024;
+
+/// Turns a large encoded value into an object of this peer.
+task<flow_value> store_if_large(flow_value value);
+task<flow_value> store_bytes(bytes_view bytes, inner_objects inner = {});
+task<flow_value> keep_inline(flow_value value);
+
+/// `result` must outlive the task.
+template <class T>
+task<flow_value> store_result(const T& result) {
+    if constexpr (object_form<T>::is_encoded) {
+        return store_if_large(encode_flow_value(result));
+    } else {
+        const bytes_view bytes = object_form<T>::bytes(result);
+        return bytes.size() > inline_result_max ? store_bytes(bytes) : keep_inline(encode_flow_value(result));
+    }
+}
+
+}  // namespace covey::detail
+
+#ifndef COVEY_COMPILED
+#include <covey/object/impl/flow_value.ipp>
+#endif

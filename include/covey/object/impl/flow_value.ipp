@@ -1,0 +1,64 @@
+#pragma once
+
+#include <covey/object/detail/flow_value.hpp>
+#include <covey/object/wait.hpp>
+#include <covey/task/when_all.hpp>
+
+namespace covey::detail {
+
+COVEY_INLINE flow_value flow_value_of(std::shared_ptr<object_state> object) {
+    if (object == nullptr)
+        throw error(errc::bad_argument, "an argument is an empty object handle: it was default-constructed, released or moved from");
+    flow_value value{.is = flow_value::kind::object};
+    value.objects.push_back({std::move(object)});
+    return value;
+}
+
+COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch_some(std::vector<std::size_t> positions) {
+    std::vector<lost_input> lost;
+    for (const std::size_t at : positions) {
+        try {
+            m_contents[at] = co_await get_content(m_values[at].objects.front().state);
+        } catch (const error& e) {
+            if (e.code() != errc::object_lost && !is_out_of_reach(e)) throw;
+            lost.push_back({at, std::string(without_code(e.code(), e.what()))});
+        }
+    }
+    co_return lost;
+}
+
+COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch() {
+    std::vector<std::vector<std::size_t>> lanes;
+    for (std::size_t at = 0, count = 0; at < m_values.size(); ++at) {
+        if (m_values[at].is != flow_value::kind::object) continue;
+        if (m_values[at].objects.size() != 1 || m_values[at].objects.front().state == nullptr)
+            throw error(errc::bad_message, "a dataflow value lacks its object");
+        if (count < objects_at_once) lanes.emplace_back();
+        lanes[count++ % objects_at_once].push_back(at);
+    }
+    std::vector<lost_input> lost;
+    if (lanes.empty()) co_return lost;
+    m_contents.resize(m_values.size());
+    std::vector<task<std::vector<lost_input>>> fetches;
+    fetches.reserve(lanes.size());
+    for (std::vector<std::size_t>& lane : lanes) fetches.push_back(fetch_some(std::move(lane)));
+    const auto lost_by_lane = co_await when_all(std::move(fetches));
+    for (const std::vector<lost_input>& some : lost_by_lane) lost.insert(lost.end(), some.begin(), some.end());
+    co_return lost;
+}
+
+COVEY_INLINE task<flow_value> keep_inline(flow_value value) { co_return value; }
+
+COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner) {
+    std::shared_ptr<object_state> stored = co_await put_bytes(bytes, std::move(inner));
+    co_return flow_value_of(std::move(stored));
+}
+
+COVEY_INLINE task<flow_value> store_if_large(flow_value value) {
+    if (value.bytes.size() <= inline_result_max) co_return value;
+    inner_objects inner;
+    for (const any_object& each : value.objects) inner.push_back(each.state);
+    co_return co_await store_bytes(as_bytes_view(value.bytes), std::move(inner));
+}
+
+}  // namespace covey::detail
