@@ -1,6 +1,11 @@
 # examples/<name>.cpp is the program bin/<name>; so is a folder examples/<name>/ with all its files. <name>.cu needs nvcc. In a folder gpus.cpp and
 # *.cu need nvcc and NCCL, and no_gpus.cpp stands for them where those are not to be had.
 file(GLOB entries CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
+find_package(Eigen3 QUIET CONFIG)
+if(NOT TARGET Eigen3::Eigen)
+  message(STATUS "covey: the cholesky example is left out, because it needs Eigen (Debian: libeigen3-dev)")
+  list(REMOVE_ITEM entries cholesky.cpp)
+endif()
 foreach(entry IN LISTS entries)
   if(IS_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/${entry})
     file(GLOB sources CONFIGURE_DEPENDS ${entry}/*.cpp)
@@ -31,3 +36,6 @@ foreach(entry IN LISTS entries)
   covey_own_target(${name})
   set_property(GLOBAL APPEND PROPERTY covey_programs ${name})
 endforeach()
+if(TARGET cholesky)
+  target_link_libraries(cholesky PRIVATE Eigen3::Eigen)
+endif()
