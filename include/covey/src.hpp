@@ -19,6 +19,7 @@
 #include <covey/actor/impl/lease_voter.ipp>
 #include <covey/actor/impl/mailbox.ipp>
 #include <covey/actor/impl/method.ipp>
+#include <covey/actor/impl/method_stream.ipp>
 #include <covey/actor/impl/name_keeper.ipp>
 #include <covey/actor/impl/named_actor.ipp>
 #include <covey/actor/impl/named_actor_life.ipp>

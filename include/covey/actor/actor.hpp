@@ -6,6 +6,7 @@
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/method.hpp>
 #include <covey/actor/detail/named_call.hpp>
+#include <covey/actor/detail/streaming_method.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/tell.hpp>
 #include <covey/object/detail/handle.hpp>
@@ -37,15 +38,19 @@ public:
     /// serialised, and the method runs on the caller's thread. Throws remote_error for what the method throws, which does the actor no harm;
     /// errc::actor_lost when it has ended; errc::deadlock_suspected when it waits for this call itself; and what `remote` throws. Who is asked to stop
     /// leaves the line, or stops the method.
+    ///
+    /// For a method that returns stream<U> it returns a stream<U>, which starts at its first `next()`. Other calls run between its items.
     template <auto M, class... Args>
     auto call(Args&&... args) const {
         return call_with<M>({}, std::forward<Args>(args)...);
     }
     /// The same with a deadline and the like: `a.call_with<&T::add>({.deadline = 2s}, 3)`.
     template <auto M, class... Args>
-    task<typename detail::method_of<decltype(M)>::result> call_with(call_options options, Args&&... args) const {
+    typename detail::method_of<decltype(M)>::call_type call_with(call_options options, Args&&... args) const {
         using method = check<M, Args&&...>;
-        if constexpr (method::fits) {
+        if constexpr (method::fits && method::signature::gives_stream) {
+            return start_stream<M>(options, detail::with_own_elements(typename method::values(std::forward<Args>(args)...)));
+        } else if constexpr (method::fits) {
             return start<M, method>(options, std::forward<Args>(args)...);
         } else {
             return {};
@@ -57,7 +62,8 @@ public:
     template <auto M, class... Args>
     task<void> tell(Args&&... args) const {
         using method = check<M, Args&&...>;
-        if constexpr (method::fits) {
+        static_assert(!method::signature::gives_stream, "covey: tell() cannot call a method that returns a stream: use call()");
+        if constexpr (method::fits && !method::signature::gives_stream) {
             return start_tell<M, method>(std::forward<Args>(args)...);
         } else {
             return {};
@@ -140,6 +146,15 @@ private:
         options.target = detail::id_of(*m_there).owner;
         const detail::numbered_actor to{detail::id_of(*m_there).number, running != nullptr ? running->turn : nullptr};
         return remote(options, serve<M>, to, std::forward<Args>(args)...);
+    }
+
+    template <auto M>
+    auto start_stream(const call_options& options, typename detail::method_of<decltype(M)>::values values) const {
+        using method = detail::streaming_method<T, M>;
+        auto items = m_here != nullptr    ? method::read_local(m_here, std::move(values))
+                     : m_named != nullptr ? method::read_named(detail::named_call(m_named, options), std::move(values))
+                                          : method::read_remote(m_there, options, std::move(values));
+        return options.deadline > duration::zero() ? detail::with_time_limit(std::move(items), options.deadline) : std::move(items);
     }
 
     template <auto M, class Method, class... Args>

@@ -162,6 +162,7 @@ struct mesh_method<T, M, Tells, std::tuple<Ps...>> {
         static_assert(sizeof...(Ps) == sizeof...(Args), "covey: wrong number of arguments for this actor method");
         static_assert(method::signature::template accepts<Args...>,
                       "covey: an argument does not convert to the parameter type of the method");
+        static_assert(!method::signature::gives_stream, "covey: a stream comes from one actor: mesh[i].call()");
         static_assert(wire::copyable<typename method::values>,
                       "covey: an argument that cannot be copied goes to one actor: mesh[i].call()");
         return method::signature::check();

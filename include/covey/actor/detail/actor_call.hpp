@@ -49,6 +49,7 @@ public:
 
     /// Then only `deliver` is to be used.
     bool is_named() const noexcept { return m_number == 0; }
+    const std::string& name() const noexcept { return m_extra->name; }
     /// See named_actor. Throws what the method has thrown, and gives its result as bytes if it did not run this time. See method_kind.
     task<method_outcome> deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method);
     /// Nothing happens in its place.

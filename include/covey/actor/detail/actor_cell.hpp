@@ -78,11 +78,13 @@ public:
         set_instance(&*m_value);
     }
     void destroy() noexcept override {
+        close_streams();
         set_instance(nullptr);
         m_value.reset();
         keep({});
     }
     task<void> stop() override {
+        close_streams();
         if constexpr (has_on_stop<T>) {
             try {
                 co_await run_on_stop(*m_value);

@@ -21,6 +21,7 @@
 namespace covey::detail {
 
 class actor_state;
+class method_stream;
 class object_state;
 
 /// What an actor is linked by to the others of its peer.
@@ -88,6 +89,9 @@ public:
     /// For who has the turn, and ends the instance: when nobody uses it beside him.
     task<void> wait_for_company();
 
+    /// With the turn: whether a streaming method is suspended between two items.
+    bool has_streams() const noexcept { return m_streams != nullptr; }
+
     // What is told.
 
     /// Whoever writes takes a permit before.
@@ -143,6 +147,8 @@ public:
     virtual void destroy() noexcept = 0;
 
 protected:
+    /// Destroys the bodies of the streaming methods, which refer to the instance.
+    void close_streams() noexcept;
     void set_instance(void* now) noexcept {
         m_instance = now;
         if (now == nullptr && (m_marks.fetch_or(ended, std::memory_order_acq_rel) & watched) != 0) tell_end();
@@ -152,6 +158,7 @@ protected:
 
 private:
     friend class actors;
+    friend class method_stream;
     void tell_end() noexcept;
     static constexpr std::uint8_t named = 1, watched = 2, ended = 4, reentrant = 8, refusing = 16;
 
@@ -172,6 +179,7 @@ private:
     const std::type_info& m_type;
     std::shared_ptr<resource_place> m_resources;
     actor_link m_link;
+    method_stream* m_streams = nullptr;
     std::weak_ptr<object_state> m_object;
     std::uint64_t m_job = 0;     // that it was made in, and to which belongs what it is told
     std::uint64_t m_number = 0;  // that it has or had; 0: no other peer has known it yet

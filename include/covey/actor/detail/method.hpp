@@ -110,8 +110,9 @@ struct method_parts {
     using signature = basic_signature<TakesContext, R, Ps...>;
     using result = typename signature::result;
     using values = typename signature::values;
-    static_assert(!signature::gives_stream && !signature::reads_stream,
-                  "covey: an actor method cannot take or return a stream, which would block the actor while it is open: use batches");
+    using call_type = std::conditional_t<signature::gives_stream, result, task<result>>;
+    static_assert(!signature::reads_stream,
+                  "covey: an actor method cannot take a stream, which would block the actor while it is open: use batches");
 
     template <class Actor, auto M>
     static constexpr bool is_const =
@@ -229,4 +230,5 @@ struct method_of<R (T::*)(Ps...) const noexcept> : method_of<R (T::*)(Ps...)> {}
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/actor_call.ipp>
 #include <covey/actor/impl/method.ipp>
+#include <covey/actor/impl/method_stream.ipp>
 #endif

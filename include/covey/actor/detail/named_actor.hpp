@@ -58,6 +58,18 @@ public:
     /// Runs on_stop, and keeps its state as bytes until somebody calls it again.
     task<void> rest();
 
+    // For each item of a stream, in this order. They throw errc::actor_lost.
+
+    /// Waits while the actor is paused, and returns its generation.
+    task<std::uint64_t> wait_until_runnable();
+    /// In a turn.
+    void begin_item(bool changes_state);
+    /// In the same turn, if the method throws: applies `fails_on_exception`.
+    task<void> fail_item(std::string why);
+    /// Otherwise, after the turn: waits until the state that produced the item is replicated.
+    task<void> commit_item(std::uint64_t generation);
+    std::shared_ptr<actor_state> instance() const;
+
     // What the names of this peer tell it.
 
     std::shared_ptr<const name_record> record() const;

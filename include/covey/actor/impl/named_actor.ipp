@@ -420,4 +420,51 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     co_return how;
 }
 
+// ---- streams
+
+COVEY_INLINE std::shared_ptr<actor_state> named_actor::instance() const {
+    const std::lock_guard lock(m_mutex);
+    return m_instance;
+}
+
+COVEY_INLINE task<std::uint64_t> named_actor::wait_until_runnable() {
+    const task_context& around = co_await get_context();
+    for (;;) {
+        std::shared_ptr<event> change;
+        {
+            const std::lock_guard lock(m_mutex);
+            check_held();
+            m_used = around.scheduler->now();
+            if (m_may_run) co_return m_generation;
+            change = next_change();
+        }
+        co_await change->wait();
+    }
+}
+
+COVEY_INLINE void named_actor::begin_item(bool changes_state) {
+    const std::lock_guard lock(m_mutex);
+    check_held();
+    check_lease();
+    if (changes_state) ++m_changes;
+}
+
+COVEY_INLINE task<void> named_actor::fail_item(std::string why) {
+    if (record()->plan.fails_on_exception) co_await begin_anew(std::move(why));
+}
+
+COVEY_INLINE task<void> named_actor::commit_item(std::uint64_t generation) {
+    std::uint64_t changes = 0;
+    {
+        const std::lock_guard lock(m_mutex);
+        check_lease();
+        if (m_record->plan.replicas == 0) co_return;
+        changes = m_changes;
+    }
+    co_await keep(changes);
+    const std::lock_guard lock(m_mutex);
+    check_generation(generation);
+    check_lease();
+}
+
 }  // namespace covey::detail

@@ -222,7 +222,7 @@ COVEY_INLINE task<void> named_actor::rest() {
     if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));
     const held_turn turn(*m_instance);
     const task_context& context = co_await get_context();
-    if (m_rests || m_instance->has_ended() || !may_rest(context.scheduler->now())) co_return;
+    if (m_rests || m_instance->has_ended() || m_instance->has_streams() || !may_rest(context.scheduler->now())) co_return;
     co_await m_instance->wait_for_company();
     encoded_value saved;
     m_maker.save(m_instance->instance(), saved);
