@@ -27,6 +27,8 @@
 #include <covey/actor/impl/names.ipp>
 #include <covey/actor/impl/names_held.ipp>
 #include <covey/actor/impl/names_watch.ipp>
+#include <covey/actor/impl/pool_driver.ipp>
+#include <covey/actor/impl/pool_policy.ipp>
 #include <covey/actor/impl/saved_objects.ipp>
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>

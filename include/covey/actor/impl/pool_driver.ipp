@@ -1,0 +1,232 @@
+#pragma once
+
+#include <covey/actor/detail/pool_driver.hpp>
+#include <covey/actor/spawn_actor.hpp>
+#include <covey/core/detail/concat.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/when_any.hpp>
+
+#include <algorithm>
+#include <utility>
+
+namespace covey::detail {
+
+COVEY_INLINE pool_driver::ticket::ticket(std::shared_ptr<pool_driver> pool) : m_pool(std::move(pool)) {
+    const std::lock_guard lock(m_pool->m_mutex);
+    m_ids.request = m_pool->m_policy.enqueue();
+    m_pool->m_waiting.emplace(m_ids.request, this);
+    m_pool->dispatch();
+}
+
+COVEY_INLINE pool_driver::ticket::~ticket() {
+    const std::lock_guard lock(m_pool->m_mutex);
+    m_pool->m_waiting.erase(m_ids.request);
+    m_pool->m_policy.cancel(m_ids.request);
+    m_pool->m_policy.release(m_ids.instance);
+    m_pool->dispatch();
+}
+
+COVEY_INLINE task<void> pool_driver::ticket::wait() {
+    co_await m_decided.wait();
+    if (m_actor != nullptr) co_return;
+    const std::lock_guard lock(m_pool->m_mutex);
+    m_pool->throw_unavailable();
+}
+
+COVEY_INLINE bool pool_driver::ticket::on_error(const error& failure, const call_options& options, int attempt) {
+    constexpr int max_attempts_without_running = 16;
+    const bool was_absent = error_set(errc::actor_lost, errc::unreachable, errc::unknown_peer).contains(failure.code());
+    const bool was_lost = error_set(errc::link_lost, errc::peer_lost).contains(failure.code());
+    if (was_absent || was_lost) {
+        const std::lock_guard lock(m_pool->m_mutex);
+        const auto failed = m_pool->m_instances.find(m_ids.instance);
+        if (failed != m_pool->m_instances.end()) {
+            m_pool->m_last_failed = failed->second.target;
+            m_pool->m_policy.on_lost(m_ids.instance);
+            failed->second.retired.set();
+        }
+    }
+    if (was_absent) return attempt < max_attempts_without_running;
+    const int retries = options.retries >= 0 ? options.retries : options.idempotent ? 3 : 0;
+    return was_lost && !options.at_most_once && options.retry_on.contains(failure.code()) && attempt <= retries;
+}
+
+COVEY_INLINE pool_driver::pool_driver(const actor_pool_options& options, factory make)
+    : m_resources(options.resources), m_where(options.where), m_make(std::move(make)), m_policy(options) {
+    copy_needs(options, m_options);
+    m_options.resources = m_resources;
+    m_options.where = m_where;
+    static_cast<void>(request_of(place_of(m_options)));  // validates them
+}
+
+COVEY_INLINE void pool_driver::dispatch() noexcept {
+    while (const std::optional<pool_policy::assignment> next = m_policy.assign()) {
+        ticket& request = *m_waiting.extract(next->request).mapped();
+        request.m_ids = *next;
+        if (next->instance != 0) request.m_actor = m_instances.at(next->instance).actor;
+        request.m_decided.set();
+    }
+    if (m_policy.should_scale()) m_changed.set();
+}
+
+COVEY_INLINE void pool_driver::throw_unavailable() const {
+    if (!m_policy.is_closed() && m_exception) throw remote_error(*m_exception);
+    if (!m_policy.is_closed() && m_error) throw error(*m_error);
+    throw error(errc::shut_down, "the actor pool has been stopped");
+}
+
+COVEY_INLINE void pool_driver::close() noexcept {
+    const std::lock_guard lock(m_mutex);
+    m_policy.close();
+    dispatch();
+    m_started.set();
+    m_changed.set();
+}
+
+COVEY_INLINE void pool_driver::resize(std::uint32_t min_instances, std::uint32_t max_instances) {
+    const std::lock_guard lock(m_mutex);
+    m_policy.resize(min_instances, max_instances);
+    m_changed.set();
+}
+
+COVEY_INLINE actor_pool_statistics pool_driver::statistics() const {
+    const std::lock_guard lock(m_mutex);
+    return m_policy.statistics();
+}
+
+COVEY_INLINE std::vector<std::shared_ptr<const pooled_actor>> pool_driver::ready_instances() const {
+    std::vector<std::shared_ptr<const pooled_actor>> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [number, each] : m_instances) {
+        if (m_policy.is_ready(number)) all.push_back(each.actor);
+    }
+    return all;
+}
+
+COVEY_INLINE task<std::shared_ptr<pool_driver>> pool_driver::start(std::shared_ptr<pool_driver> self) {
+    const task_context& caller = co_await get_context();
+    call_service& calls = calls_of(caller);
+    const std::shared_ptr<pool_driver> handle(self.get(), [self](pool_driver*) { self->close(); });
+    task_context background = calls.services().control_context();
+    background.job = caller.job;
+    calls.run_detached(run(self), background);
+    co_await self->m_started.wait();
+    {
+        const std::lock_guard lock(self->m_mutex);
+        if (self->m_policy.is_closed() || self->m_has_failed_to_start) self->throw_unavailable();
+    }
+    co_return handle;
+}
+
+COVEY_INLINE task<void> pool_driver::stop(std::shared_ptr<pool_driver> self) {
+    self->close();
+    co_await self->m_ended.wait();
+}
+
+inline task<void> wait_until_set(event* flag) { co_await flag->wait(); }
+inline task<void> wait_until_time(time_point when) { co_await schedule_at(when); }
+
+COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
+    const task_context& here = co_await get_context();
+    call_service& calls = calls_of(here);
+    task_context workers = calls.root_context();
+    workers.job = here.job;
+    try {
+        for (;;) {
+            pool_policy::decisions decided;
+            {
+                const std::lock_guard lock(self->m_mutex);
+                pool_policy& policy = self->m_policy;
+                if (policy.is_closed() && self->m_instances.empty()) break;
+                if (!self->m_started.is_set() && (policy.has_min_instances() || policy.is_failing())) {
+                    self->m_has_failed_to_start = !policy.has_min_instances();
+                    self->m_started.set();
+                }
+                decided = policy.scale(calls.env().now());
+                for (const pool_policy::id each : decided.start)
+                    calls.run_detached(run_instance(self, each, &self->m_instances[each]), workers);
+                for (const pool_policy::id each : decided.stop) self->m_instances.at(each).retired.set();
+                self->dispatch();
+                self->m_changed.reset();
+            }
+            if (decided.next == never) {
+                co_await self->m_changed.wait();
+            } else {
+                co_await when_any(wait_until_set(&self->m_changed), wait_until_time(decided.next));
+            }
+        }
+    } catch (...) {
+        self->close();  // the peer is closing, or out of memory
+    }
+    self->m_ended.set();
+}
+
+/// Prefers the healthy peer with the fewest of this pool's instances per thread.
+COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, instance_state& state) {
+    const std::shared_ptr<const mesh::view> view = calls.members();
+    const std::lock_guard lock(m_mutex);
+    std::map<peer_id, double> hosted;
+    for (const auto& [number, each] : m_instances) ++hosted[each.target];
+    std::tuple<bool, double, std::uint64_t> best;
+    for (const member& m : view->members) {
+        if (!call_service::is_in_reach(m, {}) || m.threads() == 0) continue;
+        const bool is_doubtful = m.state() != member_state::alive || m.id() == m_last_failed;
+        const std::tuple rank(is_doubtful, (hosted[m.id()] + 1) / m.threads(), calls.env().random());
+        if (state.target && best <= rank) continue;
+        best = rank;
+        state.target = m.id();
+    }
+    return state.target;
+}
+
+COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, instance_state* state) {
+    call_service& calls = calls_of(co_await get_context());
+    actor_options options = m_options;
+    if (!asks_for_something(place_of(options))) options.target = choose_peer(calls, *state);
+    const std::shared_ptr<const pooled_actor> started = co_await m_make(options);
+    {
+        const std::lock_guard lock(m_mutex);
+        state->actor = started;
+        m_last_failed = {};
+        m_policy.on_started(number);
+        dispatch();
+        m_changed.set();
+    }
+    static_cast<void>(co_await started->terminated());
+}
+
+COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state) {
+    call_service& calls = calls_of(co_await get_context());
+    std::optional<error> failure;
+    std::optional<remote_error> exception;
+    try {
+        const auto first = co_await when_any(self->start_and_watch(number, state), wait_until_set(&state->retired));
+        if (first.index() == 1 && state->actor != nullptr) co_await state->actor->stop();
+    } catch (const remote_error& e) {
+        exception = e;
+    } catch (const error& e) {
+        failure = e;
+    } catch (const stopped&) {
+        // The peer is closing.
+    } catch (...) {
+        exception.emplace(current_exception_type(), current_exception_text(), calls.self());
+    }
+    const std::shared_ptr<const pooled_actor> ended = state->actor;  // destroyed without the mutex
+    const bool has_failed = ended == nullptr && (failure || exception);
+    if (has_failed)
+        calls.env().log(log_level::warning,
+                        concat({"an actor pool could not start an instance: ", failure ? failure->what() : exception->what()}));
+    const std::lock_guard lock(self->m_mutex);
+    if (has_failed) {
+        self->m_error = failure;
+        self->m_exception = exception;
+        self->m_last_failed = state->target;
+    }
+    self->m_instances.erase(number);
+    self->m_policy.on_ended(number, calls.env().now());
+    self->dispatch();
+    self->m_changed.set();
+}
+
+}  // namespace covey::detail

@@ -1,0 +1,196 @@
+// actor_pool<T>: interchangeable actors whose number follows the load.
+#pragma once
+
+#include <covey/actor/actor.hpp>
+#include <covey/actor/detail/pool_driver.hpp>
+#include <covey/actor/pool_options.hpp>
+#include <covey/actor/spawn_actor.hpp>
+
+#include <concepts>
+#include <memory>
+#include <optional>
+#include <tuple>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+namespace covey {
+
+namespace detail {
+
+/// std::move for the argument of a call; see covey::moved.
+template <class V>
+decltype(auto) as_argument(V& value) noexcept {
+    if constexpr (value_survives<V>) {
+        return std::move(value);
+    } else {
+        return covey::moved(value);
+    }
+}
+
+template <class T>
+struct pooled final : pooled_actor {
+    task<actor_end> terminated() const override { return handle.terminated(); }
+    task<void> stop() const override { return handle.stop(); }
+
+    static task<std::shared_ptr<const pooled_actor>> from(task<actor<T>> spawning) {
+        const auto made = std::make_shared<pooled>();
+        made->handle = co_await std::move(spawning);
+        co_return made;
+    }
+    static const actor<T>& of(const pooled_actor& any) noexcept { return static_cast<const pooled&>(any).handle; }
+
+    actor<T> handle;
+};
+
+}  // namespace detail
+
+/// Assigns each request to a free instance of T. Copies share one pool, which belongs to the peer that spawned it and stops after the last
+/// copy and request are gone. Thread-safe; not serializable.
+template <class T>
+    requires std::is_class_v<T>
+class actor_pool {
+    using driver = std::shared_ptr<detail::pool_driver>;
+    template <auto M>
+    using method = detail::method_of<decltype(M)>;
+
+public:
+    /// Counts as one request on an instance until it is destroyed. Movable.
+    class reservation {
+    public:
+        /// Returns the instance.
+        const actor<T>& instance() const noexcept { return detail::pooled<T>::of(m_ticket->instance()); }
+
+    private:
+        friend class actor_pool;
+        explicit reservation(driver pool) : m_ticket(std::make_unique<detail::pool_driver::ticket>(std::move(pool))) {}
+        std::unique_ptr<detail::pool_driver::ticket> m_ticket;
+    };
+
+    /// Creates an empty handle, whose operations throw errc::bad_argument.
+    actor_pool() noexcept = default;
+    /// For `spawn_pool`.
+    explicit actor_pool(driver pool) noexcept : m_driver(std::move(pool)) {}
+
+    /// Waits for a free instance and calls the method there. A stream occupies its instance until it ends or is destroyed. Throws as
+    /// `acquire` and `actor::call`.
+    template <auto M, class... Args>
+    auto call(Args&&... args) const {
+        return call_with<M>({}, std::forward<Args>(args)...);
+    }
+    /// The same with options. The deadline includes the time in the queue. A call that was lost with its instance runs again only with
+    /// `idempotent` or `retries`, and a stream only before its first item.
+    template <auto M, class... Args>
+        requires(method<M>::signature::template accepts<Args && ...>)
+    auto call_with(call_options options, Args&&... args) const {
+        static_assert(detail::are_not_braced<Args...>());
+        auto values = detail::with_own_elements(typename method<M>::values(std::forward<Args>(args)...));
+        const bool has_limit = options.deadline > duration::zero();
+        if constexpr (method<M>::signature::gives_stream) {
+            auto items = run_stream<M>(checked(), options, std::move(values));
+            return has_limit ? detail::with_time_limit(std::move(items), options.deadline) : std::move(items);
+        } else {
+            auto running = run<M>(checked(), options, std::move(values));
+            return has_limit ? timeout(std::move(running), options.deadline) : std::move(running);
+        }
+    }
+
+    /// Waits for a free instance, for example to form a batch only then. Throws errc::overloaded if the queue is full, errc::shut_down after
+    /// `stop`, and as `spawn_actor` if there is no instance and none can start.
+    task<reservation> acquire() const { return reserve(checked()); }
+
+    /// Returns the instances that accept requests now. The pool does not count calls made through these handles.
+    std::vector<actor<T>> instances() const {
+        const auto ready = checked()->ready_instances();
+        std::vector<actor<T>> all;
+        all.reserve(ready.size());
+        for (const auto& each : ready) all.push_back(detail::pooled<T>::of(*each));
+        return all;
+    }
+    /// Changes the limits. Instances above the new maximum finish their requests first. Throws errc::bad_argument.
+    void resize(std::uint32_t min_instances, std::uint32_t max_instances) const { checked()->resize(min_instances, max_instances); }
+    /// Returns the current numbers of instances and requests.
+    actor_pool_statistics statistics() const { return checked()->statistics(); }
+    /// Rejects queued and later requests, waits for those in flight, and stops every instance.
+    task<void> stop() const { return detail::pool_driver::stop(checked()); }
+
+private:
+    const driver& checked() const {
+        if (m_driver == nullptr) throw error(errc::bad_argument, "empty actor pool handle: create one with spawn_pool()");
+        return m_driver;
+    }
+
+    static task<reservation> reserve(driver pool) {
+        reservation held(std::move(pool));
+        co_await held.m_ticket->wait();
+        // A local method occupies this thread, so other requests get to their instances first.
+        const peer_id here = detail::calls_of(co_await get_context()).self();
+        if (held.instance().where() == here) co_await schedule();
+        co_return held;
+    }
+
+    template <auto M>
+    static auto attempt(const reservation& held, const call_options& options, const typename method<M>::values& values) {
+        auto copy = detail::copied_or_moved(values, true);
+        const auto send = [&](auto&... each) {
+            return held.instance().template call_with<M>({.priority = options.priority}, detail::as_argument(each)...);
+        };
+        return std::apply(send, copy);
+    }
+
+    template <auto M>
+    static task<typename method<M>::result> run(driver pool, call_options options, typename method<M>::values values) {
+        for (int number = 1;; ++number) {
+            const reservation held = co_await reserve(pool);
+            try {
+                co_return co_await attempt<M>(held, options, values);
+            } catch (const error& e) {
+                if (!held.m_ticket->on_error(e, options, number) || !wire::copyable<decltype(values)>) throw;
+            }
+        }
+    }
+
+    template <auto M>
+    static typename method<M>::result run_stream(driver pool, call_options options, typename method<M>::values values) {
+        bool can_retry = wire::copyable<decltype(values)>;
+        for (int number = 1;; ++number) {
+            const reservation held = co_await reserve(pool);
+            try {
+                auto items = attempt<M>(held, options, values);
+                while (auto each = co_await items.next()) {
+                    can_retry = false;
+                    co_yield covey::moved(*each);
+                }
+                co_return;
+            } catch (const error& e) {
+                if (!held.m_ticket->on_error(e, options, number) || !can_retry) throw;
+            }
+        }
+    }
+
+    driver m_driver;
+};
+
+namespace detail {
+
+template <class T>
+task<actor_pool<T>> start_pool(std::shared_ptr<pool_driver> driver) {
+    std::shared_ptr<pool_driver> started = co_await pool_driver::start(std::move(driver));
+    co_return actor_pool<T>(std::move(started));
+}
+
+}  // namespace detail
+
+/// Creates a pool whose instances are constructed from copies of `args`, and waits until `min_instances` are ready. Throws
+/// errc::bad_argument, and as `spawn_actor` after three failed attempts to start an instance.
+template <class T, class... Args>
+    requires std::constructible_from<T, detail::constructor_argument<Args>...> &&
+             (std::copy_constructible<detail::constructor_argument<Args>> && ...)
+task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
+    static_assert(detail::are_not_braced<Args...>());
+    auto arguments = std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...);
+    auto make = [values = std::move(arguments)](actor_options each) { return detail::pooled<T>::from(detail::spawn_any<T>(each, values)); };
+    return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));
+}
+
+}  // namespace covey
