@@ -36,6 +36,7 @@ SHORT_ARGUMENTS = {
         "--run map --shapes 16x1,2x8 --links memory --ms 1,10,100,1000",
     ],
     "fabric": ["--mib 64 --repeat 5"],
+    "flow": ["--runs 50 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
     "mesh_sim": ["--peers 100,1000 --seeds 1"],

@@ -1,0 +1,165 @@
+// The relay actors of a connected graph.
+#pragma once
+
+#include <covey/actor/actor.hpp>
+#include <covey/core/function.hpp>
+#include <covey/flow/detail/rendezvous.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <type_traits>
+#include <utility>
+#include <variant>
+#include <vector>
+
+namespace covey::flow::detail {
+
+/// An error as a value, so that it crosses any number of edges without being wrapped.
+struct failure {
+    std::uint16_t code = 0;  ///< an errc; 0: a method's exception
+    std::string type;
+    std::string message;
+    peer_id where;
+};
+using outcome = std::optional<failure>;
+
+inline task<outcome> capture(task<void> work) {
+    outcome result;
+    try {
+        co_await std::move(work);
+    } catch (const remote_error& e) {
+        result = failure{0, e.type_name(), e.message(), e.peer()};
+    } catch (const error& e) {
+        std::string message = e.what();
+        if (const std::string prefix = e.code().message() + ": "; message.starts_with(prefix)) message.erase(0, prefix.size());
+        result = failure{static_cast<std::uint16_t>(e.code().value()), {}, std::move(message), e.peer()};
+    }
+    co_return result;
+}
+
+inline task<void> rethrow(task<outcome> edge) {
+    const outcome result = co_await std::move(edge);
+    if (!result) co_return;
+    if (result->code == 0) throw remote_error(result->type, result->message, result->where);
+    throw error(errc_from(result->code, errc::bad_message), result->message, result->where);
+}
+
+/// std::move for the argument of a call; see covey::moved.
+template <class V>
+decltype(auto) pass(V& value) noexcept {
+    if constexpr (std::is_aggregate_v<V> && !std::is_trivially_destructible_v<V>) {
+        return moved(value);
+    } else {
+        return std::move(value);
+    }
+}
+
+/// The receiving end of an edge. It hides the type of its stage from the sender.
+template <class V>
+class port {
+public:
+    template <class Stage, std::size_t Input>
+    void bind(actor<Stage> to) {
+        m_receive = [to = std::move(to)](std::uint64_t run, V& value) {
+            return to.template call<&Stage::template receive<Input>>(run, pass(value));
+        };
+    }
+    task<outcome> send(std::uint64_t run, V value) { return m_receive(run, value); }
+    using runs_beside = methods<&port::send>;
+
+private:
+    unique_function<task<outcome>(std::uint64_t, V&)> m_receive;
+};
+
+template <class V>
+using edges = std::vector<actor<port<V>>>;
+
+inline task<void> finish_all(std::vector<task<void>> all) { co_await when_all(std::move(all)); }
+
+/// Moves from `value`. The task ends when all later stages have finished the run.
+template <class V>
+task<void> send_all(const edges<V>& to, std::uint64_t run, V& value) {
+    std::vector<task<void>> all;
+    for (std::size_t i = 1; i < to.size(); ++i) all.push_back(rethrow(to[i].template call<&port<V>::send>(run, std::as_const(value))));
+    task<void> last = rethrow(to.front().template call<&port<V>::send>(run, pass(value)));
+    if (all.empty()) return last;
+    all.push_back(std::move(last));
+    return finish_all(std::move(all));
+}
+
+template <class Call>
+struct result_of;
+template <class R>
+struct result_of<task<R>> : std::conditional<std::is_void_v<R>, std::monostate, R> {};
+
+template <class Actor, auto M, class... Values>
+using call_type = decltype(std::declval<const actor<Actor>&>().template call<M>(std::declval<Values&>()...));
+template <class Actor, auto M, class... Values>
+using output_of = typename result_of<call_type<Actor, M, Values...>>::type;
+
+/// Calls one method when the inputs of a run are complete, and sends the result on.
+template <class Actor, auto M, class Inputs, class... Values>
+class stage;
+
+template <class Actor, auto M, std::size_t... Inputs, class... Values>
+class stage<Actor, M, std::index_sequence<Inputs...>, Values...> {
+public:
+    using output = output_of<Actor, M, Values...>;
+    template <std::size_t Input>
+    using input = std::tuple_element_t<Input, std::tuple<Values...>>;
+
+    stage(actor<Actor> target, edges<output> successors) : m_target(std::move(target)), m_successors(std::move(successors)) {}
+
+    template <std::size_t Input>
+    task<outcome> receive(std::uint64_t run, input<Input> value) {
+        auto inputs = co_await m_inputs.template arrive<Input>(run, &value);
+        if (!inputs) co_return std::nullopt;
+        co_return co_await capture(compute(run, &inputs));
+    }
+    using runs_beside = methods<&stage::template receive<Inputs>...>;
+
+private:
+    task<void> compute(std::uint64_t run, std::optional<std::tuple<Values...>>* inputs) {
+        auto call = m_target.template call<M>(pass(std::get<Inputs>(**inputs))...);
+        std::optional<output> result;
+        if constexpr (std::is_same_v<decltype(call), task<void>>) {
+            co_await std::move(call);
+            result.emplace();
+        } else {
+            result.emplace(co_await std::move(call));
+        }
+        inputs->reset();
+        co_await send_all(m_successors, run, *result);
+    }
+
+    const actor<Actor> m_target;
+    const edges<output> m_successors;
+    rendezvous<Values...> m_inputs;
+};
+
+/// The last stage, on the caller's peer.
+template <class Inputs, class... Values>
+class collector;
+
+template <std::size_t... Inputs, class... Values>
+class collector<std::index_sequence<Inputs...>, Values...> {
+public:
+    template <std::size_t Input>
+    task<outcome> receive(std::uint64_t run, std::tuple_element_t<Input, std::tuple<Values...>> value) {
+        static_cast<void>(co_await m_inputs.template arrive<Input + 1>(run, &value));
+        co_return std::nullopt;
+    }
+    task<std::tuple<Values...>> take(std::uint64_t run) {
+        std::monostate caller;
+        auto all = co_await m_inputs.template arrive<0>(run, &caller);
+        co_return std::tuple<Values...>(std::move(std::get<Inputs + 1>(*all))...);
+    }
+    using runs_beside = methods<&collector::take, &collector::template receive<Inputs>...>;
+
+private:
+    rendezvous<std::monostate, Values...> m_inputs;
+};
+
+}  // namespace covey::flow::detail
