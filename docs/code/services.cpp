@@ -1,4 +1,4 @@
-// The code of docs/extending.md.
+// The code of docs/extending.md, and the metrics of docs/observability.md.
 #include <covey/covey.hpp>
 
 #include <atomic>
@@ -29,6 +29,17 @@ covey::task<int> wait_for_tick(covey::peer_id id) {
     }
 }
 
+// [metrics]
+const covey::metrics::histogram row_bytes("app_row_bytes", "Row sizes.", {}, {100, 1e4, 1e6});
+
+void count_row(const std::string& table, const std::string& row) {
+    covey::metrics::counter("app_rows_total", "Rows read.", {{"table", table}}).add();
+    row_bytes.observe(static_cast<double>(row.size()));
+}
+// [/metrics]
+
 int main(int argc, char** argv) {
+    count_row("orders", "1,2,3");
+    if (covey::metrics::counter("app_rows_total", "", {{"table", "orders"}}).value() != 1) return 1;
     return covey::run(argc, argv, [](covey::peer& self) { return covey::timeout(wait_for_tick(self.members().back().id()), 60s); });
 }

@@ -4,6 +4,7 @@
 
 #include <covey/core/error.hpp>
 #include <covey/core/id.hpp>
+#include <covey/core/metrics.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/core/time.hpp>
 

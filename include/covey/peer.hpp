@@ -9,6 +9,7 @@
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
 #include <covey/core/environment.hpp>
+#include <covey/core/metrics_snapshot.hpp>
 #include <covey/mesh/changes.hpp>
 #include <covey/mesh/key_change.hpp>
 #include <covey/mesh/member.hpp>
@@ -124,6 +125,8 @@ public:
     covey::rdma_statistics rdma_statistics() const;
     /// The same for another peer of the mesh. Throws as `remote` does.
     task<covey::rdma_statistics> rdma_statistics_of(peer_id id);
+    /// Returns the metrics of a peer's process; see core/metrics.hpp. Throws as `remote` does.
+    task<metrics::snapshot> metrics_of(peer_id id);
     /// The spans kept here (see peer_config::spans_max), of calls that have ended. For chrome_trace.hpp.
     span_list spans() const;
     /// The same of another peer of the mesh. Throws as `remote` does.

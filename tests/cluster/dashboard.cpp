@@ -2,6 +2,9 @@
 #include <cluster/agent.hpp>
 #include <support/skip.hpp>
 
+#include <covey/core/metrics.hpp>
+#include <covey/peer.hpp>
+
 #include <catch2/catch.hpp>
 
 #include <algorithm>
@@ -165,6 +168,31 @@ TEST_CASE("peerd dashboard: RDMA fallbacks are counted by reason") {
     const dashboard d(linked.expect("ready ", 30s));
     CHECK(until(20s, [&] { return has(d.get("/metrics"), ",reason=\"open_failed\"} 2\n"); }));
     CHECK(metrics(d.get("/metrics")).types.at("covey_rdma_fallbacks_total") == "counter");
+}
+
+TEST_CASE("peerd dashboard: a program's metrics appear once for each process") {
+    covey::metrics::counter("app_rows_total", "Two\nlines.", {{"file", "a\"b"}}).add(12'345'678'901);
+    covey::metrics::gauge("app_depth", "").set(-2.5);
+    covey::metrics::gauge("covey_members", "Taken.").set(9);
+    const covey::metrics::histogram times("app_seconds", "Times.", {}, {0.1, 1});
+    for (const double each : {0.0625, 0.5, 4.0}) times.observe(each);
+    covey::peer a({.threads = 1}), b({.join = {to_string(a.address())}, .threads = 1});
+    const dashboard d(to_string(a.address()));
+    const std::string peer = "{peer=\"" + to_string(std::min(a.id(), b.id())) + "\"";
+    REQUIRE(until(20s, [&] { return has(d.get("/metrics"), "app_depth" + peer); }));
+    const std::string text = d.get("/metrics");
+    const metrics all(text);
+    CHECK(text.find("app_depth{") == text.rfind("app_depth{"));
+    CHECK(all["app_rows_total" + peer + R"(,file="a\"b"})"] == 12'345'678'901);
+    CHECK(all["app_depth" + peer + "}"] == -2.5);
+    CHECK(all["app_seconds_bucket" + peer + ",le=\"1\"}"] == 2);
+    CHECK(all["app_seconds_bucket" + peer + ",le=\"+Inf\"}"] == 3);
+    CHECK(all["app_seconds_sum" + peer + "}"] == 4.5625);
+    CHECK(all["covey_metrics_dropped{}"] == 1);
+    a.close();
+    b.close();
+    CHECK(until(20s, [&] { return !has(d.get("/metrics"), "app_depth"); }));
+    CHECK(has(d.get("/metrics"), "app_rows_total" + peer));
 }
 
 #ifdef COVEY_TEST_JSON

@@ -2,16 +2,21 @@
 #include <peerd/calls.hpp>
 #include <peerd/picture.hpp>
 
+#include <covey/core/detail/metric_rules.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <charconv>
+#include <cmath>
 #include <cstdio>
-#include <initializer_list>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <tuple>
 #include <utility>
+#include <vector>
 
 namespace peerd {
 
@@ -20,11 +25,13 @@ namespace {
 /// The text as it grows; see https://prometheus.io/docs/instrumenting/exposition_formats/
 class exposition {
 public:
-    using labels = std::initializer_list<std::pair<std::string_view, std::string_view>>;
+    using labels = std::vector<std::pair<std::string_view, std::string_view>>;
 
     /// The values that follow are of this one.
     void begin(std::string_view name, const char* type, std::string_view help) {
         m_name = name;
+        for (std::string& each : covey::detail::exported_names(m_name, std::string_view(type) == "histogram"))
+            names.insert(std::move(each));
         for (const std::string_view part : {std::string_view("# HELP "), name, std::string_view(" "), help, std::string_view("\n# TYPE "),
                                             name, std::string_view(" "), std::string_view(type), std::string_view("\n")})
             text += part;
@@ -36,9 +43,6 @@ public:
         add(with, std::string(number), suffix);
     }
 
-    std::string text;
-
-private:
     void add(const labels& with, const std::string& number, std::string_view suffix) {
         text += m_name;
         text += suffix;
@@ -56,6 +60,11 @@ private:
         text += number;
         text += '\n';
     }
+
+    std::string text;
+    std::set<std::string> names;  ///< in use
+
+private:
     void add_value(std::string_view value) {
         for (const char c : value) {
             if (c == '\n') {
@@ -98,6 +107,80 @@ void add_latency(exposition& out, const std::string& function, const covey::late
     }
     out.add({{"function", function}}, sum, "_sum");
     out.add({{"function", function}}, so_far, "_count");
+}
+
+/// The shortest text that reads back as the same number.
+std::string exact_number(double x) {
+    if (std::isnan(x)) return "NaN";
+    if (std::isinf(x)) return x > 0 ? "+Inf" : "-Inf";
+    char text[32];
+    return {text, std::to_chars(text, text + sizeof text, x, std::chars_format::general).ptr};
+}
+
+/// Returns false if the family is invalid or its name is taken.
+bool begin_family(exposition& out, const covey::metrics::family& f) {
+    if (covey::detail::metric_fault(f) != nullptr) return false;
+    for (const std::string& name : covey::detail::exported_names(f.name, f.type == covey::metrics::kind::histogram)) {
+        if (out.names.contains(name)) return false;
+    }
+    std::string help;
+    for (const char c : clean(f.help.empty() ? f.name : f.help)) help += c == '\n' ? "\\n" : c == '\\' ? "\\\\" : std::string(1, c);
+    constexpr const char* types[] = {"counter", "gauge", "histogram"};
+    out.begin(f.name, types[static_cast<std::size_t>(f.type)], help);
+    return true;
+}
+
+/// Returns false if the sample is invalid.
+bool add_sample(exposition& out, const std::string& peer, const covey::metrics::family& f, covey::metrics::sample s) {
+    const bool is_histogram = f.type == covey::metrics::kind::histogram;
+    if (covey::detail::metric_fault(s.labels) != nullptr || (is_histogram && s.buckets.size() != f.bounds.size() + 1)) return false;
+    exposition::labels with{{"peer", peer}};
+    for (auto& [name, value] : s.labels) with.emplace_back(name, value = clean(value));
+    if (is_histogram) {
+        std::uint64_t count = 0;
+        for (std::size_t i = 0; i < s.buckets.size(); ++i) {
+            const std::string bound = i < f.bounds.size() ? exact_number(f.bounds[i]) : "+Inf";
+            with.emplace_back("le", bound);
+            out.add(with, count += s.buckets[i], "_bucket");
+            with.pop_back();
+        }
+        out.add(with, count, "_count");
+    }
+    out.add(with, exact_number(s.value), is_histogram ? "_sum" : "");
+    return true;
+}
+
+/// What one process has registered.
+struct metric_source {
+    std::string peer;
+    const covey::metrics::snapshot* values = nullptr;
+    bool is_live = false;
+};
+
+/// Members may run different programs, and one bad line would make Prometheus refuse the whole text. So conflicts are left out and counted.
+void add_registered(exposition& out, const std::map<std::uint64_t, metric_source>& sources) {
+    constexpr const char* dropped_name = "covey_metrics_dropped";
+    out.names.insert(dropped_name);
+    std::uint64_t dropped = 0;
+    std::map<std::string_view, std::vector<std::pair<const metric_source*, const covey::metrics::family*>>> by_name;
+    for (const auto& [process, source] : sources) {
+        dropped += source.values->dropped;
+        for (const covey::metrics::family& f : source.values->families) {
+            if (source.is_live || f.type != covey::metrics::kind::gauge) by_name[f.name].emplace_back(&source, &f);
+        }
+    }
+    for (const auto& [name, all] : by_name) {
+        const covey::metrics::family& first = *all.front().second;
+        const bool has_begun = begin_family(out, first);
+        for (const auto& [source, f] : all) {
+            const bool fits = has_begun && f->type == first.type && covey::detail::metric_fault(*f) == nullptr;
+            for (const covey::metrics::sample& s : f->samples) {
+                if (!fits || !add_sample(out, source->peer, *f, s)) ++dropped;
+            }
+        }
+    }
+    out.begin(dropped_name, "gauge", "Registrations beyond a process's limit, and series left out for a conflicting name or type.");
+    out.add({}, dropped);
 }
 
 }  // namespace
@@ -218,6 +301,13 @@ std::string picture::metrics() const {
     for (const auto& [name, f] : m_functions) {
         if (f.served.calls() != 0) add_latency(out, clean(name), f.served.latency);
     }
+    std::map<std::uint64_t, metric_source> sources;  // one peer for each process, a live one if possible
+    for (const auto& [id, m] : m_members) {
+        metric_source& source = sources[m.registered.process];
+        const bool is_live = m.is == fate::here && !m_why_nobody;
+        if (source.values == nullptr || (is_live && !source.is_live)) source = {to_string(id), &m.registered, is_live};
+    }
+    add_registered(out, sources);
     return std::move(out.text);
 }
 

@@ -194,6 +194,7 @@ void picture::hear(const member_news& news) {
     m.waiting = news.waiting;
     m.actors = news.actors;
     if (news.rdma) m.rdma = *news.rdma;
+    if (news.registered) m.registered = *news.registered;
     m.is_heard = true;
     m_has_news = true;
 }

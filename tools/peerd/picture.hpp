@@ -4,6 +4,7 @@
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
+#include <covey/core/metrics_snapshot.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/rdma_statistics.hpp>
 
@@ -33,8 +34,9 @@ struct member_news {
     covey::call_statistics calls;
     std::vector<covey::waiting_calls> waiting;
     std::vector<covey::name_info> actors;
-    bool has_actors = true;                        ///< its program may have some
-    std::optional<covey::rdma_statistics> rdma{};  ///< empty: its build has none
+    bool has_actors = true;                                ///< its program may have some
+    std::optional<covey::rdma_statistics> rdma{};          ///< empty: its build has none
+    std::optional<covey::metrics::snapshot> registered{};  ///< likewise
 };
 
 /// Counts of calls only grow: what a member has counted stays in the sums when it goes. Every list has a bound, and what is beyond is left out.
@@ -93,6 +95,7 @@ private:
         std::vector<covey::waiting_calls> waiting;
         std::vector<covey::name_info> actors;
         covey::rdma_statistics rdma;
+        covey::metrics::snapshot registered;
     };
     struct one_function {
         covey::call_counts made, served;

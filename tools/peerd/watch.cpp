@@ -29,13 +29,14 @@ constexpr std::size_t tries = 3;
 constexpr std::size_t addresses_max = 64;
 constexpr unsigned strangers_max = 10;
 
-covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool has_actors, bool has_rdma) {
+covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics) {
     member_news news;
     news.from = who;
     news.calls = co_await self.call_statistics_of(who);
     news.waiting = co_await self.why_at(who);
     try {
-        if (has_rdma) news.rdma = co_await self.rdma_statistics_of(who);
+        if (has_metrics) news.rdma = co_await self.rdma_statistics_of(who);
+        if (has_metrics) news.registered = co_await self.metrics_of(who);
     } catch (const covey::error& e) {
         if (e.code() != covey::errc::unknown_function) throw;
     }
@@ -51,10 +52,10 @@ covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool
 }
 
 /// Nothing: it did not answer.
-covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_rdma) {
+covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics) {
     std::optional<member_news> news;
     try {
-        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_rdma), news_limit);
+        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics), news_limit);
     } catch (const std::exception&) {
         // It goes, or is busy: then its last answer stands.
     }
@@ -63,9 +64,9 @@ covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id wh
 
 covey::task<std::vector<std::optional<member_news>>> ask_some(covey::peer& self, std::vector<covey::peer_id> whom,
                                                               const std::set<covey::peer_id>& without_actors,
-                                                              const std::set<covey::peer_id>& without_rdma) {
+                                                              const std::set<covey::peer_id>& without_metrics) {
     std::vector<covey::task<std::optional<member_news>>> all;
-    for (const covey::peer_id who : whom) all.push_back(ask(self, who, !without_actors.contains(who), !without_rdma.contains(who)));
+    for (const covey::peer_id who : whom) all.push_back(ask(self, who, !without_actors.contains(who), !without_metrics.contains(who)));
     co_return co_await covey::when_all(std::move(all));
 }
 
@@ -199,15 +200,15 @@ void watch::ask_all(const covey::mesh::view& seen) {
     }
     if (clock::now() < m_next_asking) return;
     m_next_asking = clock::now() + whom.size() * between_members;
-    for (auto* without : {&m_without_actors, &m_without_rdma})
+    for (auto* without : {&m_without_actors, &m_without_metrics})
         std::erase_if(*without, [&seen](covey::peer_id id) { return seen.find(id) == nullptr; });
     for (std::size_t i = 0; i < whom.size(); i += asked_at_once) {
         const std::size_t end = std::min(i + asked_at_once, whom.size());
         std::vector<covey::peer_id> some(whom.begin() + static_cast<std::ptrdiff_t>(i), whom.begin() + static_cast<std::ptrdiff_t>(end));
-        for (const std::optional<member_news>& news : self.run(ask_some(self, std::move(some), m_without_actors, m_without_rdma))) {
+        for (const std::optional<member_news>& news : self.run(ask_some(self, std::move(some), m_without_actors, m_without_metrics))) {
             if (!news) continue;
             if (!news->has_actors) m_without_actors.insert(news->from);
-            if (!news->rdma) m_without_rdma.insert(news->from);
+            if (!news->registered) m_without_metrics.insert(news->from);
             m_picture.hear(*news);
         }
     }

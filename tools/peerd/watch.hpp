@@ -42,10 +42,10 @@ private:
 
     const mesh_options m_options;
     picture m_picture;
-    std::vector<covey::endpoint> m_members;     // where they listen: who answered last first, and who did not at the end
-    std::set<covey::peer_id> m_without_actors;  // they are not asked for them again, for that counts there as a call that was refused
-    std::set<covey::peer_id> m_without_rdma;    // likewise
-    unsigned m_strangers = 0;                   // rounds in a row with a member that the observer has not heard of
+    std::vector<covey::endpoint> m_members;      // where they listen: who answered last first, and who did not at the end
+    std::set<covey::peer_id> m_without_actors;   // they are not asked for them again, for that counts there as a call that was refused
+    std::set<covey::peer_id> m_without_metrics;  // likewise
+    unsigned m_strangers = 0;                    // rounds in a row with a member that the observer has not heard of
     std::chrono::steady_clock::time_point m_next_asking{};
 
     mutable std::mutex m_mutex;  // guards what follows

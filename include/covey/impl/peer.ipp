@@ -5,6 +5,7 @@
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
+#include <covey/core/metrics.hpp>
 #include <covey/impl/peer_state.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -165,6 +166,14 @@ COVEY_INLINE rdma_statistics peer::rdma_statistics() const { return detail::rdma
 
 COVEY_INLINE task<rdma_statistics> peer::rdma_statistics_of(peer_id id) {
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_rdma_statistics>());
+}
+
+namespace detail {
+inline task<metrics::snapshot> tell_metrics() { co_return metrics::collect(); }
+}  // namespace detail
+
+COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) {
+    return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_metrics>());
 }
 
 COVEY_INLINE span_list peer::spans() const { return m_state->calls->spans(); }
