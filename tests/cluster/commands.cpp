@@ -155,7 +155,7 @@ TEST_CASE("peerd's exit codes are the same in all commands", "[waits]") {
     }
     SECTION("2: the command line cannot be meant") {
         for (words command : looking) {
-            command.insert(command.end(), {"--address", "nonsense"});
+            command.insert(command.end(), {"--address", "non/sense"});
             const ended p = run_peerd(command);
             INFO(command[0] << ": " << p.err);
             CHECK(p.code == 2);
@@ -164,7 +164,7 @@ TEST_CASE("peerd's exit codes are the same in all commands", "[waits]") {
         }
         for (const words& command : std::vector<words>{{"members", "--nonsense"},
                                                        {"up", "--bind", "7400"},
-                                                       {"dashboard", "--listen", "here"},
+                                                       {"dashboard", "--listen", "here:there"},
                                                        {"keys", "use", "nonsense"},
                                                        {"keys", "dance"},
                                                        {"certs", "issue", "ca"},

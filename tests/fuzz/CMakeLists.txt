@@ -7,7 +7,7 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
 endif()
 set(COVEY_FUZZ_SECONDS 10 CACHE STRING "How long ctest runs each fuzz target")
 
-foreach(target packet compound decrypt exchange hello question machine handshake frame archive dispatch)
+foreach(target packet compound decrypt exchange hello question machine handshake frame archive dispatch settings)
   add_executable(fuzz_${target} libfuzzer/main.cpp)
   target_compile_definitions(fuzz_${target} PRIVATE
     COVEY_FUZZ_TARGET=${target} COVEY_FUZZ_HEADER=<fuzz/targets/${target}.hpp>)

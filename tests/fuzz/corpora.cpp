@@ -13,6 +13,7 @@
 #include <fuzz/targets/machine.hpp>
 #include <fuzz/targets/packet.hpp>
 #include <fuzz/targets/question.hpp>
+#include <fuzz/targets/settings.hpp>
 
 #include <catch2/catch.hpp>
 
@@ -75,4 +76,5 @@ TEST_CASE("streams of frames", "[fuzz]") { run("frame", frame, 100); }
 TEST_CASE("values", "[fuzz]") { run("archive", archive, 200); }
 TEST_CASE("calls of strangers", "[fuzz]") { run("dispatch", dispatch, 50); }
 TEST_CASE("questions", "[fuzz]") { run("question", question, 200); }
+TEST_CASE("settings", "[fuzz]") { run("settings", covey_fuzz::settings, 200); }
 TEST_CASE("the membership machine", "[fuzz]") { run("machine", machine, 20); }

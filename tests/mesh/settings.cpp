@@ -84,11 +84,11 @@ TEST_CASE("what cannot be meant is refused with the name, the value and what is 
     CHECK_THAT(refusal("probe_interval=0s"), Catch::Contains("probe_interval=0s") && Catch::Contains("1ms to 24h"));
     CHECK_THAT(refusal("probe_interval=25h"), Catch::Contains("probe_interval=25h") && Catch::Contains("1ms to 24h"));
     CHECK_THAT(refusal("probe_interval=200"), Catch::Contains("with a unit: h, min, s, ms, us, ns") && Catch::Contains("1ms to 24h"));
-    CHECK_THAT(refusal("probe_interval=0.2s"), Catch::Contains("whole number"));
-    CHECK_THAT(refusal("probe_interval=99999999999999999999s"), Catch::Contains("whole number"));
+    CHECK_THAT(refusal("probe_interval=0.2s"), Catch::Equals("taken"));
+    CHECK_THAT(refusal("probe_interval=99999999999999999999s"), Catch::Contains("1ms to 24h"));
     CHECK_THAT(refusal("probe_interval=18446744073709551615h"), Catch::Contains("1ms to 24h"));
-    for (const char* bad : {"-1s", "", " 1s", "1 s", "s", "1S", "1ss", "fast"})
-        CHECK_THAT(refusal(std::string("probe_interval=") + bad), Catch::Contains("whole number with a unit"));
+    for (const char* bad : {"-1s", "", "0,5s", "s", "1ss", "fast"})
+        CHECK_THAT(refusal(std::string("probe_interval=") + bad), Catch::Contains("number with a unit"));
     CHECK_THAT(refusal("gossip_fanout=65"), Catch::Contains("gossip_fanout=65") && Catch::Contains("1 to 64"));
     CHECK_THAT(refusal("gossip_fanout=3s"), Catch::Contains("whole number;"));
     CHECK_THAT(refusal("packet_bytes_max=1KiB"), Catch::Equals("taken"));
@@ -119,7 +119,7 @@ TEST_CASE("profiles are found by name") {
     CHECK(mesh::profile::named("local").probe_interval == mesh::profile::local().probe_interval);
     CHECK(mesh::profile::named("lan").probe_interval == mesh::profile::lan().probe_interval);
     CHECK(mesh::profile::named("wan").probe_interval == mesh::profile::wan().probe_interval);
-    CHECK_THROWS_WITH(mesh::profile::named("LAN"), Catch::Contains("\"LAN\"") && Catch::Contains("local, lan or wan"));
+    CHECK_THROWS_WITH(mesh::profile::named("moon"), Catch::Contains("\"moon\"") && Catch::Contains("local, lan or wan"));
 }
 
 }  // namespace covey_test_mesh_settings

@@ -83,6 +83,30 @@ TEST_CASE("a saved key is private, loads, and is never overwritten", "[net][key]
     CHECK_THROWS_WITH(key.save(here.directory + "/none/key"), Catch::Contains("cannot be created"));
 }
 
+TEST_CASE("a key file may have comments, a byte order mark, any line ends and mode 440", "[net][key]") {
+    const scratch here;
+    const cluster_key key = cluster_key::generate();
+    const std::string hex = key.to_text().substr(0, 64);
+    std::string little = "\xFF\xFE", big = "\xFE\xFF";
+    for (const char c : "# prod\r\n" + hex) {
+        little += {c, '\0'};
+        big += {'\0', c};
+    }
+    for (const std::string& text :
+         {"\xEF\xBB\xBF" + hex, "# prod\r" + hex + " # new\r", std::string(5000, '#') + "\n" + hex, little, big}) {
+        here.write(text);
+        CHECK(cluster_key::load(here.path) == key);
+    }
+    here.write("# prod\r\n\r\nkey=" + hex);
+    CHECK_THAT(failure(here.path), Catch::Contains("line 3") && !Catch::Contains(hex));
+    here.write(hex, 0440);
+    CHECK(cluster_key::load(here.path) == key);
+    for (const mode_t mode : {0444U, 0460U, 0644U}) {
+        ::chmod(here.path.c_str(), mode);
+        CHECK_THAT(failure(here.path), Catch::Contains("chmod 600"));
+    }
+}
+
 TEST_CASE("a key file that will not do says what to do", "[net][key]") {
     const scratch here;
     CHECK_THAT(failure(here.path), Catch::Contains("no such file") && Catch::Contains("peerd keygen"));

@@ -77,6 +77,8 @@ TEST_CASE("limits are set by name, and the message limit follows the memory shar
     CHECK(config.effective_links().message_limit() == std::uint64_t{9} << 30);
     config.set_limit("silence_max=2min");
     CHECK(config.links.silence_max == std::chrono::minutes(2));
+    config.set_limit(" Spill-Max = 1.5g");
+    CHECK(config.spill_max == std::uint64_t{1536} << 20);
     config.set_limit("links_max=7");
     CHECK(config.link_limits.links_max == 7);
     CHECK_THROWS_WITH(config.set_limit("depth=5"), Catch::Contains("is not a limit") && Catch::Contains("depth_max"));

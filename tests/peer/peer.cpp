@@ -242,7 +242,7 @@ TEST_CASE("configuration from the environment", "[peer]") {
     CHECK(with("COVEY_THREADS", "5").threads == 5);
     CHECK(with("COVEY_BUSY_POLL", "1").busy_poll);
     CHECK_FALSE(with("COVEY_BUSY_POLL", "0").busy_poll);
-    CHECK_THROWS_AS(with("COVEY_BUSY_POLL", "yes"), error);
+    CHECK_THROWS_AS(with("COVEY_BUSY_POLL", "maybe"), error);
     CHECK(with("COVEY_ROLE", "serve").role == member_role::serve);
     CHECK(with("COVEY_ROLE", "main").role == member_role::main);
     using labels = std::vector<std::pair<std::string, std::string>>;

@@ -123,7 +123,7 @@ TEST_CASE("flags that cannot be meant end with 2 and a line", "[peer][run]") {
     CHECK_THAT(refused({"args", "--covey-name"}), Catch::Contains("--covey-name needs a value"));
     CHECK_THAT(refused({"args", "--covey-threads", "many"}), Catch::Contains("\"many\" is not a valid number of threads"));
     CHECK_THAT(refused({"args", "--covey-threads", "0"}), Catch::Contains("1 to 4096"));
-    CHECK_THAT(refused({"args", "--covey-bind", "nonsense"}), Catch::Contains("nonsense"));
+    CHECK_THAT(refused({"args", "--covey-bind", "non sense"}), Catch::Contains("non sense"));
     CHECK_THAT(refused({"args", "--covey-bind", "0.0.0.0:0"}), Catch::Contains("insecure bind refused") && Catch::Contains("key"));
     CHECK_THAT(refused({"args", "--covey-key-file", "/no/such/key"}), Catch::Contains("/no/such/key"));
     CHECK_THAT(refused({"args", "--covey-label", "zone"}), Catch::Contains("\"zone\" is not a valid label"));
@@ -133,7 +133,7 @@ TEST_CASE("flags that cannot be meant end with 2 and a line", "[peer][run]") {
     CHECK_THAT(refused({"args", "--covey-profile", "moon"}), Catch::Contains("local, lan or wan"));
     CHECK_THAT(refused({"args", "--covey-membership", "gossip_fanout=0"}), Catch::Contains("gossip_fanout=0: allowed is 1 to 64"));
     CHECK_THAT(refused({"args"}, {"COVEY_MEMBERSHIP=nonsense=1"}), Catch::Contains("nonsense"));
-    CHECK_THAT(refused({"args", "--covey-join", "nowhere"}), Catch::Contains("nowhere"));
+    CHECK_THAT(refused({"args", "--covey-join", "no where"}), Catch::Contains("no where"));
     CHECK_THAT(refused({"args"}, {"COVEY_ROLE=emperor"}), Catch::Contains("emperor"));
 }
 
@@ -144,6 +144,16 @@ TEST_CASE("what a program says about itself comes from flags over variables", "[
     CHECK(p.wait() == 0);
     CHECK(p.out == "zone=b rack=7 row=9 licences=2 seats=4 gpus=1 memory=512\n");
     CHECK(p.err.empty());
+}
+
+TEST_CASE("flags and variables are read as people type them", "[peer][run]") {
+    program p({"describe", "--COVEY_Memory_MiB", "1.5G", "--covey-serve=false", "--covey-resource", "seats=4, desks = 1", "--covey-gpus=0",
+               "--covey-membership", "Probe-Interval=0.5s, dead_retry = 1m"},
+              {"COVEY_LABELS=zone=A, rack=7,", "COVEY_ROLE=Serve", "COVEY_PROFILE=LAN", "COVEY_BUSY_POLL=False\r", "COVEY_LOG=WARN",
+               "COVEY_THREDS=2"});
+    CHECK(p.wait() == 0);
+    CHECK(p.out == "zone=A rack=7 seats=4 desks=1 gpus=0 memory=1536\n");
+    CHECK(p.err == "covey: warning: COVEY_THREDS is ignored; did you mean COVEY_THREADS?\n");
 }
 
 TEST_CASE("help goes to the output", "[peer][run]") {

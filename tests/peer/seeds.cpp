@@ -156,7 +156,7 @@ TEST_CASE("several addresses, and one that is written wrong", "[peer][seeds]") {
     peer a(config_of({}, "a"));
     peer b(config_of({"127.0.0.1:1", "localhost:" + std::to_string(a.address().port)}, "b"));
     CHECK(is_here(b, a.id()));
-    for (const char* bad : {"127.0.0.1", "peers", "peers:http", "two words:1", "10.0.0.1:0"}) {
+    for (const char* bad : {"127.0.0.1:", "7400", "peers:http", "two words:1", "10.0.0.1:0"}) {
         try {
             const peer p(config_of({to_string(a.address()), bad}));
             FAIL("started with " << bad);

@@ -4,7 +4,7 @@
 #   kubectl apply -f kubernetes.yaml
 #   kubectl logs -f job/covey-main
 #
-# Yours to set: the image and /app, the program in it, which are named twice; replicas and COVEY_PEERS; resources. The image has a shell and `install`.
+# Yours to set: the image; /app, the program in it, which is named twice; replicas and COVEY_PEERS; resources. The image has a shell.
 #
 # Tested: the commands and addresses ran outside of Kubernetes. No pod has run.
 apiVersion: v1
@@ -34,12 +34,6 @@ items:
         spec: &pod
           terminationGracePeriodSeconds: 90    # in which a peer hands over what others need
           securityContext: {runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
-          initContainers:
-            # Kubernetes lets the group read secrets, and peers refuse a key that others than its owner may read.
-            - name: key
-              image: registry.example.org/app:1
-              command: [install, -m, "0600", /secret/cluster.key, /key/cluster.key]
-              volumeMounts: [{name: secret, mountPath: /secret}, {name: key, mountPath: /key}]
           containers:
             - &peer
               name: peer
@@ -55,10 +49,9 @@ items:
                 - {name: COVEY_JOIN, value: "covey:7400"}
                 - {name: COVEY_KEY_FILE, value: /key/cluster.key}
               resources: {requests: {cpu: "2", memory: 2Gi}, limits: {memory: 2Gi}}
-              volumeMounts: [{name: key, mountPath: /key}]
+              volumeMounts: [{name: key, mountPath: /key, readOnly: true}]
           volumes:
-            - {name: secret, secret: {secretName: covey}}
-            - {name: key, emptyDir: {medium: Memory}}
+            - {name: key, secret: {secretName: covey, defaultMode: 0440}}
 
   - apiVersion: batch/v1
     kind: Job

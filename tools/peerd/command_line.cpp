@@ -1,10 +1,12 @@
 #include <peerd/command_line.hpp>
 
+#include <covey/core/detail/setting_numbers.hpp>
+
 #include <algorithm>
 
 namespace peerd {
 
-std::string check_address(const std::string& text) {
+static std::string check_address(const std::string& text) {
     const std::size_t colon = text.rfind(':');
     const bool has_both = colon != std::string::npos && colon != 0 && colon + 1 < text.size();
     if (has_both && text.find_first_of(" \t,/") == std::string::npos) {
@@ -13,6 +15,31 @@ std::string check_address(const std::string& text) {
         if (is_number && std::stoi(port) <= 65535) return {};
     }
     return "\"" + text + "\" is not an address; write HOST:PORT, such as 127.0.0.1:7400";
+}
+
+CLI::Validator as_address(std::uint16_t port) {
+    return {[port](std::string& text) { return check_address(text = covey::detail::with_default_port(text, port)); }, ""};
+}
+
+CLI::Validator as_seconds() {
+    const auto convert = [](std::string& text) -> std::string {
+        constexpr std::uint64_t second = 1'000'000'000;
+        const std::optional<std::uint64_t> ns = covey::detail::read_duration(text, second);
+        if (!ns) return "\"" + text + "\" is not a duration; write 30, 30s or 2m";
+        text = std::to_string(*ns / second + (*ns % second != 0 ? 1 : 0));
+        return {};
+    };
+    return {convert, ""};
+}
+
+CLI::Validator as_mib() {
+    const auto convert = [](std::string& text) -> std::string {
+        const std::optional<std::uint64_t> mib = covey::detail::read_mib(text);
+        if (!mib) return "\"" + text + "\" is not a size; write 4096 (MiB), 512M or 1.5GiB";
+        text = std::to_string(*mib);
+        return {};
+    };
+    return {convert, ""};
 }
 
 void add_json_option(CLI::App& command, bool& json, const char* what) {
@@ -48,7 +75,7 @@ void add_mesh_options(CLI::App& command, mesh_options& options) {
     command.add_option("--address", options.address, "The member to ask")
         ->envname("COVEY_ADDRESS")
         ->type_name("HOST:PORT")
-        ->check(check_address)
+        ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, options);
 }

@@ -3,6 +3,8 @@
 
 #include <peerd/mesh.hpp>
 
+#include <covey/core/detail/setting_text.hpp>
+
 #include <CLI/CLI.hpp>
 
 #include <functional>
@@ -54,9 +56,12 @@ void add_trust_options(CLI::App& command, mesh_options& options);
 /// The same, and the member to ask.
 void add_mesh_options(CLI::App& command, mesh_options& options);
 
-/// Whether a text is HOST:PORT, for CLI::Option::check: what is wrong, or nothing.
-std::string check_address(const std::string& text);
-/// The same of any function that throws for texts that it does not take.
+/// For CLI::Option::transform: accepts HOST:PORT or HOST.
+CLI::Validator as_address(std::uint16_t port = covey::detail::default_port);
+/// For CLI::Option::transform: converts a duration to seconds and a size to MiB, rounded up. A number alone already has that unit.
+CLI::Validator as_seconds();
+CLI::Validator as_mib();
+/// For CLI::Option::check: wraps a function that throws for texts that it does not take.
 template <class F>
 std::function<std::string(const std::string&)> check_by(F f) {
     return [f](const std::string& text) -> std::string {

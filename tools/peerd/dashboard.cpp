@@ -198,7 +198,7 @@ void add_dashboard(command_line& line) {
         "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
     command.add_option("--listen", options.listen, "HTTP listen address; port 0 picks a free port")
         ->type_name("ADDRESS:PORT")
-        ->check(check_address)
+        ->transform(as_address(7480))
         ->capture_default_str();
     add_mesh_options(command, options.mesh);
 }

@@ -187,7 +187,7 @@ void add_doctor(command_line& line) {
     command.add_option("--bind", mesh.address, "The listen address to check")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
-        ->check(check_address)
+        ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, mesh);
     add_json_option(command, mesh.json, "an array");

@@ -279,6 +279,7 @@ void add_run(command_line& line) {
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
     command.add_option("--ready-limit", job.ready_limit_s, "Seconds to wait for the main process to listen")
+        ->transform(as_seconds())
         ->check(CLI::Range(1, 3600))
         ->type_name("S")
         ->capture_default_str();
@@ -296,7 +297,7 @@ void add_run(command_line& line) {
         .add_option("--address", across.mesh.address,
                     "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
         ->type_name("HOST:PORT")
-        ->check(check_address);
+        ->transform(as_address());
     command
         .add_option("--env", across.environment,
                     "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
@@ -335,6 +336,7 @@ void add_deploy_options(CLI::App& up, deploy_options& options) {
         "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
     up.add_option("--programs", options.directory, "Program cache directory (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
     up.add_option("--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted")
+        ->transform(as_mib())
         ->check(CLI::Range(1u, 1u << 30))
         ->type_name("N")
         ->capture_default_str();

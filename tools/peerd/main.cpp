@@ -14,6 +14,7 @@
 #include <peerd/top.hpp>
 
 #include <covey/core/config.hpp>
+#include <covey/core/detail/variables.hpp>
 #include <covey/core/error.hpp>
 
 #include <cstdio>
@@ -101,6 +102,7 @@ int run(int argc, char** argv) {
     } catch (const CLI::ParseError& e) {
         return line.app.exit(e) == 0 ? peerd::worked : peerd::misused;
     }
+    if (!line.app.got_subcommand("run")) covey::detail::warn_of_misspelt_variables();  // a program warns by itself
     return line.chosen();
 }
 

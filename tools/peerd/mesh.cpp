@@ -281,13 +281,13 @@ void add_up(command_line& line) {
     command.add_option("--bind", up.mesh.address, "Listen address; port 0 picks a free port")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
-        ->check(check_address)
+        ->transform(as_address())
         ->capture_default_str();
     command.add_option("--join", up.join, "Seed address of the mesh to join; may be repeated")
         ->envname("COVEY_JOIN")
         ->type_name("HOST:PORT")
         ->delimiter(',')
-        ->check(check_address);
+        ->transform(as_address());
     command.add_option("--name", up.name, "Display name")->type_name("NAME");
     command.add_option("--label", up.labels, "Placement label; may be repeated")
         ->type_name("NAME=VALUE")
@@ -300,7 +300,7 @@ void add_up(command_line& line) {
         ->envname("COVEY_RESOURCES")
         ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
     command.add_option("--gpus", up.gpus, "GPUs to offer")->check(CLI::Range(0, 65535))->type_name("N")->envname("COVEY_GPUS");
-    command.add_option("--memory-mib", up.memory_mib, "Memory to offer")->type_name("N")->envname("COVEY_MEMORY_MIB");
+    command.add_option("--memory-mib", up.memory_mib, "Memory to offer")->transform(as_mib())->type_name("N")->envname("COVEY_MEMORY_MIB");
     command.add_option("--profile", up.profile, "Membership timing (default: local on loopback, else lan)")
         ->type_name("PROFILE")
         ->check(CLI::Validator(check_by([](const std::string& text) { covey::mesh::profile::named(text); }), "{local,lan,wan}"))

@@ -18,20 +18,21 @@ namespace detail {
 /// One "name=value". It is offered each limit in turn, and assigns the one that it names.
 class limit_assignment {
 public:
-    explicit limit_assignment(std::string_view text) noexcept
-        : m_name(text.substr(0, text.find('='))), m_value(text.substr(std::min(m_name.size() + 1, text.size()))) {}
+    explicit limit_assignment(std::string_view text)
+        : m_name(folded_name(text.substr(0, text.find('=')))),
+          m_value(text.find('=') == std::string_view::npos ? std::string_view() : text.substr(text.find('=') + 1)) {}
 
     template <class Field>
     void size(std::string_view name, Field& field, std::uint64_t min, std::uint64_t max = std::uint64_t{1} << 60) {
-        if (matches(name)) field = static_cast<Field>(parse(size_units, min, max));
+        if (matches(name)) field = static_cast<Field>(parse(size_quantity, min, max));
     }
     template <std::assignable_from<unsigned> Field>
     void count(std::string_view name, Field&& field, unsigned min, unsigned max = 1'000'000'000) {
-        if (matches(name)) std::forward<Field>(field) = static_cast<unsigned>(parse(no_units, min, max));
+        if (matches(name)) std::forward<Field>(field) = static_cast<unsigned>(parse(count_quantity, min, max));
     }
     void time(std::string_view name, duration& field) {
         constexpr std::uint64_t millisecond = 1'000'000, week = millisecond * 1000 * 3600 * 24 * 7;
-        if (matches(name)) field = duration(static_cast<duration::rep>(parse(duration_units, millisecond, week)));
+        if (matches(name)) field = duration(static_cast<duration::rep>(parse(duration_quantity, millisecond, week)));
     }
     void require_match() const {
         if (!m_has_matched)
@@ -44,14 +45,14 @@ private:
         if (name == m_name) m_has_matched = true;
         return name == m_name;
     }
-    std::uint64_t parse(std::span<const quantity_unit> units, std::uint64_t min, std::uint64_t max) const {
-        const std::uint64_t value = parse_quantity(m_value, units, m_name);
+    std::uint64_t parse(const quantity_kind& kind, std::uint64_t min, std::uint64_t max) const {
+        const std::uint64_t value = parse_quantity(m_value, kind, m_name);
         if (value >= min && value <= max) return value;
-        throw error(errc::bad_argument,
-                    concat({m_name, " must be ", format_quantity(min, units), " to ", format_quantity(max, units), ", not ", m_value}));
+        throw error(errc::bad_argument, concat({m_name, " must be ", format_quantity(min, kind.units), " to ",
+                                                format_quantity(max, kind.units), ", not ", m_value}));
     }
 
-    std::string_view m_name;
+    std::string m_name;
     std::string_view m_value;
     std::string m_names;
     bool m_has_matched = false;

@@ -1,56 +1,45 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/quantity.hpp>
+#include <covey/core/detail/variables.hpp>
 #include <covey/core/error.hpp>
 #include <covey/mesh/settings.hpp>
 #include <covey/object/detail/budget.hpp>
 #include <covey/peer_config.hpp>
 #include <covey/sched/machine.hpp>
 
-#include <charconv>
 #include <cstdlib>
 
 namespace covey {
 
 namespace detail {
 
-inline std::vector<std::string> split_list(const char* text) {
-    std::vector<std::string> parts;
-    std::string part;
-    for (; *text != '\0'; ++text) {
-        if (*text != ',') {
-            part += *text;
-        } else if (!part.empty()) {
-            parts.push_back(std::exchange(part, {}));
-        }
-    }
-    if (!part.empty()) parts.push_back(part);
-    return parts;
-}
-
 inline member_role parse_role(std::string_view text) {
-    if (text == "main") return member_role::main;
-    if (text == "serve") return member_role::serve;
+    if (folded(text) == "main") return member_role::main;
+    if (folded(text) == "serve") return member_role::serve;
     throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid peer role: use main or serve"}));
 }
 
 inline std::uint64_t parse_count(std::string_view text, std::string_view of_what, std::uint64_t least, std::uint64_t most) {
-    std::uint64_t n = 0;
-    const auto [end, bad] = std::from_chars(text.data(), text.data() + text.size(), n);
-    if (text.empty() || bad != std::errc{} || end != text.data() + text.size() || n < least || n > most) {
+    const std::optional<std::uint64_t> n = read_count(text);
+    if (!n || *n < least || *n > most) {
         throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid number of ", of_what, ": ", least, " to ", most}));
     }
-    return n;
+    return *n;
 }
 
 inline bool parse_switch(std::string_view text, const char* of_what) {
-    if (text == "1" || text == "0") return text == "1";
-    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid setting for ", of_what, ": 1 is on, 0 is off"}));
+    if (const std::optional<bool> is_on = read_switch(text)) return *is_on;
+    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid setting for ", of_what,
+                                                    ": write true or false, on or off, yes or no, 1 or 0"}));
 }
 inline unsigned parse_threads(std::string_view text) { return static_cast<unsigned>(parse_count(text, "threads", 1, 4096)); }
 inline std::uint16_t parse_gpus(std::string_view text) { return static_cast<std::uint16_t>(parse_count(text, "GPUs", 0, 65535)); }
 inline std::uint32_t parse_memory(std::string_view text) {
-    return static_cast<std::uint32_t>(parse_count(text, "MiB of memory", 0, 0xffffffffu));
+    const std::optional<std::uint64_t> mib = read_mib(text);
+    if (mib && *mib <= UINT32_MAX) return static_cast<std::uint32_t>(*mib);
+    throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid number of MiB of memory: write ", size_quantity.form}));
 }
 
 }  // namespace detail
@@ -60,6 +49,7 @@ COVEY_INLINE peer_config peer_config::from_environment() { return from_environme
 COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
     peer_config c = std::move(defaults);
     c.reports_to_launcher = true;
+    detail::warn_of_misspelt_variables();
     if (const char* text = std::getenv("COVEY_BIND")) c.bind = text;
     if (const char* text = std::getenv("COVEY_JOIN")) c.join = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_KEY_FILE")) c.key_file = text;
@@ -104,9 +94,9 @@ namespace detail {
 /// Before and behind the first '='.
 inline std::pair<std::string, std::string_view> parse_assignment(std::string_view text, const char* of_what) {
     const std::size_t equals = text.find('=');
-    if (equals == std::string_view::npos || equals == 0)
+    if (equals == std::string_view::npos || trim(text.substr(0, equals)).empty())
         throw error(errc::bad_argument, detail::concat({"\"", text, "\" is not a valid ", of_what}));
-    return {std::string(text.substr(0, equals)), text.substr(equals + 1)};
+    return {std::string(trim(text.substr(0, equals))), trim(text.substr(equals + 1))};
 }
 
 template <class Value>

@@ -7,6 +7,7 @@
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/report_ready.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_seal.hpp>
@@ -73,7 +74,8 @@ struct peer::state final : net::link_events {
         }
         budget.emplace(config.memory_mib, config.object_memory_max, config.spill_max);
         if (config.depth_max) wire::detail::set_depth_max(*config.depth_max);
-        const endpoint wanted = env.resolve(config.bind).front();
+        for (std::string& seed : config.join) seed = detail::with_default_port(seed);
+        const endpoint wanted = env.resolve(detail::with_default_port(config.bind)).front();
         const mesh::seed_list written_well(config.join);
         std::vector<net::cluster_key> ring;
         if (!config.key_file.empty()) ring = net::cluster_key::load_all(config.key_file);

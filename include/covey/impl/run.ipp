@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/crash_monitor.hpp>
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/run.hpp>
@@ -135,7 +136,9 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
     peer_config config = peer_config::from_environment(std::move(defaults));
     for (int i = 0; i < argc; ++i) {
         const std::string_view argument = argv[i];
-        if (i == 0 || !argument.starts_with("--covey-")) {
+        const std::size_t equals = argument.find('=');
+        const std::string flag = folded_name(argument.substr(0, equals), '-');
+        if (i == 0 || !argument.starts_with("--") || !flag.starts_with("--covey-")) {
             config.args.emplace_back(argument);
             if (argument == "--") {
                 config.args.insert(config.args.end(), argv + i + 1, argv + argc);
@@ -143,22 +146,21 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
             }
             continue;
         }
-        const std::size_t equals = argument.find('=');
-        const std::string_view flag = argument.substr(0, equals);
+        const auto is_on = [&] { return equals == std::string_view::npos || parse_switch(argument.substr(equals + 1), flag.c_str()); };
         if (flag == "--covey-serve") {
-            config.role = member_role::serve;
+            config.role = is_on() ? member_role::serve : member_role::main;
             continue;
         }
         if (flag == "--covey-busy-poll") {
-            config.busy_poll = true;
+            config.busy_poll = is_on();
             continue;
         }
         if (flag == "--covey-allow-unencrypted-rdma") {
-            config.allow_unencrypted_rdma = equals == std::string_view::npos || parse_switch(argument.substr(equals + 1), "RDMA");
+            config.allow_unencrypted_rdma = is_on();
             continue;
         }
         if (flag == "--covey-gpu-processes") {
-            config.gpu_processes = true;
+            config.gpu_processes = is_on();
             continue;
         }
         if (flag == "--covey-help") {
@@ -175,7 +177,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
-        if (flag == "--covey-join") config.join = split_list(value.c_str());
+        if (flag == "--covey-join") config.join = split_list(value);
         if (flag == "--covey-key-file") config.key_file = value;
         if (flag == "--covey-certificate-file") config.certificate_file = value;
         if (flag == "--covey-private-key-file") config.private_key_file = value;
@@ -184,12 +186,14 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (flag == "--covey-name") config.name = value;
         if (flag == "--covey-threads") config.threads = parse_threads(value);
         if (flag == "--covey-label") config.add_label(value);
-        if (flag == "--covey-resource") config.add_resource(value);
         if (flag == "--covey-gpus") config.gpus = parse_gpus(value);
         if (flag == "--covey-memory-mib") config.memory_mib = parse_memory(value);
-        if (flag == "--covey-limit") config.set_limit(value);
         if (flag == "--covey-profile") config.profile = value;
-        if (flag == "--covey-membership") config.settings.push_back(value);
+        for (const std::string& item : split_list(value)) {
+            if (flag == "--covey-resource") config.add_resource(item);
+            if (flag == "--covey-limit") config.set_limit(item);
+            if (flag == "--covey-membership") config.settings.push_back(item);
+        }
     }
     return config;
 }
@@ -294,7 +298,8 @@ inline task<void> wait_for_all(peer& self, std::size_t peers) {
 inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_task) {
     co_await self.wait_until_joined(main_join_limit);
     const char* const text = std::getenv("COVEY_PEERS");
-    const std::size_t peers = text != nullptr ? static_cast<std::size_t>(std::max(1, std::atoi(text))) : 0;
+    const std::size_t peers =
+        text != nullptr && *text != '\0' ? std::max<std::size_t>(1, parse_count(text, "peers in COVEY_PEERS", 0, 2'000'000)) : 0;
     try {
         co_await timeout(wait_for_all(self, peers), std::chrono::seconds(30));
     } catch (const error& e) {

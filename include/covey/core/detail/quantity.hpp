@@ -1,10 +1,10 @@
-// Whole numbers with a unit, such as "4GiB" and "200ms".
+// Settings with a unit, such as "4GiB" and "200ms".
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/setting_numbers.hpp>
 #include <covey/core/error.hpp>
 
-#include <charconv>
 #include <cstdint>
 #include <span>
 #include <string>
@@ -23,6 +23,16 @@ inline constexpr quantity_unit duration_units[] = {{"h", 3'600'000'000'000}, {"m
                                                    {"ms", 1'000'000},        {"us", 1'000},           {"ns", 1}};
 inline constexpr quantity_unit no_units[] = {{"", 1}};
 
+/// How one kind of quantity is printed and read.
+struct quantity_kind {
+    std::span<const quantity_unit> units;
+    std::string_view form;  ///< for error messages
+    std::optional<std::uint64_t> (*read)(std::string_view);
+};
+inline constexpr quantity_kind count_quantity{no_units, "a whole number", read_count};
+inline constexpr quantity_kind size_quantity{size_units, "a size such as 4096, 512M or 1.5GiB", read_size};
+inline constexpr quantity_kind duration_quantity{duration_units, "a number with a unit: h, min, s, ms, us, ns, as in 0.5s", read_duration};
+
 /// Formats a value with the largest unit that divides it.
 inline std::string format_quantity(std::uint64_t value, std::span<const quantity_unit> units) {
     while (units.size() > 1 && (value == 0 || value % units.front().factor != 0)) units = units.subspan(1);
@@ -30,16 +40,9 @@ inline std::string format_quantity(std::uint64_t value, std::span<const quantity
 }
 
 /// Throws errc::bad_argument that names the setting.
-inline std::uint64_t parse_quantity(std::string_view text, std::span<const quantity_unit> units, std::string_view setting) {
-    std::uint64_t number = 0;
-    const auto parsed = std::from_chars(text.data(), text.data() + text.size(), number);
-    const std::string_view suffix = text.substr(static_cast<std::size_t>(parsed.ptr - text.data()));
-    std::string names;
-    for (const quantity_unit& unit : units) {
-        if (parsed.ec == std::errc{} && suffix == unit.name && number <= UINT64_MAX / unit.factor) return number * unit.factor;
-        if (units.size() > 1) names += concat({(names.empty() ? " of " : ", "), (unit.name.empty() ? "or bytes" : unit.name)});
-    }
-    throw error(errc::bad_argument, concat({setting, " must be a whole number", names, ", not \"", text, "\""}));
+inline std::uint64_t parse_quantity(std::string_view text, const quantity_kind& kind, std::string_view setting) {
+    if (const std::optional<std::uint64_t> value = kind.read(text)) return *value;
+    throw error(errc::bad_argument, concat({setting, " must be ", kind.form, ", not \"", text, "\""}));
 }
 
 }  // namespace covey::detail

@@ -1,13 +1,13 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/quantity.hpp>
 #include <covey/core/error.hpp>
 #include <covey/mesh/detail/row_index.hpp>
 #include <covey/mesh/exchange.hpp>
 #include <covey/mesh/settings.hpp>
 
 #include <array>
-#include <charconv>
 #include <utility>
 
 namespace covey::mesh {
@@ -143,6 +143,16 @@ inline void set(const setting& s, config& c, std::uint64_t value) {
     throw error(errc::bad_argument, covey::detail::concat({"membership setting ", s.name, "=", value, ": ", why, " (", s.meaning, ")"}));
 }
 
+inline std::uint64_t read_value(const setting& s, std::string_view text) {
+    namespace core = covey::detail;
+    const bool is_time = std::holds_alternative<duration config::*>(s.member);
+    const core::quantity_kind& kind = is_time ? core::duration_quantity : s.is_bytes ? core::size_quantity : core::count_quantity;
+    const std::optional<std::uint64_t> n = kind.read(text);
+    if (!n) refuse(s, text, core::concat({"write ", kind.form, "; allowed is ", allowed(s)}));
+    if (*n < s.least || *n > s.most) refuse(s, text, core::concat({"allowed is ", allowed(s)}));
+    return *n;
+}
+
 }  // namespace detail
 
 COVEY_INLINE std::span<const setting> settings() noexcept { return detail::all_settings; }
@@ -160,27 +170,12 @@ COVEY_INLINE std::string allowed(const setting& s) {
 
 COVEY_INLINE void change(config& c, std::string_view name_and_value) {
     const std::size_t equals = name_and_value.find('=');
-    const std::string_view name = name_and_value.substr(0, equals);
+    const std::string name = covey::detail::folded_name(name_and_value.substr(0, equals));
     for (const setting& s : settings()) {
         if (s.name != name) continue;
         if (equals == std::string_view::npos) detail::refuse(s, "", covey::detail::concat({"a value is missing, ", allowed(s)}));
         const std::string_view value = name_and_value.substr(equals + 1);
-        std::uint64_t number = 0;
-        const auto [end, bad] = std::from_chars(value.data(), value.data() + value.size(), number);
-        const std::string_view rest(end, static_cast<std::size_t>(value.data() + value.size() - end));
-        std::uint64_t size = 0;
-        std::string names;
-        for (const detail::unit& u : detail::units_of(s)) {
-            if (u.name == rest) size = u.size;
-            if (!u.name.empty()) names += covey::detail::concat({(names.empty() ? "" : ", "), u.name});
-        }
-        if (bad != std::errc{} || size == 0) {
-            detail::refuse(s, value,
-                           covey::detail::concat(
-                               {"write a whole number", (names.empty() ? "" : " with a unit: "), names, "; allowed is ", allowed(s)}));
-        }
-        if (number > s.most / size || number * size < s.least) detail::refuse(s, value, covey::detail::concat({"allowed is ", allowed(s)}));
-        return detail::set(s, c, number * size);
+        return detail::set(s, c, detail::read_value(s, value));
     }
     std::string names;
     for (const setting& s : settings()) names += covey::detail::concat({(names.empty() ? "" : ", "), s.name});
@@ -212,9 +207,10 @@ COVEY_INLINE void check(const config& c) {
 }
 
 COVEY_INLINE config profile::named(std::string_view name) {
-    if (name == "local") return local();
-    if (name == "lan") return lan();
-    if (name == "wan") return wan();
+    const std::string lower = covey::detail::folded(name);
+    if (lower == "local") return local();
+    if (lower == "lan") return lan();
+    if (lower == "wan") return wan();
     throw error(errc::bad_argument, covey::detail::concat({"\"", name, "\" is not a membership profile: local, lan or wan"}));
 }
 

@@ -11,7 +11,10 @@
 #include <string_view>
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 namespace covey::net::detail {
@@ -29,6 +32,15 @@ struct file_name {
 
 enum class read_by : bool { anybody, owner_only };
 
+/// Kubernetes mounts a secret as a read-only tmpfs that belongs to root.
+inline bool is_on_secret_mount(int file, const struct stat& info) noexcept {
+    struct statfs mount{};
+    return info.st_uid == 0 && ::fstatfs(file, &mount) == 0 && mount.f_type == TMPFS_MAGIC && (mount.f_flags & ST_RDONLY) != 0;
+}
+
+/// Mode 440 is a deliberate grant to a group, whereas a umask gives 640 or 644 by accident.
+inline bool has_secret_mode(mode_t mode) noexcept { return (mode & 0077) == 0 || (mode & 0777) == 0440; }
+
 /// The first `bytes_max` bytes of a regular file. Throws errc::auth_failed, with the path and the cure; also for a secret that others may
 /// read. Only one piece of memory ever holds what was read: the string's.
 inline std::string read_file(const file_name& name, std::size_t bytes_max, read_by who) {
@@ -43,7 +55,7 @@ inline std::string read_file(const file_name& name, std::size_t bytes_max, read_
     struct stat info{};
     if (::fstat(file.get(), &info) != 0) throw fail(system_text(errno));
     if (!S_ISREG(info.st_mode)) throw fail("not a regular file");
-    if (who == read_by::owner_only && (info.st_mode & (S_IRWXG | S_IRWXO)) != 0)
+    if (who == read_by::owner_only && !has_secret_mode(info.st_mode) && !is_on_secret_mount(file.get(), info))
         throw fail(covey::detail::concat({"accessible to other users; run `chmod 600 ", name.path, "`"}));
     std::string text(bytes_max, '\0');
     std::size_t length = 0;

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/net/asio_environment.hpp>
 #include <covey/net/impl/asio_connect.hpp>
 #include <covey/net/impl/asio_datagram.hpp>
@@ -13,18 +14,28 @@
 
 namespace covey {
 
+namespace detail {
+
+/// Returns a variable's value in lower case, and warns unless it is empty or in the comma-separated `choices`.
+inline std::string read_choice(const char* variable, const char* choices) {
+    const char* const text = std::getenv(variable);
+    std::string value = folded(text != nullptr ? text : "");
+    const std::vector<std::string> known = split_list(choices);
+    if (!value.empty() && std::find(known.begin(), known.end(), value) == known.end())
+        std::fprintf(stderr, "covey: warning: %s=%s is ignored; use one of %s\n", variable, value.c_str(), choices);
+    return value;
+}
+
+}  // namespace detail
+
 COVEY_INLINE asio_environment::asio_environment(pool& on) : m_pool(on), m_near(std::make_shared<detail::near_counts>()) {
-    if (const char* text = std::getenv("COVEY_LOG")) {
-        const std::string_view level = text;
-        if (level == "debug") m_log_from = log_level::debug;
-        if (level == "info") m_log_from = log_level::info;
-        if (level == "error") m_log_from = log_level::error;
-    }
-    if (const char* text = std::getenv("COVEY_LINKS")) {
-        const std::string_view way = text;
-        if (way == "network") m_shortest = stream_way::network;
-        if (way == "socket") m_shortest = stream_way::local_socket;
-    }
+    const std::string level = detail::read_choice("COVEY_LOG", "debug, info, warn, warning, error");
+    if (level == "debug") m_log_from = log_level::debug;
+    if (level == "info") m_log_from = log_level::info;
+    if (level == "error") m_log_from = log_level::error;
+    const std::string way = detail::read_choice("COVEY_LINKS", "memory, socket, network");
+    if (way == "network") m_shortest = stream_way::network;
+    if (way == "socket") m_shortest = stream_way::local_socket;
 }
 
 COVEY_INLINE std::unique_ptr<datagram_socket> asio_environment::open_datagram(const endpoint& local,

@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/detail/files.hpp>
+#include <covey/net/detail/key_text.hpp>
 #include <covey/net/key.hpp>
 
 #include <openssl/core_names.h>
@@ -70,26 +71,23 @@ COVEY_INLINE std::vector<cluster_key> cluster_key::load_all(const std::string& p
     const std::string cure = covey::detail::concat({"make one with `peerd keygen ", path, "` and copy it to every machine"});
     const detail::file_name name{"key file", path, cure};
     const auto fail = [&name](const std::string& why) { return name.fail(errc::auth_failed, why); };
-    // A key and its line end are 65 bytes; anything that fills this is none.
-    std::string text = detail::read_file(name, keys_max * 128, detail::read_by::owner_only);
+    constexpr std::size_t max_bytes = 65536;
+    std::string text = detail::read_file(name, max_bytes + 1, detail::read_by::owner_only);
     const detail::wiper wipe_text{text};
     std::vector<cluster_key> keys;
-    std::string_view rest(text);
-    do {
-        const std::size_t end = std::min(rest.find('\n'), rest.size());
-        const std::string_view line = rest.substr(0, end);
-        rest.remove_prefix(std::min(end + 1, rest.size()));
-        const bool is_blank = line.find_first_not_of(" \t\r") == std::string_view::npos;
-        if (is_blank && !(rest.empty() && keys.empty())) continue;
+    if (text.size() > max_bytes) throw fail("larger than 64 KiB, but a cluster key is 64 hex digits");
+    for (const detail::key_line& line : detail::key_lines(text)) {
         if (keys.size() == keys_max) throw fail(covey::detail::concat({"more than ", keys_max, " keys"}));
         try {
-            keys.push_back(parse(line));
+            keys.push_back(parse(line.text));
         } catch (const error& e) {
-            throw fail(covey::detail::concat({e.what(), "; make a new one with `peerd keygen`"}));
+            throw fail(covey::detail::concat(
+                {"line ", line.number, ": ", e.what(), "; start a comment with #, or make a new key with `peerd keygen`"}));
         }
         if (std::find(keys.begin(), keys.end() - 1, keys.back()) != keys.end() - 1)
             throw fail(covey::detail::concat({"key ", to_string(keys.back().fingerprint()), " appears twice"}));
-    } while (!rest.empty());
+    }
+    if (keys.empty()) throw fail("no line has a key of 64 hex digits; make one with `peerd keygen`");
     return keys;
 }
 

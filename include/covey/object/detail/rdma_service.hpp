@@ -4,6 +4,7 @@
 #include <covey/call/service.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/setting_text.hpp>
 #include <covey/object/rdma_statistics.hpp>
 
 #include <atomic>
@@ -36,7 +37,7 @@ inline std::atomic<rdma_setup (*)(environment&, const std::string& device, bool 
 
 /// Blocks for about half a second on a host with a card.
 inline rdma_setup open_rdma(environment& env, const std::string& device, bool is_allowed) {
-    if (device == "none") return {};
+    if (folded(device) == "none") return {};
     if (const auto open = rdma_opener.load()) return open(env, device, is_allowed);
     if (device.empty()) return {};
     return {.reason = "not_linked", .message = "an RDMA device is configured, but this program does not link covey::fabric"};

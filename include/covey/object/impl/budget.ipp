@@ -24,7 +24,7 @@ COVEY_INLINE std::uint64_t peer_memory(std::uint32_t share_mib) noexcept {
 COVEY_INLINE std::optional<std::uint64_t> size_variable(const char* name) {
     const char* const text = std::getenv(name);
     if (text == nullptr) return std::nullopt;
-    return parse_quantity(text, size_units, name);
+    return parse_quantity(text, size_quantity, name);
 }
 
 inline std::uint64_t default_object_memory(std::uint32_t share_mib) {
