@@ -2,6 +2,7 @@
 // `group/cpu_group.hpp`, `place/team.hpp` and what is in `gpu/`, `nccl/` and `fabric/` are included by those that use them.
 #pragma once
 
+#include <covey/call/captured_error.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/id.hpp>
 #include <covey/core/metrics.hpp>

@@ -37,6 +37,7 @@
 #include <covey/call/impl/build.ipp>
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
+#include <covey/call/impl/captured_error.ipp>
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
 #include <covey/call/impl/channel_serving.ipp>

@@ -65,4 +65,11 @@ constexpr detail::moved_value<T> moved(T& value) noexcept {
     return detail::moved_value<T>(value);
 }
 
+/// For a function whose result is awaited and that takes `Args&&...`: `static_assert(check_arguments<Args...>())` refuses the
+/// temporaries that GCC 12 would destroy twice, with a message that names `moved`.
+template <class... Args>
+constexpr bool check_arguments() noexcept {
+    return detail::are_not_braced<Args...>();
+}
+
 }  // namespace covey

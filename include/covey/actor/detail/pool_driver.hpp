@@ -4,6 +4,7 @@
 #include <covey/actor/actor_end.hpp>
 #include <covey/actor/actor_options.hpp>
 #include <covey/actor/detail/pool_policy.hpp>
+#include <covey/call/captured_error.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/event.hpp>
@@ -92,7 +93,7 @@ private:
     bool m_has_failed_to_start = false;
     // The last failure to start. Each caller gets its own copy.
     std::optional<error> m_error;
-    std::optional<remote_error> m_exception;
+    std::optional<captured_error> m_exception;
     event m_changed;
     event m_started;  // or failed to
     event m_ended;

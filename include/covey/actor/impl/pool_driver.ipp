@@ -71,7 +71,7 @@ COVEY_INLINE void pool_driver::dispatch() noexcept {
 }
 
 COVEY_INLINE void pool_driver::throw_unavailable() const {
-    if (!m_policy.is_closed() && m_exception) throw remote_error(*m_exception);
+    if (!m_policy.is_closed() && m_exception) m_exception->rethrow();
     if (!m_policy.is_closed() && m_error) throw error(*m_error);
     throw error(errc::shut_down, "the actor pool has been stopped");
 }
@@ -199,24 +199,22 @@ COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, ins
 COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state) {
     call_service& calls = calls_of(co_await get_context());
     std::optional<error> failure;
-    std::optional<remote_error> exception;
+    std::optional<captured_error> exception;
     try {
         const auto first = co_await when_any(self->start_and_watch(number, state), wait_until_set(&state->retired));
         if (first.index() == 1 && state->actor != nullptr) co_await state->actor->stop();
-    } catch (const remote_error& e) {
-        exception = e;
     } catch (const error& e) {
         failure = e;
     } catch (const stopped&) {
         // The peer is closing.
     } catch (...) {
-        exception.emplace(current_exception_type(), current_exception_text(), calls.self());
+        exception = captured_error::current(calls.self());
     }
     const std::shared_ptr<const pooled_actor> ended = state->actor;  // destroyed without the mutex
     const bool has_failed = ended == nullptr && (failure || exception);
     if (has_failed)
-        calls.env().log(log_level::warning,
-                        concat({"an actor pool could not start an instance: ", failure ? failure->what() : exception->what()}));
+        calls.env().log(log_level::warning, concat({"an actor pool could not start an instance: ",
+                                                    failure ? failure->what() : message_of_record(exception->record)}));
     const std::lock_guard lock(self->m_mutex);
     if (has_failed) {
         self->m_error = failure;

@@ -2,13 +2,13 @@
 #pragma once
 
 #include <covey/actor/actor.hpp>
+#include <covey/call/captured_error.hpp>
 #include <covey/core/function.hpp>
 #include <covey/flow/detail/rendezvous.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <cstdint>
 #include <optional>
-#include <string>
 #include <type_traits>
 #include <utility>
 #include <variant>
@@ -17,33 +17,21 @@
 namespace covey::flow::detail {
 
 /// An error as a value, so that it crosses any number of edges without being wrapped.
-struct failure {
-    std::uint16_t code = 0;  ///< an errc; 0: a method's exception
-    std::string type;
-    std::string message;
-    peer_id where;
-};
-using outcome = std::optional<failure>;
+using outcome = std::optional<captured_error>;
 
 inline task<outcome> capture(task<void> work) {
     outcome result;
     try {
         co_await std::move(work);
-    } catch (const remote_error& e) {
-        result = failure{0, e.type_name(), e.message(), e.peer()};
-    } catch (const error& e) {
-        std::string message = e.what();
-        if (const std::string prefix = e.code().message() + ": "; message.starts_with(prefix)) message.erase(0, prefix.size());
-        result = failure{static_cast<std::uint16_t>(e.code().value()), {}, std::move(message), e.peer()};
+    } catch (...) {
+        result = captured_error::current();
     }
     co_return result;
 }
 
 inline task<void> rethrow(task<outcome> edge) {
     const outcome result = co_await std::move(edge);
-    if (!result) co_return;
-    if (result->code == 0) throw remote_error(result->type, result->message, result->where);
-    throw error(errc_from(result->code, errc::bad_message), result->message, result->where);
+    if (result) result->rethrow();
 }
 
 /// std::move for the argument of a call; see covey::moved.
