@@ -40,6 +40,8 @@ public:
     /// leaves the line, or stops the method.
     ///
     /// For a method that returns stream<U> it returns a stream<U>, which starts at its first `next()`. Other calls run between its items.
+    ///
+    /// A moved future<U> can stand for a U. The call is then sent, and takes its place in the order, when its futures are ready.
     template <auto M, class... Args>
     auto call(Args&&... args) const {
         return call_with<M>({}, std::forward<Args>(args)...);
@@ -52,7 +54,14 @@ public:
             return start_stream<M>(options, detail::with_own_elements(typename method::values(std::forward<Args>(args)...)));
         } else if constexpr (method::fits) {
             return start<M, method>(options, std::forward<Args>(args)...);
+        } else if constexpr (method::has_futures) {
+            auto send = [self = *this, options](auto&&... each) {
+                return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
+            };
+            return detail::start_when_ready<typename method::result>(std::move(send), std::type_identity<typename method::values>(),
+                                                                     std::forward<Args>(args)...);
         } else {
+            detail::refuse_stored_inputs<Args...>();
             return {};
         }
     }
@@ -65,7 +74,12 @@ public:
         static_assert(!method::signature::gives_stream, "covey: tell() cannot call a method that returns a stream: use call()");
         if constexpr (method::fits && !method::signature::gives_stream) {
             return start_tell<M, method>(std::forward<Args>(args)...);
+        } else if constexpr (method::has_futures) {
+            auto send = [self = *this](auto&&... each) { return self.template tell<M>(std::forward<decltype(each)>(each)...); };
+            return detail::start_when_ready<void>(std::move(send), std::type_identity<typename method::values>(),
+                                                  std::forward<Args>(args)...);
         } else {
+            detail::refuse_stored_inputs<Args...>();
             return {};
         }
     }
@@ -125,7 +139,9 @@ private:
         static_assert(std::is_base_of_v<typename method::owner, T>, "covey: this method does not belong to the actor's class");
         static_assert(method::signature::arity == sizeof...(Args), "covey: wrong number of arguments for this actor method");
         static constexpr bool fits = method::signature::template accepts<Args...>;  // else the compiler is to say no more than this
-        static_assert(method::signature::arity != sizeof...(Args) || fits,
+        static constexpr bool has_futures = detail::needs_futures<typename method::signature, Args...>;
+        static_assert(method::signature::arity != sizeof...(Args) || fits || has_futures ||
+                          (detail::is_stored_input<std::decay_t<Args>> || ...),
                       "covey: an argument does not convert to the parameter type of the actor's method");
         static_assert(method::signature::check());
         static_assert(detail::are_not_braced<Args...>());

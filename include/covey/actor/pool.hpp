@@ -94,6 +94,21 @@ public:
             return has_limit ? timeout(std::move(running), options.deadline) : std::move(running);
         }
     }
+    /// The same with a moved future<U> for a U. The request enters the queue when its futures are ready.
+    template <auto M, class... Args>
+        requires(!method<M>::signature::template accepts<Args && ...>)
+    typename method<M>::call_type call_with([[maybe_unused]] call_options options, Args&&... args) const {
+        if constexpr (detail::needs_futures<typename method<M>::signature, Args...>) {
+            static_assert(detail::are_not_braced<Args...>());
+            auto send = [self = *this, options](auto&&... each) {
+                return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
+            };
+            return detail::start_when_ready<typename method<M>::result>(std::move(send), std::type_identity<typename method<M>::values>(),
+                                                                        std::forward<Args>(args)...);
+        } else {
+            return actor<T>().template call<M>(std::forward<Args>(args)...);  // does not compile, and says why
+        }
+    }
 
     /// Waits for a free instance, for example to form a batch only then. Throws errc::overloaded if the queue is full, errc::shut_down after
     /// `stop`, and as `spawn_actor` if there is no instance and none can start.

@@ -115,11 +115,13 @@ auto start_remote(call_options options, const F& f, Args&&... args) {
     constexpr bool has_stored_input = (is_stored_input<std::decay_t<Args>> || ...);
     if constexpr (signature::template accepts<Args&&...>) {
         return start_fitting<Way, F>(options, request_of(options), f, std::forward<Args>(args)...);
+    } else if constexpr (signature::arity == sizeof...(Args) && has_stored_input && (signature::gives_stream || signature::reads_stream)) {
+        refuse_stored_inputs<Args...>();
+        return std::conditional_t<signature::gives_stream, typename signature::result, task<typename signature::result>>();
     } else if constexpr (signature::arity == sizeof...(Args) && has_stored_input) {
         static_assert(Way<signature>::gives_result, "covey: tell() cannot pass an object as a value: take the object<T>, or use spawn()");
         return flow_starter<F>::call(options, f, std::forward<Args>(args)...);
-    } else if constexpr (signature::arity == sizeof...(Args) && (is_future<std::decay_t<Args>> || ...)) {
-        static_assert(!signature::gives_stream && !signature::reads_stream, "covey: a streaming call cannot take a future: await it first");
+    } else if constexpr (needs_futures<signature, Args...>) {
         auto start = [options, what = request_of(options), f](auto&&... values) mutable {
             return start_fitting<Way, F>(options, std::move(what), f, std::forward<decltype(values)>(values)...);
         };

@@ -1,7 +1,9 @@
 // Arguments that stand for a value which does not exist yet, or is stored elsewhere.
 #pragma once
 
+#include <covey/call/detail/locality.hpp>
 #include <covey/task/future.hpp>
+#include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/wire/held_view.hpp>
 
@@ -32,6 +34,18 @@ consteval void check_future_argument() {
                   "covey: the result of a future does not convert to the parameter type of the function");
 }
 
+/// Whether the arguments fit the signature only after their futures have been awaited.
+template <class Signature, class... Args>
+concept needs_futures = (is_future<std::decay_t<Args>> || ...) && Signature::arity == sizeof...(Args);
+
+/// For calls that cannot fetch their inputs.
+template <class... Args>
+void refuse_stored_inputs() {
+    static_assert(!(is_stored_input<std::decay_t<Args>> || ...),
+                  "covey: an argument does not convert, and actor methods and streams do not fetch objects. Take a covey::object<T> and "
+                  "co_await its get(); pass an object_future as co_await it.to_object()");
+}
+
 /// One argument of a call that waits for futures.
 template <class Kept>
 class pending_argument {
@@ -42,8 +56,7 @@ public:
             check_future_argument<Kept, Arg>();
             m_pending.emplace(convert(std::forward<Arg>(argument)));
         } else {
-            static_assert(std::is_convertible_v<Arg, Kept>,
-                          "covey: an argument of remote() does not convert to the parameter type of the function");
+            static_assert(std::is_convertible_v<Arg, Kept>, "covey: an argument does not convert to the parameter type of the function");
             wire::own_elements(m_value.emplace(std::forward<Arg>(argument)));
         }
     }
@@ -51,7 +64,13 @@ public:
     task<void> wait() {
         if (m_pending) m_value.emplace(co_await std::move(*m_pending));
     }
-    Kept&& take() noexcept { return std::move(*m_value); }
+    decltype(auto) take() noexcept {
+        if constexpr (value_survives<Kept>) {
+            return std::move(*m_value);
+        } else {
+            return covey::moved(*m_value);
+        }
+    }
 
 private:
     template <class T>
@@ -76,9 +95,23 @@ task<Result> call_when_ready(Start start, pending_argument<Kept>... arguments) {
     co_return co_await std::move(call);
 }
 
+/// The same for a call that returns a stream.
+template <class Stream, class Start, class... Kept>
+Stream stream_when_ready(Start start, pending_argument<Kept>... arguments) {
+    std::vector<task<void>> waits;
+    (waits.push_back(arguments.wait()), ...);
+    co_await when_all(std::move(waits));
+    Stream items = start(arguments.take()...);
+    while (auto each = co_await items.next()) co_yield covey::moved(*each);
+}
+
 template <class Result, class Start, class... Kept, class... Args>
-task<Result> start_when_ready(Start start, std::type_identity<std::tuple<Kept...>>, Args&&... args) {
-    return call_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...);
+auto start_when_ready(Start start, std::type_identity<std::tuple<Kept...>>, Args&&... args) {
+    if constexpr (is_stream<Result>) {
+        return stream_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...);
+    } else {
+        return call_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...);
+    }
 }
 
 }  // namespace covey::detail
