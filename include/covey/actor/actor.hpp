@@ -228,6 +228,7 @@ private:
     }
     template <auto M, class R>
     static task<void> tell_named(std::shared_ptr<detail::named_handle> to, typename detail::method_of<decltype(M)>::values values) {
+        wire::detail::unshare_each(values);
         co_await detail::room_of(*to).acquire();
         detail::named_call call(to, {});
         call.begin();
@@ -241,6 +242,7 @@ private:
     }
     template <auto M>
     static task<void> tell_here(std::shared_ptr<detail::actor_state> to, typename detail::method_of<decltype(M)>::values values) {
+        wire::detail::unshare_each(values);
         if (!to->room().try_acquire()) co_await to->wait_for_room();
         to->write(&detail::method_of<decltype(M)>::template open<T, M>, detail::for_letter(std::move(values)));
     }

@@ -78,6 +78,7 @@ task<actor<T>> spawn_actor(actor_options options, std::tuple<Args...> args) {
         };
         co_return co_await std::apply(call, args);
     }
+    wire::detail::unshare_each(args);
     try {
         co_return co_await make_actor_here<T>(options.mailbox, std::move(args));
     } catch (...) {

@@ -7,6 +7,7 @@
 #include <covey/wire/placeholder.hpp>
 
 #include <array>
+#include <atomic>
 #include <concepts>
 #include <memory>
 #include <optional>
@@ -165,6 +166,11 @@ template <class T>
 concept exact_pointee =
     std::is_object_v<T> && !std::is_array_v<T> && requires { sizeof(T); } && (!std::is_polymorphic_v<T> || std::is_final_v<T>);
 
+/// Whether this program passes a shared_ptr to a mutable object to a cereal archive. Set during static initialization; see unshare.hpp.
+inline constinit std::atomic<bool> cereal_may_share{false};
+template <class Archive>
+inline const bool notes_cereal_sharing = cereal_may_share.exchange(true);
+
 /// One zero byte: a value that carries nothing still has a size, so that a container of a million of them has one too.
 struct nothing_layout {
     using parts = type_list<>;
@@ -320,10 +326,12 @@ template <detail::exact_pointee T>
 struct layout<std::shared_ptr<T>> {
     using object = std::remove_const_t<T>;
     using parts = type_list<object>;
+    static constexpr bool shares_mutable = !std::is_const_v<T>;
     static constexpr std::size_t memory = sizeof(T) + 2 * bounds::node_overhead;
 
     template <class Out>
     static void save(Out& out, const std::shared_ptr<T>& p) {
+        if constexpr (shares_mutable && requires { typename Out::is_saving; }) static_cast<void>(&detail::notes_cereal_sharing<Out>);
         if (p == nullptr) return out.size(0);
         const std::uint64_t distance = out.shared().find(p.get(), typeid(T));
         out.size(1 + distance);

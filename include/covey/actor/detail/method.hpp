@@ -103,6 +103,19 @@ task<std::decay_t<typename unwrap_task<R>::type>> serve_named(peer_id caller, ac
     }
 }
 
+/// Copies what a method's result shares with the actor, before the next method can change it.
+template <class T>
+task<T> unshare_result(task<T> running) {
+    T value = co_await std::move(running);
+    wire::detail::unshare(value);
+    co_return value;
+}
+template <class T>
+T unshare_result(T value) {
+    wire::detail::unshare(value);
+    return value;
+}
+
 /// What a pointer to a member function says. `Ps`: without the context. `Actor` is the class itself where the method is that of a base.
 template <class T, bool TakesContext, class R, class... Ps>
 struct method_parts {
@@ -124,9 +137,21 @@ struct method_parts {
         return signature::invoke(bound, about, arguments);
     }
 
+    static constexpr bool copies_result = wire::detail::may_share<result> && (!is_task<R> || std::is_same_v<R, task<result>>);
+
+    template <auto M>
+    static decltype(auto) invoke_owned(T& instance, covey::context& about, values& arguments) {
+        if constexpr (copies_result) {
+            return detail::unshare_result(invoke<M>(instance, about, arguments));
+        } else {
+            return invoke<M>(instance, about, arguments);
+        }
+    }
+
     /// `arguments` outlive it.
     template <class Actor, auto M>
     static task<result> call_here(std::shared_ptr<actor_state> a, values arguments) {
+        wire::detail::unshare_each(arguments);
         bool has_own_turn = true;
         if (std::shared_ptr<actor_place> place = a->enter_call()) has_own_turn = co_await a->wait(std::move(place), true);
         held_turn turn(*a, has_own_turn);
@@ -135,13 +160,13 @@ struct method_parts {
         const task_context& around = co_await get_context();
         const peer_id self = a->home().self();
         if constexpr (is_task<R>) {
-            const auto use = [&arguments](Actor& of, covey::context& about) { return invoke<M>(of, about, arguments); };
+            const auto use = [&arguments](Actor& of, covey::context& about) { return invoke_owned<M>(of, about, arguments); };
             co_return co_await use_in_turn<R>(*a, instance, around.turn, self, true, !runs_beside<Actor, M>, use);
         } else {
             covey::context about(self, self, around);
             a->show_resources(about);
             try {
-                co_return invoke<M>(instance, about, arguments);
+                co_return invoke_owned<M>(instance, about, arguments);
             } catch (...) {
                 rethrow_from_method(self, true);
             }
@@ -152,8 +177,12 @@ struct method_parts {
     template <class Actor, auto M>
     static task<result> serve_method(covey::context& about, const actor_call& sent, Ps... args) {
         actor_call& call = sent.mine();
-        const auto use = [&](Actor& of, [[maybe_unused]] covey::context& inner) -> R {
-            if constexpr (TakesContext) {
+        const auto use = [&](Actor& of, [[maybe_unused]] covey::context& inner) -> std::conditional_t<copies_result, std::decay_t<R>, R> {
+            if constexpr (copies_result && TakesContext) {
+                return detail::unshare_result((of.*M)(inner, static_cast<Ps&&>(args)...));
+            } else if constexpr (copies_result) {
+                return detail::unshare_result((of.*M)(static_cast<Ps&&>(args)...));
+            } else if constexpr (TakesContext) {
                 return (of.*M)(inner, static_cast<Ps&&>(args)...);
             } else {
                 return (of.*M)(static_cast<Ps&&>(args)...);

@@ -93,6 +93,7 @@ private:
     }
     static stream<message> produce(pointer shared, task<void> opening) {
         const pointer self = std::move(shared);  // released at the end, even if the reader keeps the stream
+        wire::detail::unshare_each(self->m_arguments);
         co_await without_result(std::move(opening));
         do {
             co_yield covey::moved(self->m_item);
@@ -110,6 +111,7 @@ private:
         stream<item> running = std::move(*m_body);  // a peer that is destroyed without draining must not destroy it
         m_item = co_await running.next();
         m_body = std::move(running);
+        if (m_item) wire::detail::unshare(*m_item);
     }
     void destroy_body() noexcept override { m_body.reset(); }
 

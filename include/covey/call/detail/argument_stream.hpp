@@ -9,6 +9,7 @@
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
+#include <covey/wire/detail/unshare.hpp>
 
 #include <atomic>
 #include <cstdint>
@@ -113,6 +114,7 @@ public:
             all->begin_reading();
             try {
                 item = co_await all->m_from.next();
+                if (item) wire::detail::unshare(*item);
             } catch (const stopped&) {
                 all->end_reading();
                 throw;

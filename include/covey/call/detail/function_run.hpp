@@ -11,6 +11,7 @@
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
+#include <covey/wire/detail/unshare.hpp>
 #include <covey/wire/held_view.hpp>
 
 #include <memory>
@@ -122,10 +123,10 @@ public:
     }
     void get_arguments() final {
         if (m_outlives) return own_arguments();
-        if (!m_arguments) m_arguments.emplace(copied_or_moved(*m_from, m_again));
+        if (!m_arguments) wire::detail::unshare_each(m_arguments.emplace(copied_or_moved(*m_from, m_again)));
     }
     void own_arguments() final {
-        if (!m_arguments) m_arguments.emplace(copied_or_moved(*m_from, m_again));
+        if (!m_arguments) wire::detail::unshare_each(m_arguments.emplace(copied_or_moved(*m_from, m_again)));
         std::apply([](auto&... each) { (wire::own_elements(each), ...); }, *m_arguments);
     }
     bool has_large_result() const noexcept final { return Signature::large_result; }
@@ -136,7 +137,10 @@ public:
         if constexpr (!std::is_void_v<result>) wire::encode(out, *m_result);
     }
     /// Once, when it has run.
-    value_or_monostate<result> get_result() { return std::move(*m_result); }
+    value_or_monostate<result> get_result() {
+        wire::detail::unshare(*m_result);
+        return std::move(*m_result);
+    }
 
 protected:
     F m_f;

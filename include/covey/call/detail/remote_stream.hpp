@@ -13,6 +13,7 @@
 #include <covey/call/service.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/wire/detail/unshare.hpp>
 
 #include <new>
 #include <optional>
@@ -81,6 +82,7 @@ template <class Signature, class F>
 stream<typename Signature::item> stream_here(call_service& service, const function_entry& entry, boxed<F> f,
                                              typename Signature::values arguments, call_terms terms) {
     using item = typename Signature::item;
+    wire::detail::unshare_each(arguments);
     // Who reads may change, so what the function asks about its call is none of theirs. Its stop never fires: who leaves destroys this.
     task_context own = co_await get_context();
     stop_source nobody_stops;
@@ -145,6 +147,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
             call.ended(call_counts::value);
             co_return;
         }
+        wire::detail::unshare(*each);
         co_yield covey::moved(*each);
     }
 }
