@@ -48,8 +48,8 @@ struct function_entry {
 };
 
 /// Entries register before main, by static initialisation. The first peer to start freezes the table: sorted by name, so
-/// that two processes of one build have the same indices. Registering afterwards (from a library loaded later) is too late
-/// and ends the program with a message, for the indices are promises. Thread-safe after freeze().
+/// that two processes of one build have the same indices. Registering afterwards (from a library loaded later) only
+/// prints a warning, and calls of that function throw errc::unknown_function. Thread-safe after freeze().
 class function_table {
 public:
     /// That of the program.
@@ -57,6 +57,8 @@ public:
 
     /// Before freeze() only.
     void add(const function_entry& entry) noexcept;
+    /// Throws errc::unknown_function if the table was frozen without this entry.
+    void check_in_time(const function_entry& entry) const;
     /// Marks an entry as a control function. Before freeze() only.
     void add_control(const function_entry& entry) noexcept;
     /// Idempotent.

@@ -11,11 +11,17 @@
 
 namespace covey::detail {
 
+inline const function_entry& registered(const function_entry& entry) {
+    if (entry.index.load(std::memory_order_relaxed) == UINT32_MAX) [[unlikely]]
+        function_table::instance().check_in_time(entry);
+    return entry;
+}
+
 /// The entry and the callable of what the user named.
 template <auto F>
 const function_entry& entry_of(fn_t<F>) {
     static_cast<void>(&expose<F>::registration);
-    return expose<F>::entry;
+    return registered(expose<F>::entry);
 }
 template <class R, class... Ps>
 const function_entry& entry_of(R (*f)(Ps...)) {
@@ -93,7 +99,7 @@ struct call_target<L, Args...> {
     using kept = L;
     static const function_entry& entry(const L&) {
         static_cast<void>(&lambda_entry<L, std::decay_t<Args>...>::registration);
-        return lambda_entry<L, std::decay_t<Args>...>::entry;
+        return registered(lambda_entry<L, std::decay_t<Args>...>::entry);
     }
     static const L& keep(const L& f) noexcept { return f; }
 };

@@ -2,12 +2,12 @@
 
 #include <covey/call/detail/display_name.hpp>
 #include <covey/call/function_table.hpp>
+#include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/wire/demangle.hpp>
 
 #include <algorithm>
 #include <cstdio>
-#include <cstdlib>
 #include <cstring>
 #include <mutex>
 #include <vector>
@@ -21,7 +21,14 @@ struct function_table::state {
     std::vector<const function_entry*> by_name;  // sorted by general_name
     std::uint64_t digest = 0;
     std::atomic<bool> frozen{false};
+    std::atomic<bool> has_warned{false};
 };
+
+namespace detail {
+inline constexpr const char* registered_late =
+    " was registered after the first peer had started and cannot be called; load its library in main(), before covey::run or the peer's "
+    "constructor";
+}  // namespace detail
 
 COVEY_INLINE function_table::state& function_table::data() noexcept {
     static state instance;
@@ -36,14 +43,18 @@ COVEY_INLINE function_table& function_table::instance() noexcept {
 COVEY_INLINE void function_table::add(const function_entry& entry) noexcept {
     state& s = data();
     if (s.frozen.load(std::memory_order_acquire)) {
-        std::fprintf(stderr,
-                     "covey: %s was registered after the first peer had started; load its library in main(), before covey::run or the "
-                     "peer's constructor\n",
-                     entry.name != nullptr ? entry.readable_name().c_str() : "a function");
-        std::abort();
+        if (!s.has_warned.exchange(true))
+            std::fprintf(stderr, "covey: warning: %s%s\n", entry.name != nullptr ? entry.readable_name().c_str() : "a function",
+                         detail::registered_late);
+        return;
     }
     const std::lock_guard lock(s.mutex);
     s.entries.push_back(&entry);
+}
+
+COVEY_INLINE void function_table::check_in_time(const function_entry& entry) const {
+    if (data().frozen.load(std::memory_order_acquire) && entry.index.load(std::memory_order_relaxed) == UINT32_MAX)
+        throw error(errc::unknown_function, (entry.name != nullptr ? entry.readable_name() : "a function") + detail::registered_late);
 }
 
 COVEY_INLINE void function_table::add_control(const function_entry& entry) noexcept {

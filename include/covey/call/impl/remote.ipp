@@ -20,7 +20,7 @@ COVEY_INLINE void throw_not_exposed(const char* mangled_type) {
                 detail::concat({"a function of type ", demangle(mangled_type), " is not exposed; write `template struct covey::expose<",
                                 name, ">;` next to it at namespace scope, or call it as remote(covey::fn<", name,
                                 ">, ...). If that line is in a static library, link the library with -Wl,--whole-archive; if it is in a "
-                                "plugin, link the program with -rdynamic"}));
+                                "plugin, link the program with -rdynamic and load the plugin before the first peer starts"}));
 }
 
 COVEY_INLINE void throw_stream_timed_out(const function_entry& entry, peer_id self) {
