@@ -156,6 +156,12 @@ TEST_CASE("flags and variables are read as people type them", "[peer][run]") {
     CHECK(p.err == "covey: warning: COVEY_THREDS is ignored; did you mean COVEY_THREADS?\n");
 }
 
+TEST_CASE("arguments that only resemble flags reach the program", "[peer][run]") {
+    program p({"args", "--covey_x", "--COVEY-Size=1", "--covey_threads", "2"});
+    CHECK(p.wait() == 0);
+    CHECK_THAT(p.out, Catch::Contains("--covey_x") && Catch::Contains("--COVEY-Size=1") && Catch::EndsWith("] threads=2\n"));
+}
+
 TEST_CASE("help goes to the output", "[peer][run]") {
     program p({"--covey-help"});
     CHECK(p.wait() == 0);

@@ -173,6 +173,10 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
             "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership",
             "--covey-limit"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
+        if (!known && !argument.starts_with("--covey-")) {  // only that exact prefix is reserved
+            config.args.emplace_back(argument);
+            continue;
+        }
         if (!known) throw error(errc::bad_argument, detail::concat({"unknown flag ", flag, "; valid flags:\n", flags_help}));
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
