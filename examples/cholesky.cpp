@@ -1,5 +1,6 @@
 // Blocked Cholesky factorization with Eigen: the serial loops, with each tile operation as a dataflow call.
 #include <covey/covey.hpp>
+#include <covey/wire/eigen.hpp>
 
 #include <Eigen/Cholesky>
 
@@ -8,52 +9,44 @@
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
-#include <span>
 #include <stdexcept>
 #include <vector>
 
 using covey::fn;
 using covey::spawn_object;
 using Eigen::Index;
-using Eigen::MatrixXd;
 
-using tile = std::vector<double>;
-using tile_view = std::span<const double>;  // reads a stored tile in place
+using tile = Eigen::MatrixXd;
 using lower_triangle = std::vector<std::vector<covey::object_future<tile>>>;
-
-Index side(tile_view t) { return std::lround(std::sqrt(static_cast<double>(t.size()))); }
-Eigen::Map<MatrixXd> matrix(tile& t) { return {t.data(), side(t), side(t)}; }
-Eigen::Map<const MatrixXd> matrix(tile_view t) { return {t.data(), side(t), side(t)}; }
 
 /// Returns one tile of a symmetric positive definite matrix.
 tile generate(std::size_t row, std::size_t column, std::size_t size) {
-    tile a(size * size);
-    for (std::size_t at = 0; at < a.size(); ++at) {
-        const std::size_t i = row * size + at % size, j = column * size + at / size;
-        a[at] = i == j ? static_cast<double>(2 + i % 7) : 1 / static_cast<double>(1 + std::max(i, j) - std::min(i, j));
-    }
-    return a;
+    const auto n = static_cast<Index>(size);
+    return tile::NullaryExpr(n, n, [&](Index down, Index across) {
+        const Index i = static_cast<Index>(row) * n + down, j = static_cast<Index>(column) * n + across;
+        return i == j ? static_cast<double>(2 + i % 7) : 1 / static_cast<double>(1 + std::abs(i - j));
+    });
 }
 
 tile factor(tile a) {
-    const Eigen::LLT<MatrixXd> result(matrix(a));
-    if (result.info() != Eigen::Success) throw std::domain_error("the matrix is not positive definite");
-    matrix(a) = result.matrixL();
+    const Eigen::LLT<Eigen::Ref<tile>> in_place(a);
+    if (in_place.info() != Eigen::Success) throw std::domain_error("the matrix is not positive definite");
+    a.triangularView<Eigen::StrictlyUpper>().setZero();
     return a;
 }
 
-tile solve(tile a, tile_view diagonal) {
-    matrix(diagonal).transpose().triangularView<Eigen::Upper>().solveInPlace<Eigen::OnTheRight>(matrix(a));
+tile solve(tile a, const tile& diagonal) {
+    diagonal.transpose().triangularView<Eigen::Upper>().solveInPlace<Eigen::OnTheRight>(a);
     return a;
 }
 
-tile update(tile a, tile_view left, tile_view right) {
-    matrix(a).noalias() -= matrix(left) * matrix(right).transpose();
+tile update(tile a, const tile& left, const tile& right) {
+    a.noalias() -= left * right.transpose();
     return a;
 }
 
-tile update_diagonal(tile a, tile_view left) {
-    matrix(a).selfadjointView<Eigen::Lower>().rankUpdate(matrix(left), -1);
+tile update_diagonal(tile a, const tile& left) {
+    a.selfadjointView<Eigen::Lower>().rankUpdate(left, -1);
     return a;
 }
 
@@ -88,14 +81,14 @@ covey::task<void> kill_a_peer(covey::peer& self, const lower_triangle& result) {
     std::puts("no other peer has a tile; try peerd run -n 3");
 }
 
-covey::task<double> max_difference(const lower_triangle& result, tile_view serial) {
+covey::task<double> max_difference(const lower_triangle& result, const tile& serial) {
     double largest = 0;
     for (std::size_t i = 0; i < result.size(); ++i) {
         for (std::size_t j = 0; j <= i; ++j) {
             const tile t = co_await result[i][j].get();
-            const Index n = side(t);
-            const auto expected = matrix(serial).block(static_cast<Index>(i) * n, static_cast<Index>(j) * n, n, n);
-            const double difference = (matrix(t) - expected).norm();
+            const Index n = t.rows();
+            const auto expected = serial.block(static_cast<Index>(i) * n, static_cast<Index>(j) * n, n, n);
+            const double difference = (t - expected).norm();
             if (difference > largest || std::isnan(difference)) largest = difference;
         }
     }

@@ -121,7 +121,7 @@ private:
 inline constexpr std::size_t inline_result_max = 1024;
 
 /// Turns a large encoded value into an object of this peer.
-task<flow_value> store_if_large(flow_value value);
+task<flow_value> store_if_large(encoded_value value);
 task<flow_value> store_bytes(bytes_view bytes, inner_objects inner = {});
 task<flow_value> keep_inline(flow_value value);
 
@@ -129,7 +129,7 @@ task<flow_value> keep_inline(flow_value value);
 template <class T>
 task<flow_value> store_result(const T& result) {
     if constexpr (object_form<T>::is_encoded) {
-        return store_if_large(encode_flow_value(result));
+        return store_if_large(object_form<T>::encode(result));
     } else {
         const bytes_view bytes = object_form<T>::bytes(result);
         return bytes.size() > inline_result_max ? store_bytes(bytes) : keep_inline(encode_flow_value(result));

@@ -54,11 +54,11 @@ COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner)
     co_return flow_value_of(std::move(stored));
 }
 
-COVEY_INLINE task<flow_value> store_if_large(flow_value value) {
-    if (value.bytes.size() <= inline_result_max) co_return value;
-    inner_objects inner;
-    for (const any_object& each : value.objects) inner.push_back(each.state);
-    co_return co_await store_bytes(as_bytes_view(value.bytes), std::move(inner));
+COVEY_INLINE task<flow_value> store_if_large(encoded_value value) {
+    if (value.bytes.size() > inline_result_max) co_return co_await store_bytes(value.bytes, std::move(value.inner));
+    flow_value small{.bytes = std::string(as_text(value.bytes))};
+    for (std::shared_ptr<object_state>& each : value.inner) small.objects.push_back({std::move(each)});
+    co_return small;
 }
 
 }  // namespace covey::detail
