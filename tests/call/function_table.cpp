@@ -5,13 +5,9 @@
 
 #include <catch2/catch.hpp>
 
-#include <csignal>
 #include <cstring>
 #include <string>
 #include <vector>
-
-#include <sys/wait.h>
-#include <unistd.h>
 
 namespace covey_test_table {
 
@@ -77,29 +73,14 @@ TEST_CASE("freezing again changes nothing", "[call][function_table]") {
 
 TEST_CASE("names are made readable", "[call][function_table]") { CHECK(single.readable_name() == "covey test: single"); }
 
-TEST_CASE("registering after the freeze ends the program with a message", "[call][function_table]") {
-    function_table::instance().freeze();
-    int pipe_ends[2];
-    REQUIRE(::pipe(pipe_ends) == 0);
-    const pid_t child = ::fork();
-    REQUIRE(child >= 0);
-    if (child == 0) {
-        ::dup2(pipe_ends[1], 2);
-        ::close(pipe_ends[0]);
-        ::close(pipe_ends[1]);
-        std::signal(SIGABRT, SIG_DFL);
-        function_table::instance().add(late);
-        ::_exit(0);
-    }
-    ::close(pipe_ends[1]);
-    std::string text;
-    char block[512];
-    for (ssize_t n; (n = ::read(pipe_ends[0], block, sizeof block)) > 0;) text.append(block, static_cast<std::size_t>(n));
-    ::close(pipe_ends[0]);
-    int status = 0;
-    REQUIRE(::waitpid(child, &status, 0) == child);
-    CHECK_FALSE((WIFEXITED(status) && WEXITSTATUS(status) == 0));
-    CHECK_THAT(text, Catch::Contains("covey test: late") && Catch::Contains("load its library"));
+TEST_CASE("a function that is registered after the freeze cannot be called", "[call][function_table]") {
+    function_table& table = function_table::instance();
+    table.freeze();
+    const std::size_t size = table.size();
+    table.add(late);
+    CHECK(table.size() == size);
+    CHECK_NOTHROW(table.check_in_time(single));
+    CHECK_THROWS_WITH(table.check_in_time(late), Catch::Contains("covey test: late") && Catch::Contains("load its library"));
 }
 
 }  // namespace covey_test_table

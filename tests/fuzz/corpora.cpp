@@ -14,6 +14,10 @@
 #include <fuzz/targets/packet.hpp>
 #include <fuzz/targets/question.hpp>
 #include <fuzz/targets/settings.hpp>
+#include <fuzz/targets/shared.hpp>
+#ifdef COVEY_TEST_JSON
+#include <fuzz/targets/json.hpp>
+#endif
 
 #include <catch2/catch.hpp>
 
@@ -77,4 +81,8 @@ TEST_CASE("values", "[fuzz]") { run("archive", archive, 200); }
 TEST_CASE("calls of strangers", "[fuzz]") { run("dispatch", dispatch, 50); }
 TEST_CASE("questions", "[fuzz]") { run("question", question, 200); }
 TEST_CASE("settings", "[fuzz]") { run("settings", covey_fuzz::settings, 200); }
+TEST_CASE("shared pointers", "[fuzz]") { run("shared", covey_fuzz::shared, 200); }
+#ifdef COVEY_TEST_JSON
+TEST_CASE("JSON", "[fuzz]") { run("json", covey_fuzz::json, 200); }
+#endif
 TEST_CASE("the membership machine", "[fuzz]") { run("machine", machine, 20); }

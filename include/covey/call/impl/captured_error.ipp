@@ -15,7 +15,7 @@ COVEY_INLINE captured_error captured_error::current(peer_id self) {
     } catch (const detail::received_exception& e) {
         return {0, e.origin.type_name(), detail::current_exception_record(), e.origin.peer()};
     } catch (const error& e) {
-        return {static_cast<std::uint16_t>(e.code().value()), {}, std::string(detail::without_code(e.code(), e.what())), e.peer()};
+        return {static_cast<std::uint16_t>(e.code().value()), {}, detail::without_code(e.code(), e.what()), e.peer()};
     } catch (...) {
         return {0, detail::current_exception_type(), detail::current_exception_record(), self};
     }

@@ -86,7 +86,11 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
     ctx.use(terms.taken);
     std::exception_ptr failure;
     try {
-        run.get_arguments();
+        try {
+            run.get_arguments();
+        } catch (const error& e) {  // the call's own error, as when they cannot be sent
+            throw refusal(static_cast<errc>(e.code().value()), without_code(e.code(), e.what()));
+        }
         if (run.is_coroutine()) {
             task<void> running = run.run_coroutine(ctx);
             co_await with_context(running, call.task());
