@@ -104,6 +104,13 @@ TEST_CASE("a crash prints the signal, the function, a stack and pending output")
     CHECK_THAT(output_of(launch({}, {"target", "segv"}), 128 + SIGSEGV), Contains("fault in main") && Contains("peerd run --isolate"));
 }
 
+TEST_CASE("a crash is reported in a program that has loaded libfabric") {
+    if (COVEY_ASAN || COVEY_TSAN) return skip("a sanitizer must be loaded first");
+    const std::string output = output_of(launch({"-n", "2"}, {"target", "segv"}, {"/usr/bin/env", "LD_PRELOAD=libfabric.so.1"}));
+    if (has(output, "cannot be preloaded")) return skip("libfabric is not installed");
+    CHECK_THAT(output, Contains("crashed: signal 11 (Segmentation fault) in fail(") && Contains("crash: signal 11:"));
+}
+
 TEST_CASE("a stack overflow is reported like any other crash") {
     if (COVEY_TSAN) return skip("ThreadSanitizer's own stack overflows first");
     CHECK_THAT(output_of(launch({"-n", "2"}, {"target", "overflow"})), Contains("#30 recurse"));

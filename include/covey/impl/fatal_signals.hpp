@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
+#include <covey/impl/stack_trace.hpp>
 #include <covey/task/work.hpp>
 
 #include <array>
@@ -39,7 +40,7 @@ public:
         action.sa_sigaction = &handle;
         action.sa_flags = SA_SIGINFO | SA_ONSTACK;
         for (const int number : numbers) {
-            if (action_of(number).sa_handler == SIG_DFL) ::sigaction(number, &action, nullptr);
+            if (is_replaceable(action_of(number))) ::sigaction(number, &action, nullptr);
         }
     }
     fatal_signals(const fatal_signals&) = delete;
@@ -81,6 +82,12 @@ private:
         struct sigaction action{};
         ::sigaction(number, nullptr, &action);
         return action;
+    }
+    /// libfabric loads the PSM libraries, which install handlers at load time that turn a crash into exit code 1.
+    static bool is_replaceable(const struct sigaction& action) {
+        if (action.sa_handler == SIG_DFL) return true;
+        const std::string library = locate_frame(reinterpret_cast<std::uintptr_t>(action.sa_handler)).module_path;
+        return library.find("/libinfinipath.") != std::string::npos || library.find("/libpsm2.") != std::string::npos;
     }
     static void wait_for_death() noexcept {
         for (auto left = stack_timeout + 2 * report_timeout; left.count() > 0; --left) ::poll(nullptr, 0, 1000);

@@ -4,6 +4,7 @@
 // and never block in the reactor, so they take no part in the wake-up protocol.
 #pragma once
 
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/sched/impl/pool_state.hpp>
 
 namespace covey {
@@ -36,6 +37,7 @@ COVEY_INLINE void pool::end_long_step() noexcept { m_state->long_steps.fetch_sub
 
 COVEY_INLINE void pool::state::run_relief(worker& self) noexcept {
     constexpr std::int64_t interval_ns = 1'000'000;
+    const detail::monitored_thread monitored;
     detail::this_thread_state().queue = &self;
     self.runs_control = true;
     while (!stopping.load(std::memory_order_seq_cst)) {
