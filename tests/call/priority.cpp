@@ -1,4 +1,5 @@
 // High, normal and low priority between whole peers.
+#include <covey/call/detail/channel.hpp>
 #include <covey/call/options.hpp>
 
 #include <covey/call/remote.hpp>

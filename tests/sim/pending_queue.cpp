@@ -54,6 +54,8 @@ struct desk final : covey::detail::call_scheduler {
     void count_fetch(int change) noexcept override { all->count_fetch(change); }
     void close() noexcept override { all->close(); }
     void describe_waiting(std::vector<waiting_calls>&) const override {}
+    void stop_stealing() noexcept override {}
+    task<std::optional<covey::detail::held_place>> hold_worker(covey::detail::resource_request, peer_id, time_point) override { return {}; }
     task<covey::detail::held_place> reserve(const covey::detail::resource_request&, const function_entry&,
                                             const covey::detail::call_terms&) override {
         return {};

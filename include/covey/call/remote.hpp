@@ -35,6 +35,11 @@ struct awaited_call {
     static constexpr bool outlives_arguments = false;
 };
 
+// GCC warns about the frame when F wraps a lambda from a function with external linkage.
+#pragma GCC diagnostic push
+#ifndef __clang__
+#pragma GCC diagnostic ignored "-Wsubobject-linkage"
+#endif
 /// A call that may be made again. `what`: see request_of. `Arguments`: see call_of.
 template <class Way, class F, class Arguments>
 task<typename Way::result> remote_call(attempt_options options, request_ptr what, const function_entry& entry, boxed<F> f,
@@ -43,6 +48,7 @@ task<typename Way::result> remote_call(attempt_options options, request_ptr what
     co_await make_attempts(options, what.get(), entry, call);
     if constexpr (Way::gives_result) co_return call.get_result();
 }
+#pragma GCC diagnostic pop
 
 /// The stream is written beside the call: whichever ends first, or fails, ends the other.
 template <class Signature, class F>

@@ -11,6 +11,13 @@ namespace covey {
 
 namespace detail {
 
+// Not a member of the template: nvcc crashes on a member coroutine whose signature does not depend on the template's parameters.
+inline task<void> discard_value(task<flow_value> waiting) { static_cast<void>(co_await std::move(waiting)); }
+
+}  // namespace detail
+
+namespace detail {
+
 /// What a dataflow call can return.
 template <class T>
 concept flow_result = std::is_void_v<T> || std::is_object_v<T>;
@@ -30,7 +37,7 @@ public:
     /// Waits for the call, and returns a copy of its result. Recomputes a lost result. Throws what the call or one of its inputs threw.
     task<T> get() const { return read(detail::fetch_output(m_output)); }
     /// Waits for the call without fetching its result. Throws as `get` does.
-    task<void> wait() const { return discard(detail::wait_for_output(m_output)); }
+    task<void> wait() const { return detail::discard_value(detail::wait_for_output(m_output)); }
     /// Waits for the call, and returns its result as an object, which can be sent but is not recomputed. Throws as `get` does.
     task<object<T>> to_object() const
         requires(!std::is_void_v<T>)
@@ -56,7 +63,6 @@ private:
         detail::flow_reader reader = co_await std::move(fetching);
         if constexpr (!std::is_void_v<T>) co_return reader.read(std::type_identity<T>());
     }
-    static task<void> discard(task<detail::flow_value> waiting) { static_cast<void>(co_await std::move(waiting)); }
     static task<object<T>> as_object(task<detail::flow_value> waiting) {
         const detail::flow_value result = co_await std::move(waiting);
         if (result.is == detail::flow_value::kind::object) co_return object<T>(result.objects.at(0).state);
