@@ -291,6 +291,39 @@ TEST_CASE("a collective that is stopped during its launch ends after the launch"
     CHECK(launched_at_end == launched + 1);
 }
 
+TEST_CASE("buffers stay allocated while an abort hangs, and are freed after it", "[nccl]") {
+    const bool has_launched = GENERATE(false, true), is_view = GENERATE(false, true), is_in_arena = GENERATE(false, true);
+    CAPTURE(has_launched, is_view, is_in_arena);
+    const connected_devices d(2);  // checks at its end that all memory is freed
+    covey_test_call::group peers(2);
+    const auto progress = has_launched ? fake_nccl::launched : fake_nccl::accepted;
+    const std::size_t before = progress();
+    gpu::set_patience(20ms);
+    fake_nccl::set_launches(has_launched);
+    fake_nccl::set_aborts(false);
+    event done;
+    std::size_t blocks = 0;
+    check_all_ended(each(peers, 2, {}, [&](gpu::group g) -> task<void> {
+        if (g.rank() == 1) co_return co_await done.wait();
+        const gpu::stream other(g.on());
+        {
+            const gpu::stream s(g.on());
+            const gpu::buffer<int> unrelated = other.allocate<int>(100);
+            const gpu::buffer<int> b = is_in_arena ? s.allocate<int>(100, gpu::arena(1024, g.on())) : s.allocate<int>(100);
+            task<void> reducing = is_view ? g.all_reduce(b.part(50, 50), gpu::sum) : g.all_reduce(b, gpu::sum);
+            co_await stop_when(std::move(reducing), until_reaches(progress, before + 1));
+        }
+        co_await other.idle();
+        co_await schedule_after(30ms);  // time for a premature free
+        blocks = fake_cuda::living().device_blocks;
+        done.set();
+    }));
+    CHECK(blocks == 1);
+    fake_nccl::set_launches(true);
+    fake_nccl::set_aborts(true);
+    gpu::set_patience(10s);
+}
+
 TEST_CASE("NCCL before 2.27 is refused", "[nccl]") {
     const connected_devices d(1);
     covey_test_call::group peers(1);

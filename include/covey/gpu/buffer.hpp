@@ -43,7 +43,7 @@ public:
     }
     ~buffer() {
         if (m_block != nullptr) {
-            detail::free_in_order(*m_home, std::move(m_block));
+            detail::free_in_order(*m_home, std::move(m_block), bytes());
         } else if (m_all.data != nullptr) {
             detail::free_in_order(*m_home, m_all.data, bytes());
         }

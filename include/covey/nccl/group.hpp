@@ -93,6 +93,7 @@ private:
         using element = typename decltype(m)::element;
         static_assert(!std::is_const_v<element>, "covey: these elements are written to, so they must not be const");
         if (m.all.home != nullptr) m_bundle.homes.push_back(m.all.home);
+        m_bundle.ranges.emplace_back(static_cast<const std::byte*>(m.all.data), m.all.bytes);
         const std::size_t count = m.all.bytes / sizeof(element);
         if (m_bundle.all.empty()) {
             m_bundle.what = covey::detail::operation_on<element, Reduction>(what, count, static_cast<std::uint32_t>(root));

@@ -116,7 +116,7 @@ std::shared_ptr<stream_state> stream_of(const covey::context& call, bool is_urge
 /// Device memory from here on. Throws errc::overloaded.
 void* allocate_in_order(stream_state& in, std::size_t count, std::size_t element_bytes);
 void free_in_order(stream_state& in, void* memory, std::size_t bytes) noexcept;
-void free_in_order(stream_state& in, std::shared_ptr<const void> owner) noexcept;
+void free_in_order(stream_state& in, std::shared_ptr<const void> owner, std::size_t bytes) noexcept;
 /// Where a device has no memory left this is asked to free so much; false: it cannot. Null: nobody can. See device_content.
 inline constinit std::atomic<bool (*)(device on, std::size_t bytes)> makes_room{nullptr};
 

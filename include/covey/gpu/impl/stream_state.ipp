@@ -5,6 +5,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/gpu/detail/allocation.hpp>
 #include <covey/gpu/detail/driver.hpp>
+#include <covey/gpu/detail/memory_holds.hpp>
 #include <covey/gpu/detail/pinned.hpp>
 #include <covey/gpu/detail/reactor.hpp>
 #include <covey/gpu/detail/stream_state.hpp>
@@ -282,10 +283,17 @@ COVEY_INLINE void* allocate_in_order(stream_state& in, std::size_t count, std::s
 }
 
 COVEY_INLINE void free_in_order(stream_state& in, void* memory, std::size_t bytes) noexcept {
-    static_cast<void>(cudaFreeAsync(memory, in.handle()));
+    if (const auto user = memory_holds::of_process().user_of({static_cast<const std::byte*>(memory), bytes})) {
+        // The free goes to the hold's stream, because the program may have destroyed its own by then.
+        free_in_order(in, std::shared_ptr<void>(memory, [user](void* held) { static_cast<void>(cudaFreeAsync(held, user->handle())); }),
+                      bytes);
+    } else {
+        static_cast<void>(cudaFreeAsync(memory, in.handle()));
+    }
     in.discharge(bytes);
 }
-COVEY_INLINE void free_in_order(stream_state& in, std::shared_ptr<const void> owner) noexcept {
+COVEY_INLINE void free_in_order(stream_state& in, std::shared_ptr<const void> owner, std::size_t bytes) noexcept {
+    memory_holds::of_process().retain({static_cast<const std::byte*>(owner.get()), bytes}, owner);
     try {
         in.keep(std::make_unique<kept>(owner));
     } catch (const std::bad_alloc&) {

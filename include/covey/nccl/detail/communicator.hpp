@@ -40,6 +40,8 @@ public:
     void abort() noexcept { end(true); }
     /// True once an abort has finished. Until then NCCL may still launch kernels.
     bool has_aborted() const noexcept { return m_has_aborted->load(); }
+    /// The same as a flag that outlives the communicator.
+    std::shared_ptr<const std::atomic<bool>> aborted_flag() const noexcept { return m_has_aborted; }
 
 private:
     void end(bool at_once) noexcept;

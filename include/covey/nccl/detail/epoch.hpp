@@ -32,6 +32,7 @@ struct bundle {
 
     std::vector<function> all;
     std::vector<stream_state*> homes;  // of the buffers
+    std::vector<bytes_view> ranges;    // of the buffers and views
     covey::detail::operation what;     // the first
     bool is_collective = false;        // all ranks do the same
     covey::detail::turns::ticket turn;
@@ -61,6 +62,8 @@ private:
     task<void> launch(bundle* b);
     /// Aborts a failed launch, and waits until NCCL has stopped using the buffers. Throws errc::timed_out after gpu::set_patience.
     task<void> abort_launch(const bundle* b);
+    /// Aborts, and keeps the memory of `b` allocated until the abort has finished and the lane is idle.
+    void hold_buffers(const bundle& b);
     /// Ends when the device cannot be expected to get on, for that leaves off then; gives why.
     task<failure> trouble(const task_context& caller);
     /// Why what has been under way for so long will not end; none: it may.

@@ -1,6 +1,8 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/gpu/detail/cleanup_threads.hpp>
+#include <covey/gpu/detail/memory_holds.hpp>
 #include <covey/gpu/detail/reactor.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/nccl/detail/epoch.hpp>
@@ -11,6 +13,7 @@
 #include <array>
 #include <chrono>
 #include <exception>
+#include <thread>
 #include <utility>
 
 namespace covey::gpu::detail {
@@ -72,8 +75,13 @@ COVEY_INLINE task<void> epoch::run_all(std::shared_ptr<epoch> self, bundle b) {
         self->m_devices->abort();  // it may be there in part
         throw;
     }
-    const auto first = co_await when_any(pass(std::move(end)), self->trouble(co_await get_context()));
-    if (first.index() == 1) throw error(errc::group_broken, std::get<1>(first).why, std::get<1>(first).who);
+    try {
+        const auto first = co_await when_any(pass(end), self->trouble(co_await get_context()));
+        if (first.index() == 1) throw error(errc::group_broken, std::get<1>(first).why, std::get<1>(first).who);
+    } catch (...) {
+        if (!end->has_passed()) self->hold_buffers(b);
+        throw;
+    }
     // Aborted kernels exit normally, so their event passes too.
     if (const ncclResult_t now = self->m_devices->state(); now != ncclSuccess && now != ncclInProgress) self->check_devices(now);
 }
@@ -94,23 +102,42 @@ COVEY_INLINE task<std::shared_ptr<const recorded_event>> epoch::put(bundle& b) {
     task_context unstoppable = co_await get_context();
     unstoppable.stop = {};
     task<void> aborting = abort_launch(&b);
-    co_await covey::detail::with_context(aborting, unstoppable);
+    try {
+        co_await covey::detail::with_context(aborting, unstoppable);
+    } catch (...) {
+        hold_buffers(b);
+        throw;
+    }
     std::rethrow_exception(thrown);
+}
+
+inline bool is_within_patience(std::chrono::steady_clock::time_point begun) {
+    return std::chrono::steady_clock::now() - begun < reactor::of_process().patience();
 }
 
 COVEY_INLINE task<void> epoch::abort_launch(const bundle* b) {
     m_devices->abort();
     const auto begun = std::chrono::steady_clock::now();
-    const auto has_time = [begun] { return std::chrono::steady_clock::now() - begun < reactor::of_process().patience(); };
     constexpr std::chrono::milliseconds pause{1};
-    while (!m_devices->has_aborted() && has_time()) co_await schedule_after(pause);
+    while (!m_devices->has_aborted() && is_within_patience(begun)) co_await schedule_after(pause);
     const bool has_aborted = m_devices->has_aborted();
     for (stream_state* home : b->homes) home->follow_or_block(*m_lane->stream);
     // Views have no stream to order, so the caller also waits for the device.
     const recorded_event end{m_lane->stream, m_lane->stream->record()};
-    while (!end.has_passed() && has_time()) co_await schedule_after(pause);
+    while (!end.has_passed() && is_within_patience(begun)) co_await schedule_after(pause);
     if (!has_aborted || !end.has_passed())
-        throw error(errc::timed_out, "aborting a collective: NCCL has not stopped and may still use its buffers; restart this process");
+        throw error(errc::timed_out, "aborting a collective: NCCL has not stopped and its buffers stay allocated; restart this process");
+}
+
+COVEY_INLINE void epoch::hold_buffers(const bundle& b) {
+    m_devices->abort();
+    const auto hold = memory_holds::of_process().add(m_lane->stream, b.ranges);
+    cleanup_threads<communicator>::start([hold, has_aborted = m_devices->aborted_flag(), in = m_lane->stream.get()] {
+        while (!has_aborted->load()) std::this_thread::sleep_for(looks_for_trouble_every);
+        static_cast<void>(cudaSetDevice(in->on().index));
+        const capture_guard captures;
+        if (cudaStreamSynchronize(in->handle()) == cudaSuccess) memory_holds::of_process().release(hold);
+    });
 }
 
 COVEY_INLINE task<void> epoch::launch(bundle* b) {
