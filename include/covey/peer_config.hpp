@@ -105,6 +105,8 @@ struct peer_config {
     void (*on_start)(peer& self) = nullptr;
     /// Set by from_environment: if `peerd run` started this process, the peer tells it its address.
     bool reports_to_launcher = false;
+    /// Limits of the whole process, as `set_limit` adds them: "gang_size_max=2048". They apply from this peer's start, and outlast it.
+    std::vector<std::string> process_limits{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES
@@ -115,7 +117,8 @@ struct peer_config {
     static peer_config from_environment(peer_config defaults);
 
     /// Sets a limit by its field's name, as `--covey-limit` and COVEY_LIMITS do: "message_bytes_max=8GiB", "silence_max=1min". Accepts the
-    /// fields of `links` and `link_limits`, and the limits above. Throws errc::bad_argument with the valid names or range.
+    /// fields of `links` and `link_limits`, the limits above, and the process limits in docs/configuration.md. Throws errc::bad_argument
+    /// with the valid names or range.
     void set_limit(std::string_view name_and_value);
     /// Returns `links` with the defaults that depend on this peer's memory.
     net::link_config effective_links() const;
@@ -131,6 +134,11 @@ struct peer_config {
     /// The three paths above.
     net::certificate_files certificate_files() const { return {certificate_file, private_key_file, authority_file}; }
 };
+
+namespace detail {
+/// Applies `config.process_limits`. Throws errc::bad_argument.
+void apply_process_limits(const peer_config& config);
+}  // namespace detail
 
 }  // namespace covey
 

@@ -1,5 +1,6 @@
 // Leases: what a voter gives, when a holder has it, and both between real peers.
 #include <covey/actor/lease.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 #include <covey/actor/detail/lease_holder.hpp>
 #include <covey/actor/detail/lease_voter.hpp>
@@ -91,8 +92,8 @@ TEST_CASE("a voter forgets names, but no promise", "[actor][lease]") {
     CHECK(voter.prepare(bid_of(2, 60, "held"), start).is == answer::held);
     CHECK(voter.accept(bid_of(2, 40, "promised"), start).is == answer::outbid);
     CHECK(voter.prepare(bid_of(2, 41, "promised"), start).is == answer::given);
-    for (std::size_t i = 0; i < lease_voter::names_max; ++i) {
-        if (voter.size() < lease_voter::names_max) voter.accept(bid_of(1, 1000, "h" + std::to_string(i)), start);
+    for (std::size_t i = 0; i < covey::detail::process_limits::leases_max.get(); ++i) {
+        if (voter.size() < covey::detail::process_limits::leases_max.get()) voter.accept(bid_of(1, 1000, "h" + std::to_string(i)), start);
     }
     CHECK_THROWS_AS(voter.prepare(bid_of(1, 1000, "one more"), start), error);
     CHECK(voter.prepare(bid_of(1, 1001, "one more"), start + 11s).is == answer::given);

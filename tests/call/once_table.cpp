@@ -1,4 +1,5 @@
 #include <covey/call/detail/once_table.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 #include <catch2/catch.hpp>
 
@@ -56,15 +57,17 @@ TEST_CASE("what the caller has given up is forgotten, and does not run when it c
 
 TEST_CASE("calls, callers and answers are bounded", "[call][once]") {
     once_table table;
-    for (std::uint64_t n = 1; n <= once_table::calls_max; ++n) REQUIRE(table.begin(alice, {n, 1}, begin).is_first);
-    CHECK(table.begin(alice, {once_table::calls_max + 1, 1}, begin).refusal == errc::overloaded);
-    CHECK(table.begin(alice, {once_table::calls_max, 1}, begin).entry != nullptr);
+    for (std::uint64_t n = 1; n <= covey::detail::process_limits::once_calls_max.get(); ++n)
+        REQUIRE(table.begin(alice, {n, 1}, begin).is_first);
+    CHECK(table.begin(alice, {covey::detail::process_limits::once_calls_max.get() + 1, 1}, begin).refusal == errc::overloaded);
+    CHECK(table.begin(alice, {covey::detail::process_limits::once_calls_max.get(), 1}, begin).entry != nullptr);
     CHECK(table.begin(bob, {1, 1}, begin).is_first);
-    for (std::uint64_t id = 3; id <= once_table::callers_max; ++id) REQUIRE(table.begin(peer_id{id}, {1, 1}, begin).is_first);
+    for (std::uint64_t id = 3; id <= covey::detail::process_limits::once_callers_max.get(); ++id)
+        REQUIRE(table.begin(peer_id{id}, {1, 1}, begin).is_first);
     CHECK(table.begin(peer_id{1'000'000}, {1, 1}, begin).refusal == errc::overloaded);
     CHECK(table.begin(bob, {2, 1}, begin).is_first);
 
-    const std::string large(once_table::answers_bytes_max / 2 + 1, 'x');
+    const std::string large(covey::detail::process_limits::once_reply_bytes_max.get() / 2 + 1, 'x');
     const once_attempt kept = table.begin(bob, {3, 3}, begin), not_kept = table.begin(bob, {4, 3}, begin);
     table.end(*kept.entry, wire::frame_kind::reply, bytes_of(large));
     table.end(*not_kept.entry, wire::frame_kind::reply, bytes_of(large));
@@ -78,9 +81,9 @@ TEST_CASE("calls, callers and answers are bounded", "[call][once]") {
 
 TEST_CASE("calls of all callers together are bounded, and what is forgotten makes room", "[call][once]") {
     once_table table;
-    constexpr std::uint64_t callers = once_table::remembered_max / once_table::calls_max;
+    const std::uint64_t callers = covey::detail::process_limits::once_total_max.get() / covey::detail::process_limits::once_calls_max.get();
     for (std::uint64_t id = 1; id <= callers; ++id) {
-        for (std::uint64_t n = 1; n <= once_table::calls_max; ++n) {
+        for (std::uint64_t n = 1; n <= covey::detail::process_limits::once_calls_max.get(); ++n) {
             const once_attempt a = table.begin(peer_id{id}, {n, 1}, begin);
             if (!a.is_first) FAIL("refused at " << id << ", " << n);
             if (n == 1) table.end(*a.entry, wire::frame_kind::reply, {});

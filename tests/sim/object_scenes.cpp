@@ -1,4 +1,5 @@
 // Scenes from the life of objects: their peer is killed and they are computed again, the network is cut for a while, a call goes to where they are.
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/object/remote_object.hpp>
 #include <covey/peer.hpp>
@@ -185,7 +186,7 @@ TEST_CASE("results that follow from each other keep none of those before them, a
         CHECK(all.comes_to_have(1, 5));
         all.kill(1);
         const std::string end = all.run(last_or_why(last));
-        if (steps < static_cast<int>(detail::recipe::steps_max)) {
+        if (steps < static_cast<int>(detail::process_limits::lineage_steps_max.get())) {
             CHECK(end == std::to_string(1u << steps));
             CHECK(g_doubled == 2 * steps);
         } else {

@@ -115,8 +115,6 @@ mesh_route route_over_first(std::span<const mesh_stop> stops, const mesh_terms& 
 std::vector<std::shared_ptr<actor_state>> find_members_here(call_service& calls, const std::vector<std::uint64_t>& numbers,
                                                             const std::type_info& type);
 
-/// More of them are a mistake.
-inline constexpr std::size_t mesh_actors_max = 1'000'000;
 /// Throws errc::bad_argument for options that cannot be meant for many.
 std::vector<mesh_share> spread_mesh(call_service& calls, const actor_options& options, std::uint64_t n);
 /// In a handler: throws the same again, with the place of the one that could not be made.

@@ -1,6 +1,7 @@
 // cpu_group: peers that compute together, each with its part, as MPI's ranks do; and that go on when one of them dies.
 #pragma once
 
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/reduction.hpp>
@@ -35,7 +36,9 @@ public:
     /// Waits until so many peers of this program have joined the group of this name, each once. Throws errc::timed_out after `limit`,
     /// errc::bad_argument if others want another number of ranks.
     static task<cpu_group> join(std::string name, std::size_t ranks, duration limit = std::chrono::seconds(30)) {
-        if (ranks == 0 || ranks > most_ranks) throw error(errc::bad_argument, "a group has from 1 to 65,536 ranks");
+        if (ranks == 0) throw error(errc::bad_argument, "a group needs at least 1 rank");
+        if (ranks > detail::process_limits::group_size_max.get())
+            throw error(errc::bad_argument, "the group has too many ranks" + detail::process_limits::group_size_max.hint());
         co_return cpu_group(co_await detail::form_group(std::move(name), static_cast<std::uint32_t>(ranks), nullptr, limit));
     }
     /// The next epoch: of all ranks that still live and have not left, each of which must await this, and of peers that are joining by then.
@@ -119,7 +122,6 @@ public:
     task<void> barrier() const { return m_state->run({}, detail::all_arrive(*m_state, m_state->next_collective(), {})); }
 
 private:
-    static constexpr std::size_t most_ranks = 65536;
     explicit cpu_group(std::shared_ptr<detail::group_state> s) noexcept : m_state(std::move(s)) {}
 
     template <class R>

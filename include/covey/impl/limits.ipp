@@ -1,6 +1,7 @@
 // The limits of a peer by name, and their defaults that depend on its memory.
 #pragma once
 
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/core/detail/quantity.hpp>
 #include <covey/net/hello.hpp>
 #include <covey/object/detail/budget.hpp>
@@ -34,6 +35,11 @@ public:
         constexpr std::uint64_t millisecond = 1'000'000, week = millisecond * 1000 * 3600 * 24 * 7;
         if (matches(name)) field = duration(static_cast<duration::rep>(parse(duration_quantity, millisecond, week)));
     }
+    /// Returns the new value if the text names this limit.
+    std::optional<std::size_t> value_for(const process_limits::limit& limit) {
+        if (!matches(limit.name)) return std::nullopt;
+        return parse(limit.max == process_limits::any_size ? size_quantity : count_quantity, limit.min, limit.max);
+    }
     void require_match() const {
         if (!m_has_matched)
             throw error(errc::bad_argument, concat({"\"", m_name, "\" is not a limit; write name=value, with one of", m_names}));
@@ -57,6 +63,16 @@ private:
     std::string m_names;
     bool m_has_matched = false;
 };
+
+COVEY_INLINE void apply_process_limits(const peer_config& config) {
+    for (const std::string& text : config.process_limits) {
+        limit_assignment set(text);
+        for (process_limits::limit* limit : process_limits::all) {
+            if (const auto value = set.value_for(*limit)) limit->value.store(*value, std::memory_order_relaxed);
+        }
+        set.require_match();
+    }
+}
 
 }  // namespace detail
 
@@ -93,6 +109,10 @@ COVEY_INLINE void peer_config::set_limit(std::string_view name_and_value) {
     set.time("backoff_max", link_limits.backoff_max);
     set.time("retire_after", link_limits.retire_after);
     set.time("replace_within", link_limits.replace_within);
+
+    for (const auto* limit : detail::process_limits::all) {
+        if (set.value_for(*limit)) process_limits.emplace_back(name_and_value);
+    }
     set.require_match();
 }
 

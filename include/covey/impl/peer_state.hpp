@@ -74,6 +74,7 @@ struct peer::state final : net::link_events {
         }
         budget.emplace(config.memory_mib, config.object_memory_max, config.spill_max);
         if (config.depth_max) wire::detail::set_depth_max(*config.depth_max);
+        detail::apply_process_limits(config);
         for (std::string& seed : config.join) seed = detail::with_default_port(seed);
         const endpoint wanted = env.resolve(detail::with_default_port(config.bind)).front();
         const mesh::seed_list written_well(config.join);

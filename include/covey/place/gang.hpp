@@ -58,7 +58,8 @@ private:
     std::vector<seat> m_places;
 };
 
-/// n places, all or none: waits until there is room for all of them at the same time, and takes nothing before. n is 1 to 1024. Throws
+/// n places, all or none: waits until there is room for all of them at the same time, and takes nothing before. n is 1 to the limit
+/// gang_size_max. Throws
 /// errc::no_such_resources, at once, when the members have not so much in all (and no process for a GPU is being started), errc::timed_out, errc::bad_argument and `stopped`.
 task<gang> make_gang(std::size_t n, gang_options options = {});
 

@@ -28,7 +28,7 @@ namespace covey {
 struct team_options {
     /// It runs on so many peers at least, or waits.
     std::size_t least = 1;
-    /// And on so many at most; 0: on all that have room. There can be 1,024.
+    /// And on so many at most; 0: on all that have room. The limit is gang_size_max.
     std::size_t most = 0;
     /// How long it waits for `least` places, at the beginning and whenever it has fewer. At the beginning it waits for peers that are busy, and not for
     /// some that may come.

@@ -20,8 +20,6 @@ class deliveries {
 public:
     /// Of senders that have not been heard for so long nothing is kept. Whoever calls repeats it more often.
     static constexpr duration remembered_for = std::chrono::minutes(5);
-    /// Beyond so many the one that was not heard for longest is forgotten.
-    static constexpr std::size_t senders_max = 10'000;
 
     enum class verdict : std::uint8_t {
         run,    ///< now; `finish` follows

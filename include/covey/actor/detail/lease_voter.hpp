@@ -61,8 +61,6 @@ struct lease_vote {
 /// Not thread-safe.
 class lease_voter {
 public:
-    static constexpr std::size_t names_max = 100'000;
-
     /// `given`: nobody with a lower number gets it from this voter any more. Throws errc::overloaded.
     lease_vote prepare(const lease_bid& bid, time_point now);
     /// `given`: it is his for `length`, and a little longer, for his clock may be slower. Throws errc::overloaded.

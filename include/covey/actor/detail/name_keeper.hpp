@@ -66,7 +66,6 @@ public:
     static constexpr duration doubted_after = std::chrono::seconds(10);
     /// Between a holder's death and the first restart, and between the chances of one keeper and the next.
     static constexpr duration patience = std::chrono::milliseconds(300);
-    static constexpr std::size_t names_max = 1'000'000;
 
     /// These are the members from now on, and those of them that may keep names.
     void see(std::vector<peer_id> members, std::vector<peer_id> keepers, time_point now);

@@ -5,6 +5,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 #include <chrono>
 #include <map>
@@ -135,8 +136,8 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> find_members_here(call_se
 COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const actor_options& options, std::uint64_t n) {
     if (!options.name.empty())
         throw error(errc::bad_argument, "spawn_mesh: actors cannot share a name; remove `name` and pass the mesh handle instead");
-    if (n > mesh_actors_max)
-        throw error(errc::bad_argument, concat({"spawn_mesh: ", n, " actors; a mesh has ", mesh_actors_max, " at most"}));
+    if (n > process_limits::mesh_actors_max.get())
+        throw error(errc::bad_argument, concat({"spawn_mesh: ", n, " actors are too many", process_limits::mesh_actors_max.hint()}));
 
     struct seat {
         mesh_share share;

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/actor/detail/deliveries.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 #include <algorithm>
 #include <utility>
@@ -14,10 +15,12 @@ COVEY_INLINE deliveries::conversation& deliveries::find(const delivery_number& c
         return std::all_of(c.begun.begin(), c.begun.end(), [](const auto& each) { return each.second.has_value(); });
     };
     std::erase_if(m_all, [&](const auto& each) { return after(each.second.heard, remembered_for) <= now && is_idle(each.second); });
-    if (m_all.size() >= senders_max) {
+    if (m_all.size() >= process_limits::actor_callers_max.get()) {
         const auto is_before = [](const auto& a, const auto& b) { return a.second.heard < b.second.heard; };
         const auto oldest = std::min_element(m_all.begin(), m_all.end(), is_before);
-        if (!is_idle(oldest->second)) throw error(errc::overloaded, "too many peers are calling this actor at once; retry later");
+        if (!is_idle(oldest->second))
+            throw error(errc::overloaded,
+                        "too many peers are calling this actor at once; retry later" + process_limits::actor_callers_max.hint());
         m_all.erase(oldest);
     }
     // One that was forgotten has answers to all that it does not name here.

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/actor/detail/lease_voter.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/core/error.hpp>
 
 #include <algorithm>
@@ -60,8 +61,10 @@ COVEY_INLINE bool lease_voter::is_held(const std::string& name, time_point now) 
 COVEY_INLINE lease_voter::entry& lease_voter::enter(const std::string& name, time_point now) {
     const auto known = m_all.find(name);
     if (known != m_all.end()) return known->second;
-    if (m_all.size() >= m_forget_at) forget(now);
-    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer already votes on 100,000 leases: choose other voters");
+    const std::size_t max = process_limits::leases_max.get();
+    if (m_all.size() >= std::min(m_forget_at, max)) forget(now);
+    if (m_all.size() >= max)
+        throw error(errc::overloaded, "this peer already votes on too many leases" + process_limits::leases_max.hint());
     entry& made = m_all[name];
     made.promised.number = m_promised_before;
     return made;
@@ -74,7 +77,7 @@ COVEY_INLINE void lease_voter::forget(time_point now) {
         m_promised_before = std::max(m_promised_before, e.promised.number);
         return true;
     });
-    m_forget_at = std::clamp<std::size_t>(2 * m_all.size(), 1000, names_max);
+    m_forget_at = std::max<std::size_t>(2 * m_all.size(), 1000);
 }
 
 }  // namespace covey::detail

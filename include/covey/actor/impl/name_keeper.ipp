@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/actor/detail/name_keeper.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/core/error.hpp>
 
 #include <algorithm>
@@ -21,7 +22,8 @@ COVEY_INLINE void name_keeper::see(std::vector<peer_id> members, std::vector<pee
 COVEY_INLINE name_keeper::entry& name_keeper::enter(const std::string& name) {
     const auto known = m_all.find(name);
     if (known != m_all.end()) return known->second;
-    if (m_all.size() >= names_max) throw error(errc::overloaded, "this peer's actor directory is full (1,000,000 names)");
+    if (m_all.size() >= process_limits::actor_names_max.get())
+        throw error(errc::overloaded, "this peer's actor directory is full" + process_limits::actor_names_max.hint());
     entry& made = m_all[name];
     made.record.name = name;
     return made;
@@ -110,7 +112,7 @@ COVEY_INLINE void name_keeper::withdraw(const std::string& name, const tenure& w
 }
 
 COVEY_INLINE void name_keeper::end(const std::string& name, const tenure& held, std::string why, time_point now) {
-    if (m_all.size() >= names_max && !m_all.contains(name)) return;
+    if (m_all.size() >= process_limits::actor_names_max.get() && !m_all.contains(name)) return;
     entry& e = enter(name);
     const bool is_before_its_record = e.record.held < held && (!e.record.held || e.is_over || e.claimed == held);
     if (e.claimed == held) e.claimed = {};

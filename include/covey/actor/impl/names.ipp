@@ -8,6 +8,7 @@
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
@@ -276,12 +277,15 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
     co_return best;
 }
 
-/// Asks a keeper whether this peer may hold the name. An error: it cannot be asked.
-inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keeper, std::string name, tenure wanted, tenure after) {
-    if (keeper == self->self()) co_return self->claim(name, wanted, after);
+/// Asks a keeper whether this peer may hold the name. An error: it cannot be asked. If its directory is full, adds its error to `full`.
+inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keeper, std::string name, tenure wanted, tenure after,
+                                      std::vector<std::string>* full = nullptr) {
     try {
+        if (keeper == self->self()) co_return self->claim(name, wanted, after);
         co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<claim_name>(), name, wanted, after);
-    } catch (const std::exception&) {
+    } catch (const std::exception& e) {
+        if (full != nullptr && std::string_view(e.what()).find(process_limits::actor_names_max.name) != std::string_view::npos)
+            full->emplace_back(e.what());
         co_return claim_answer{};
     }
 }
@@ -336,14 +340,15 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         // One after the other, and all in the same order: so of two who want it at the same time one gets it.
         std::vector<peer_id> granted;
         name_answer refused;
+        std::vector<std::string> full;
         for (const peer_id who : keepers) {
-            const claim_answer said = co_await ask_to_hold(self, who, name, wanted, tenure());
+            const claim_answer said = co_await ask_to_hold(self, who, name, wanted, tenure(), &full);
             if (said.is_granted) granted.push_back(who);
             refused = said.known;
             if (!said.is_granted && refused.is != name_answer::state::unknown) break;
             refused = {};
         }
-        if (refused.is == name_answer::state::unknown && 2 * granted.size() > keepers.size()) co_return wanted;
+        if (full.empty() && refused.is == name_answer::state::unknown && 2 * granted.size() > keepers.size()) co_return wanted;
         if (!granted.empty()) {
             const call_options soon{.deadline = std::chrono::seconds(1)};
             co_await on_every(soon, granted, control_fn<withdraw_name>(), name, wanted);
@@ -354,6 +359,7 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
             const bool is_outdated = known.held >= refused.held && (known.has_ended() || known.is == name_answer::state::wanted);
             if (!is_outdated) throw_name_taken(name, refused.held.holder);
         }
+        if (!full.empty()) throw refusal(errc::overloaded, full.front());
         term = std::max(term, refused.held.term);
         if (!refused.has_ended()) co_await schedule_after(retry_pause(std::min(attempt, 5), calls.env().random()));
     }

@@ -37,9 +37,6 @@ class argument_items;
 /// slot until it is answered. Thread-safe. It is attached to its link: whoever holds the one holds the other.
 class call_channel final : public net::link_attachment {
 public:
-    /// Calls waiting for a slot; beyond, errc::overloaded. They cost the channel nothing: each lies in the frame of its caller.
-    static constexpr std::size_t waiting_max = std::size_t{1} << 20;
-
     /// `context`: what served functions run under. `load`: counts our calls that are under way.
     call_channel(const task_context& context, peer_id self, std::shared_ptr<detail::call_records> records, environment& env,
                  net::link& link, std::uint32_t credit_given, std::shared_ptr<std::atomic<int>> load);

@@ -7,6 +7,7 @@
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 #include <algorithm>
 
@@ -48,7 +49,7 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
             } else {
                 met = obstacle::no_memory;
             }
-        } else if (line_of(call).size() < waiting_max) {
+        } else if (line_of(call).size() < detail::process_limits::queued_calls_max.get()) {
             call.m_phase = outgoing_call::phase::waiting;
             line_of(call).add(call);
         } else {
@@ -69,7 +70,10 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
 COVEY_INLINE void call_channel::throw_obstacle(obstacle why) const {
     if (why == obstacle::no_memory) throw std::bad_alloc();
     if (why == obstacle::closed) throw error(errc::unreachable, detail::concat({m_link.description(), ": ", m_text}), m_link.peer());
-    throw error(errc::overloaded, detail::concat({waiting_max, " calls are already queued for ", m_link.description()}), m_link.peer());
+    throw error(
+        errc::overloaded,
+        detail::concat({"too many calls are already queued for ", m_link.description(), detail::process_limits::queued_calls_max.hint()}),
+        m_link.peer());
 }
 
 COVEY_INLINE bool call_channel::make_slot() noexcept {

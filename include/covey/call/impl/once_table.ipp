@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/once_table.hpp>
+#include <covey/core/detail/process_limits.hpp>
 
 namespace covey::detail {
 
@@ -8,8 +9,8 @@ COVEY_INLINE once_attempt once_table::begin(peer_id from, once_number number, ti
     const std::lock_guard lock(m_mutex);
     if (m_is_closed) return {.refusal = errc::shut_down, .why = "this peer is shutting down"};
     forget_old(now);
-    if (m_callers.size() >= callers_max && m_callers.count(from) == 0) {
-        return {.refusal = errc::overloaded, .why = "the at-most-once table has too many callers; retry later"};
+    if (m_callers.size() >= process_limits::once_callers_max.get() && m_callers.count(from) == 0) {
+        return {.refusal = errc::overloaded, .why = "the at-most-once table has too many callers; retry later, or raise once_callers_max"};
     }
     caller& c = m_callers[from];
     c.last = now;
@@ -20,11 +21,12 @@ COVEY_INLINE once_attempt once_table::begin(peer_id from, once_number number, ti
     if (number.sequence < c.floor) return {.refusal = errc::link_lost, .why = "the caller abandoned this call before it arrived"};
     const auto at = c.calls.find(number.sequence);
     if (at != c.calls.end()) return {.entry = at->second};
-    if (c.calls.size() >= calls_max) {
-        return {.refusal = errc::overloaded, .why = "too many at-most-once calls in flight from this caller; call fewer at a time"};
+    if (c.calls.size() >= process_limits::once_calls_max.get()) {
+        return {.refusal = errc::overloaded,
+                .why = "too many at-most-once calls in flight from this caller; call fewer at a time, or raise once_calls_max"};
     }
-    if (m_remembered >= remembered_max) {
-        return {.refusal = errc::overloaded, .why = "the at-most-once table is full; retry later"};
+    if (m_remembered >= process_limits::once_total_max.get()) {
+        return {.refusal = errc::overloaded, .why = "the at-most-once table is full; retry later, or raise once_total_max"};
     }
     const auto entry = std::make_shared<once_entry>();
     c.calls.emplace(number.sequence, entry);
@@ -36,7 +38,7 @@ COVEY_INLINE void once_table::end(once_entry& entry, wire::frame_kind kind, byte
     {
         const std::lock_guard lock(m_mutex);
         if (entry.has_ended) return;
-        if (m_answers_bytes + body.size() <= answers_bytes_max) {
+        if (m_answers_bytes + body.size() <= process_limits::once_reply_bytes_max.get()) {
             entry.body.append(body);
             entry.is_kept = true;
             m_answers_bytes += body.size();

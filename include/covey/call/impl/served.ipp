@@ -6,6 +6,7 @@
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/wire/demangle.hpp>
 
 #include <cxxabi.h>
@@ -308,7 +309,8 @@ COVEY_INLINE task<void> served_call::reply_again() {
     ran();
     while (!has_room()) co_await room();
     if (!m_once->is_kept)
-        throw error(errc::message_too_large, "the at-most-once call ran, but its result was too large to keep for a retry");
+        throw error(errc::message_too_large, "the at-most-once call ran, but its result was too large to keep for a retry" +
+                                                 detail::process_limits::once_reply_bytes_max.hint());
     wire::frame_header h;
     h.kind = m_once->kind;
     h.slot = m_slot;

@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/metric_rules.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/metrics.hpp>
 
@@ -48,7 +49,7 @@ public:
             if (const auto found = e.series.find(labels); found != e.series.end()) return found->second;
         }
         auto made = std::make_shared<metric_series>(wanted.bounds);
-        if (m_size == metrics::max_series) {
+        if (m_size >= process_limits::metric_series_max.get()) {
             ++m_dropped;
             return made;
         }

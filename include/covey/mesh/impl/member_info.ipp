@@ -58,11 +58,12 @@ COVEY_INLINE const char* fault(const description& what) noexcept {
     if (what.labels.size() > description::entries_max || what.resources.size() > description::entries_max)
         return "more than 16 labels or custom resources";
     for (const auto& [key, count] : what.resources) {
-        if (key.empty() || !detail::is_good_text(key)) return "a resource without a name, or with one that is too long or not printable";
+        if (key.empty() || !detail::is_good_text(key))
+            return "a resource without a name, or with one that is too long (over 64 bytes) or not printable";
     }
     for (const auto& [key, value] : what.labels) {
         if (key.empty() || !detail::is_good_text(key) || !detail::is_good_text(value))
-            return "a label without a name, or one that is too long or not printable";
+            return "a label without a name, or one that is too long (over 64 bytes) or not printable";
     }
     if (detail::has_twice(what.labels) || detail::has_twice(what.resources)) return "two labels or two custom resources of one name";
     if (encoded_bytes_at_most(what) > description::encoded_bytes_max)

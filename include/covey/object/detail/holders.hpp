@@ -26,7 +26,6 @@ public:
     /// A handle that was sent and never came (its message was lost, or its call cancelled) refers to its object for so long; and so does a peer
     /// that has died, for it may have sent handles on.
     static constexpr duration sent_for = std::chrono::seconds(60), mourned_for = std::chrono::seconds(30);
-    static constexpr std::size_t sent_max = 4'000'000;
 
     /// A handle leaves. Gives the number by which its receiver says that it has come. Throws errc::overloaded.
     std::uint64_t send(reference object, time_point now);

@@ -18,11 +18,6 @@ namespace covey::detail {
 /// bounded: there is none for large arguments, nor for what would take too many steps.
 class recipe {
 public:
-    /// Larger arguments are better put themselves.
-    static constexpr std::size_t arguments_max = std::size_t{1} << 20;
-    static constexpr std::size_t all_arguments_max = std::size_t{256} << 20;
-    static constexpr unsigned steps_max = 64;
-
     recipe(const recipe&) = delete;
     recipe& operator=(const recipe&) = delete;
     virtual ~recipe();

@@ -5,6 +5,7 @@
 
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/when_all.hpp>
@@ -51,7 +52,6 @@ public:
     task<std::vector<flow_value>> rerun();
 
 private:
-    static constexpr std::size_t retained_max = std::size_t{256} << 20;
     static inline std::atomic<std::size_t> retained_by_process{0};
 
     /// Returns the existing demand, or starts a rerun.
@@ -190,7 +190,7 @@ inline bool flow_lineage::retain_call() noexcept {
     if (m_retained != 0) return true;
     std::size_t bytes = sizeof(flow_lineage) + sizeof(flow_call) + sizeof(flow_demand);
     for (const flow_value& each : m_call->arguments) bytes += sizeof each + each.bytes.size();
-    if (retained_by_process.load(std::memory_order_relaxed) + bytes > retained_max) return false;
+    if (retained_by_process.load(std::memory_order_relaxed) + bytes > process_limits::lineage_bytes_max.get()) return false;
     retained_by_process.fetch_add(m_retained = bytes, std::memory_order_relaxed);
     return true;
 }

@@ -1,13 +1,15 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/object/detail/holders.hpp>
 
 namespace covey::detail {
 
 COVEY_INLINE std::uint64_t holders::send(reference object, time_point now) {
-    if (m_sent.size() >= sent_max)
-        throw error(errc::overloaded, concat({sent_max, " object handles sent by this peer are unacknowledged; send fewer at a time"}));
+    if (m_sent.size() >= process_limits::sent_handles_max.get())
+        throw error(errc::overloaded,
+                    "too many object handles sent by this peer are unacknowledged" + process_limits::sent_handles_max.hint());
     m_sent.emplace_hint(m_sent.end(), ++m_last, sent{std::move(object), after(now, sent_for)});
     return m_last;
 }

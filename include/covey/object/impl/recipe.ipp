@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/call_start.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/object/detail/recipe.hpp>
 
@@ -22,8 +23,8 @@ COVEY_INLINE recipe::ingredients::ingredients(byte_buffer arguments, const inner
 }
 
 COVEY_INLINE bool recipe::ingredients::is_too_much() const noexcept {
-    return steps > steps_max || bytes.size() > arguments_max ||
-           bytes.size() + bytes_of_all.load(std::memory_order_relaxed) > all_arguments_max;
+    return steps > process_limits::lineage_steps_max.get() || bytes.size() > process_limits::lineage_call_bytes_max.get() ||
+           bytes.size() + bytes_of_all.load(std::memory_order_relaxed) > process_limits::lineage_bytes_max.get();
 }
 
 COVEY_INLINE recipe::recipe(ingredients all) noexcept : m_all(std::move(all)) {

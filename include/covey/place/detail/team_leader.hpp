@@ -121,7 +121,7 @@ public:
 private:
     static constexpr duration time_to_end = std::chrono::seconds(2), time_after_loss = std::chrono::milliseconds(100);
     static constexpr duration pause_between_looks = std::chrono::milliseconds(500);
-    static constexpr std::size_t places_max = 1024, asked_at_a_time = 64, asked_in_a_look = 16;
+    static constexpr std::size_t asked_to_gather = 1024, asked_at_a_time = 64, asked_in_a_look = 16;
     static constexpr int epochs_in_vain_max = 10;
 
     struct suitable {

@@ -4,6 +4,7 @@
 #include <covey/call/expose.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/gang.hpp>
 
@@ -117,7 +118,9 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
 }
 
 COVEY_INLINE task<gang> make_gang(std::size_t n, gang_options options) {
-    if (n == 0 || n > 1024) throw error(errc::bad_argument, "make_gang: the size must be 1 to 1024");
+    if (n == 0) throw error(errc::bad_argument, "make_gang: the size must be at least 1");
+    if (n > detail::process_limits::gang_size_max.get())
+        throw error(errc::bad_argument, "make_gang: the size is too large" + detail::process_limits::gang_size_max.hint());
     call_options each;
     detail::copy_needs(options, each);
     return gang::make(n, options.layout, options.deadline, detail::request_of(each));

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/team.hpp>
 #include <covey/task/async_mutex.hpp>
@@ -141,8 +142,9 @@ COVEY_INLINE bool ends_epoch(const error& e) noexcept {
 // ---- the leader
 
 COVEY_INLINE request_ptr request_of_team(const team_options& options) {
-    if (options.least == 0 || options.least > 1024 || options.most > 1024)
-        throw error(errc::bad_argument, "run_team: the size must be 1 to 1024");
+    if (options.least == 0) throw error(errc::bad_argument, "run_team: the size must be at least 1");
+    if (std::max(options.least, options.most) > process_limits::gang_size_max.get())
+        throw error(errc::bad_argument, "run_team: the size is too large" + process_limits::gang_size_max.hint());
     if (options.most != 0 && options.most < options.least)
         throw error(errc::bad_argument, concat({"run_team: `least` (", options.least, ") exceeds `most` (", options.most, ")"}));
     if (options.replicas > 3) throw error(errc::bad_argument, "run_team: `replicas` must be at most 3");
@@ -156,7 +158,7 @@ COVEY_INLINE team_leader::team_leader(call_service& service, const team_options&
     : m_service(service),
       m_what(std::move(what)),
       m_least(options.least),
-      m_most(options.most != 0 ? options.most : places_max),
+      m_most(options.most != 0 ? options.most : process_limits::gang_size_max.get()),
       m_patience(options.patience),
       m_refill(options.refill),
       m_record(std::make_shared<team_record>(service.env().random(), options.replicas)) {
@@ -236,7 +238,7 @@ COVEY_INLINE task<void> team_leader::gather(std::size_t wanted) {
     const std::string name = describe();
     call_service::waiting_note note(m_service, name);
     for (int attempt = 1;; ++attempt) {
-        append(m_places, co_await look(places_max, m_most - m_places.size()));
+        append(m_places, co_await look(std::max(m_most, asked_to_gather), m_most - m_places.size()));
         const time_point now = m_service.env().now();
         if (m_places.size() >= wanted || (m_places.size() >= m_least && now >= refilled)) co_return;
         const std::size_t in_all = find_suitable().in_all;

@@ -1,6 +1,7 @@
 // Memory that other processes write to, as a source of events beside the kernel.
 #pragma once
 
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/sched/impl/pool_state.hpp>
 
 #include <asio/post.hpp>
@@ -85,7 +86,7 @@ COVEY_INLINE void pool::state::call_watcher() noexcept {
 
 COVEY_INLINE memory_watch* pool::reserve_memory() noexcept {
     if (m_state->io_thread.joinable()) return nullptr;  // it does nothing but wait for sockets
-    for (std::size_t i = 0; i < memories_max; ++i) {
+    for (std::size_t i = 0; i < detail::process_limits::memory_links_max.get(); ++i) {
         memory_watch& place = m_state->memories[i];
         auto free = memory_watch::phase::free;
         if (place.m_phase.load(std::memory_order_relaxed) != free) continue;

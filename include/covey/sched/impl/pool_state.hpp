@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/control_scheduler.hpp>
+#include <covey/core/detail/process_limits.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/core/random.hpp>
 #include <covey/sched/concurrency.hpp>
@@ -277,9 +278,9 @@ struct pool::state {
 
     const bool can_fence_others;
     const bool busy_poll;
-    std::array<memory_watch, memories_max> memories{};  // before io, whose last handlers give some back
-    std::atomic<unsigned> memories_used{0};             // the first so many of them may be in use
-    unsigned memory_turn = 0;                           // where to look first; for who has the baton
+    std::array<memory_watch, detail::process_limits::memory_link_slots> memories{};  // before io, whose last handlers give some back
+    std::atomic<unsigned> memories_used{0};                                          // the first so many of them may be in use
+    unsigned memory_turn = 0;                                                        // where to look first; for who has the baton
     asio::io_context io;
     asio::executor_work_guard<asio::io_context::executor_type> io_stays{io.get_executor()};  // run_one waits, also for nothing
     std::vector<std::unique_ptr<worker>> workers;
