@@ -105,7 +105,7 @@ TEST_CASE("a crash prints the signal, the function, a stack and pending output")
 }
 
 TEST_CASE("a crash is reported in a program that has loaded libfabric") {
-    if (COVEY_ASAN || COVEY_TSAN) return skip("a sanitizer must be loaded first");
+    if (COVEY_SANITIZED) return skip("a sanitizer must be loaded first");
     const std::string output = output_of(launch({"-n", "2"}, {"target", "segv"}, {"/usr/bin/env", "LD_PRELOAD=libfabric.so.1"}));
     if (has(output, "cannot be preloaded")) return skip("libfabric is not installed");
     CHECK_THAT(output, Contains("crashed: signal 11 (Segmentation fault) in fail(") && Contains("crash: signal 11:"));

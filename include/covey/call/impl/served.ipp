@@ -323,6 +323,7 @@ COVEY_INLINE task<void> served_call::reply_again() {
 
 COVEY_INLINE void served_call::leave() noexcept {
     if (std::exchange(m_left, true)) return;
+    if (m_held != 0) m_channel->m_held.fetch_sub(std::exchange(m_held, 0), std::memory_order_relaxed);
     m_stolen.reset();
     if (m_channel->m_serving.leave(m_slot)) m_holders.store(1, std::memory_order_relaxed);
     if (m_argument != nullptr) m_argument->call_ended();
