@@ -4,6 +4,9 @@
 #include <covey/object/wait.hpp>
 #include <covey/task/when_all.hpp>
 
+#include <cstdlib>
+#include <mutex>
+
 namespace covey::detail {
 
 COVEY_INLINE flow_value flow_value_of(std::shared_ptr<object_state> object) {
@@ -49,7 +52,16 @@ COVEY_INLINE task<std::vector<lost_input>> flow_reader::fetch() {
 
 COVEY_INLINE task<flow_value> keep_inline(flow_value value) { co_return value; }
 
+/// glibc keeps free memory up to twice the largest block that was freed, unless the program has set its own thresholds. A call frees
+/// several values of one size, so their pages would return to the kernel after every call.
+inline void raise_malloc_thresholds() noexcept {
+    void* volatile untouched = std::malloc(std::size_t{16} << 20);
+    std::free(untouched);
+}
+
 COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner) {
+    static std::once_flag raised;
+    std::call_once(raised, raise_malloc_thresholds);
     std::shared_ptr<object_state> stored = co_await put_bytes(bytes, std::move(inner));
     co_return flow_value_of(std::move(stored));
 }
