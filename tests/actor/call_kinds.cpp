@@ -118,6 +118,27 @@ TEST_CASE("exposed exceptions cross streams, pools, graphs and dataflow edges", 
     CHECK(self.run(rejection(covey::spawn_pool<worker>({}, std::make_shared<int>(-7)))) == -7);
 }
 
+struct editor {
+    std::string join(const std::string& a, const std::string& b) const {
+        if (a.front() == '!') throw rejected(-1);
+        return a + b;
+    }
+};
+
+TEST_CASE("a graph passes large values between the peers of a host", "[actor]") {
+    group peers(2);
+    covey::peer& self = peers[0];
+    const auto in = covey::flow::input<std::string>();
+    const auto other = self.run(covey::spawn_actor<editor>(on(peers.id(1))));
+    const auto twice = covey::flow::call<&editor::join>(other, in, in);
+    const auto graph = self.run(covey::flow::connect(covey::flow::call<&editor::join>(other, twice, in)));
+    for (const std::size_t size : {std::size_t{1}, covey::flow::detail::min_mapped_bytes}) {
+        const std::string text = std::string(size, 'a') + 'b';
+        CHECK(self.run(rejection(graph.call('!' + text))) == -1);
+        CHECK((self.run(graph.call(text)) == std::string(text).append(text).append(text)));
+    }
+}
+
 task<std::vector<int>> with_futures(covey::actor<worker> one, covey::actor_pool<worker> pool) {
     std::vector<int> seen;
     seen.push_back(co_await one.call<&worker::step>(spawn(fn<lower>, 21)));

@@ -5,8 +5,11 @@
 #include <covey/call/captured_error.hpp>
 #include <covey/core/function.hpp>
 #include <covey/flow/detail/rendezvous.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/object/object.hpp>
 #include <covey/task/when_all.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <type_traits>
@@ -44,6 +47,13 @@ decltype(auto) pass(V& value) noexcept {
     }
 }
 
+/// A vector or string whose elements another process can read from an object.
+template <class V>
+concept mappable = requires(const object<V>& stored) { stored.get_into({}); };
+
+/// From this size on, mapping a value is faster than sending it in chunks.
+inline constexpr std::size_t min_mapped_bytes = std::size_t{512} * 1024;
+
 /// The receiving end of an edge. It hides the type of its stage from the sender.
 template <class V>
 class port {
@@ -55,9 +65,23 @@ public:
         };
     }
     task<outcome> send(std::uint64_t run, V value) { return m_receive(run, value); }
-    using runs_beside = methods<&port::send>;
+    task<outcome> send_stored([[maybe_unused]] std::uint64_t run, [[maybe_unused]] object<V> stored) {
+        if constexpr (mappable<V>) {
+            V value;
+            const outcome failure = co_await capture(load(std::move(stored), &value));
+            if (failure) co_return failure;
+            co_return co_await m_receive(run, value);
+        }
+        co_return std::nullopt;
+    }
+    using runs_beside = methods<&port::send, &port::send_stored>;
 
 private:
+    static task<void> load(object<V> stored, V* value) {
+        const object_view<V> elements = co_await stored.get();
+        value->assign(elements->begin(), elements->end());
+    }
+
     unique_function<task<outcome>(std::uint64_t, V&)> m_receive;
 };
 
@@ -66,15 +90,47 @@ using edges = std::vector<actor<port<V>>>;
 
 inline task<void> finish_all(std::vector<task<void>> all) { co_await when_all(std::move(all)); }
 
-/// Moves from `value`. The task ends when all later stages have finished the run.
 template <class V>
-task<void> send_all(const edges<V>& to, std::uint64_t run, V& value) {
+task<void> send_values(const edges<V>& to, std::uint64_t run, V& value) {
     std::vector<task<void>> all;
     for (std::size_t i = 1; i < to.size(); ++i) all.push_back(rethrow(to[i].template call<&port<V>::send>(run, std::as_const(value))));
     task<void> last = rethrow(to.front().template call<&port<V>::send>(run, pass(value)));
     if (all.empty()) return last;
     all.push_back(std::move(last));
     return finish_all(std::move(all));
+}
+
+inline bool is_other_process_of_host(const call_service& calls, peer_id id) {
+    const auto view = calls.members();
+    const auto* const other = view->find(id);
+    return id != calls.self() && other != nullptr && other->address().address == view->members.front().address().address;
+}
+
+template <mappable V>
+task<void> send_large(const edges<V>* to, std::uint64_t run, V* value) {
+    const call_service& calls = service_host::of(co_await get_context()).calls();
+    object<V> stored;
+    try {
+        const auto can_map = [&calls](const auto& edge) { return is_other_process_of_host(calls, edge.where()); };
+        if (std::all_of(to->begin(), to->end(), can_map)) stored = co_await put(*value);
+    } catch (const error& e) {
+        if (e.code() != errc::out_of_memory) throw;
+    }
+    if (!stored) co_return co_await send_values(*to, run, *value);
+    V().swap(*value);
+    std::vector<task<void>> all;
+    all.reserve(to->size());
+    for (const auto& edge : *to) all.push_back(rethrow(edge.template call<&port<V>::send_stored>(run, stored)));
+    co_await finish_all(std::move(all));
+}
+
+/// Moves from `value`. The task ends when all later stages have finished the run; the arguments must outlive it.
+template <class V>
+task<void> send_all(const edges<V>& to, std::uint64_t run, V& value) {
+    if constexpr (mappable<V>) {
+        if (value.size() * sizeof(typename V::value_type) >= min_mapped_bytes) return send_large(&to, run, &value);
+    }
+    return send_values(to, run, value);
 }
 
 template <class Call>
