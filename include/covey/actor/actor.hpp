@@ -39,9 +39,9 @@ public:
     /// errc::actor_lost when it has ended; errc::deadlock_suspected when it waits for this call itself; and what `remote` throws. Who is asked to stop
     /// leaves the line, or stops the method.
     ///
-    /// For a method that returns stream<U> it returns a stream<U>, which starts at its first `next()`. Other calls run between its items.
+    /// For a method that returns `stream<U>` it returns one too, which starts at its first `next()`. Other calls run between its items.
     ///
-    /// A moved future<U> can stand for a U. The call is then sent, and takes its place in the order, when its futures are ready.
+    /// A moved `future<U>` can stand for a U. The call is then sent, and takes its place in the order, when its futures are ready.
     template <auto M, class... Args>
     auto call(Args&&... args) const {
         return call_with<M>({}, std::forward<Args>(args)...);

@@ -94,7 +94,7 @@ public:
             return has_limit ? timeout(std::move(running), options.deadline) : std::move(running);
         }
     }
-    /// The same with a moved future<U> for a U. The request enters the queue when its futures are ready.
+    /// The same with a moved `future<U>` for a U. The request enters the queue when its futures are ready.
     template <auto M, class... Args>
         requires(!method<M>::signature::template accepts<Args && ...>)
     typename method<M>::call_type call_with([[maybe_unused]] call_options options, Args&&... args) const {

@@ -12,7 +12,7 @@
 
 namespace covey::detail {
 struct metric_series;
-}
+}  // namespace covey::detail
 
 namespace covey::metrics {
 
