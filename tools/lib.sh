@@ -194,11 +194,14 @@ build() {
 
 # conda_install NAME PACKAGE...: installs conda-forge packages into build/tools/NAME, once. For tools that Debian lacks.
 conda_install() {
-    local prefix=$top/build/tools/$1
+    local prefix=$top/build/tools/$1 client
     shift
     [[ ! -e $prefix/installed ]] || return 0
-    have micromamba || die "installing $* needs micromamba on PATH"
+    for client in micromamba mamba conda "${MAMBA_EXE:-}" "${CONDA_EXE:-}"; do
+        if have "$client"; then break; fi
+    done
+    have "$client" || die "installing $* needs micromamba, mamba or conda on PATH"
     step "Installing $* from conda-forge"
-    micromamba create -q -y -p "$prefix" -c conda-forge "$@" || die "micromamba could not install: $*"
+    "$client" create -q -y -p "$prefix" --override-channels -c conda-forge "$@" || die "$client could not install: $*"
     touch "$prefix/installed"
 }
