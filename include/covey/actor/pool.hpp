@@ -30,13 +30,21 @@ decltype(auto) as_argument(V& value) noexcept {
 
 template <class T>
 struct pooled final : pooled_actor {
+    explicit pooled(actor<T> instance) noexcept : handle(std::move(instance)) {}
+    peer_id where() const noexcept override { return handle.where(); }
     task<actor_end> terminated() const override { return handle.terminated(); }
     task<void> stop() const override { return handle.stop(); }
 
+    template <class... Args>
+    static pool_driver::factory factory(Args... args) {
+        return [... values = std::move(args)](const call_options& options, request_ptr request) {
+            return from(start_fitting<awaited_call>(options, std::move(request), fn<make_actor_there<T, Args...>>, actor_options().mailbox,
+                                                    values...));
+        };
+    }
     static task<std::shared_ptr<const pooled_actor>> from(task<actor<T>> spawning) {
-        const auto made = std::make_shared<pooled>();
-        made->handle = co_await std::move(spawning);
-        co_return made;
+        actor<T> instance = co_await std::move(spawning);
+        co_return std::make_shared<pooled>(std::move(instance));
     }
     static const actor<T>& of(const pooled_actor& any) noexcept { return static_cast<const pooled&>(any).handle; }
 
@@ -203,8 +211,7 @@ template <class T, class... Args>
              (std::copy_constructible<detail::constructor_argument<Args>> && ...)
 task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
     static_assert(detail::are_not_braced<Args...>());
-    auto arguments = std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...);
-    auto make = [values = std::move(arguments)](actor_options each) { return detail::pooled<T>::from(detail::spawn_any<T>(each, values)); };
+    auto make = detail::pooled<T>::factory(detail::constructor_argument<Args>(std::forward<Args>(args))...);
     return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));
 }
 

@@ -2,19 +2,19 @@
 #pragma once
 
 #include <covey/actor/actor_end.hpp>
-#include <covey/actor/actor_options.hpp>
 #include <covey/actor/detail/pool_policy.hpp>
 #include <covey/call/captured_error.hpp>
+#include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
+#include <atomic>
 #include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <string>
 #include <vector>
 
 namespace covey::detail {
@@ -23,14 +23,21 @@ namespace covey::detail {
 class pooled_actor {
 public:
     virtual ~pooled_actor() = default;
+    virtual peer_id where() const noexcept = 0;
     virtual task<actor_end> terminated() const = 0;
     virtual task<void> stop() const = 0;
 };
 
-/// Thread-safe. It may outlive its peer, and is closed then.
+/// Thread-safe. Runs as control work, so it scales while instances hold every worker. It may outlive its peer, and is closed then.
 class pool_driver {
 public:
-    using factory = unique_function<task<std::shared_ptr<const pooled_actor>>(actor_options)>;
+    using factory = unique_function<task<std::shared_ptr<const pooled_actor>>(const call_options&, request_ptr)>;
+    /// See managed_pool. Each may be empty.
+    struct hooks {
+        unique_function<task<void>(pool_policy::id, const pooled_actor&)> prepare;
+        unique_function<void(pool_policy::id, bool)> on_ended;
+        unique_function<void()> on_change;
+    };
 
     /// One request, from the queue to its release.
     class ticket {
@@ -55,7 +62,7 @@ public:
     };
 
     /// Throws errc::bad_argument.
-    pool_driver(const actor_pool_options& options, factory make);
+    pool_driver(const actor_pool_options& options, factory make, hooks callbacks = {});
 
     /// Waits for `min_instances`. The pool closes with the last copy of the returned pointer.
     static task<std::shared_ptr<pool_driver>> start(std::shared_ptr<pool_driver> self);
@@ -64,32 +71,49 @@ public:
     actor_pool_statistics statistics() const;
     std::vector<std::shared_ptr<const pooled_actor>> ready_instances() const;
 
+    // See managed_pool.
+    static void launch(std::shared_ptr<pool_driver> self, const task_context& owner);
+    pool_policy::id adopt(std::shared_ptr<const pooled_actor> instance);
+    void detach() noexcept;
+    void set_load(std::size_t total, const std::map<pool_policy::id, std::size_t>& running);
+    void replace(pool_policy::id instance);
+    void reset();
+    void remove(pool_policy::id instance);
+    std::vector<pool_policy::id> ready_ids() const;
+    std::optional<error> failure() const;
+
 private:
     struct instance_state {
-        peer_id target;  // none: the scheduler chooses
+        peer_id target;  // none: not placed yet
         std::shared_ptr<const pooled_actor> actor;
+        bool is_lost = false;
         event retired;
     };
 
     static task<void> run(std::shared_ptr<pool_driver> self);
     static task<void> run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state);
     task<void> start_and_watch(pool_policy::id number, instance_state* state);
-    peer_id choose_peer(call_service& calls, instance_state& state);
+    task<std::shared_ptr<const pooled_actor>> spawn(instance_state* state);
+    peer_id choose_peer(call_service& calls, const resource_request& request, instance_state& state);
     void close() noexcept;
-    /// These two require the mutex.
+    /// These require the mutex.
+    void retire(pool_policy::id instance);
+    void note_loss(instance_state& state);
     void dispatch() noexcept;
     [[noreturn]] void throw_unavailable() const;
 
-    const std::string m_resources;
-    const std::string m_where;
-    actor_options m_options;
+    request_ptr m_request;  // null: instances need nothing
     factory m_make;
+    hooks m_hooks;
+    std::atomic<bool> m_is_detached{false};
 
     mutable std::mutex m_mutex;
     pool_policy m_policy;
     std::map<pool_policy::id, ticket*> m_waiting;
     std::map<pool_policy::id, instance_state> m_instances;
     peer_id m_last_failed;
+    std::vector<peer_id> m_lost;  // the peers of the lost instances that have not been replaced
+    bool m_has_crashed = false;   // an instance may have crashed its process
     bool m_has_failed_to_start = false;
     // The last failure to start. Each caller gets its own copy.
     std::optional<error> m_error;

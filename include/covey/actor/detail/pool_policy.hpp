@@ -1,13 +1,13 @@
 // Assignment and scaling decisions of an actor pool: a state machine without I/O.
 #pragma once
 
+#include <covey/actor/load_balancer.hpp>
 #include <covey/actor/pool_options.hpp>
 
 #include <cstddef>
 #include <cstdint>
 #include <map>
 #include <optional>
-#include <set>
 #include <vector>
 
 namespace covey::detail {
@@ -19,10 +19,7 @@ public:
     static constexpr std::uint32_t instance_limit = 4096;
     static constexpr int max_start_failures = 3;
 
-    struct assignment {
-        id request = 0;
-        id instance = 0;  ///< 0: the request is rejected
-    };
+    using assignment = load_balancer::assignment;  ///< instance 0: the request is rejected
     struct decisions {
         std::vector<id> start;  ///< each ends with `on_ended`
         std::vector<id> stop;
@@ -38,12 +35,18 @@ public:
 
     /// Throws errc::overloaded.
     id enqueue();
-    void cancel(id request) noexcept { m_queue.erase(request); }
+    void cancel(id request) noexcept { m_requests.cancel(request); }
     /// Decides on the oldest request, if that is possible. Call it after any other input until it returns nothing.
     std::optional<assignment> assign() noexcept;
-    void release(id instance) noexcept;
+    void release(id instance) noexcept { m_requests.release(instance); }
 
-    void on_started(id instance) noexcept;
+    /// These four are described in managed_pool. `replace` returns false if nothing has changed.
+    void set_load(std::size_t total, const std::map<id, std::size_t>& running);
+    id adopt();
+    bool replace(id instance) noexcept;
+    void reset() noexcept;
+
+    void on_started(id instance);
     /// The instance gets no more requests. Its `on_ended` follows.
     void on_lost(id instance) noexcept;
     /// Counts as a failure to start if the instance was still starting.
@@ -63,12 +66,19 @@ private:
     enum class state : std::uint8_t { starting, ready, draining, stopping };
     struct slot {
         state is = state::starting;
-        std::uint32_t load = 0;
+        std::size_t reported_load = 0;
+        bool is_outdated = false;  // it needs a successor, which does not wait for its end
     };
 
     std::size_t count(state which) const noexcept;
     /// Returns the number of instances that the current requests need.
     std::size_t demand() const noexcept;
+    /// Returns the number of starting and ready instances, without the successor.
+    std::size_t active() const noexcept { return count(state::starting) + count(state::ready) - (m_successor != 0 ? 1 : 0); }
+    bool may_start() const noexcept;
+    id start(decisions& out);
+    /// Takes the least useful of the active instances, or of the outdated ones, out of service.
+    void drain_one(bool only_outdated);
     void grow(std::size_t target, decisions& out);
     void shrink(std::size_t target, decisions& out);
 
@@ -78,9 +88,10 @@ private:
     std::size_t m_max_queued;
     duration m_idle_timeout;
     id m_last_id = 0;
-    std::set<id> m_queue;
+    load_balancer m_requests;
     std::map<id, slot> m_instances;
-    std::size_t m_in_flight = 0;
+    id m_successor = 0;  // is starting in order to replace an outdated instance
+    std::size_t m_reported_load = 0;
     std::size_t m_scaled_for = 0;            // the demand at the last `scale`
     std::size_t m_peak = 0;                  // the highest demand since
     std::vector<time_point> m_needed_until;  // [k]: until when more than k instances are kept

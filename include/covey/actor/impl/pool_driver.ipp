@@ -2,8 +2,12 @@
 
 #include <covey/actor/detail/pool_driver.hpp>
 #include <covey/actor/spawn_actor.hpp>
+#include <covey/call/crash.hpp>
+#include <covey/call/detail/records.hpp>
+#include <covey/call/detail/resource_request.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/task/on.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -41,23 +45,35 @@ COVEY_INLINE bool pool_driver::ticket::on_error(const error& failure, const call
     if (was_absent || was_lost) {
         const std::lock_guard lock(m_pool->m_mutex);
         const auto failed = m_pool->m_instances.find(m_ids.instance);
-        if (failed != m_pool->m_instances.end()) {
-            m_pool->m_last_failed = failed->second.target;
-            m_pool->m_policy.on_lost(m_ids.instance);
-            failed->second.retired.set();
-        }
+        if (failed != m_pool->m_instances.end()) m_pool->note_loss(failed->second);
+        m_pool->retire(m_ids.instance);
     }
+    const auto* const crash = dynamic_cast<const crash_error*>(&failure);
+    if (crash != nullptr && crash->call_role() == crash_error::role::culprit && attempt > 1) return false;
     if (was_absent) return attempt < max_attempts_without_running;
     const int retries = options.retries >= 0 ? options.retries : options.idempotent ? 3 : 0;
     return was_lost && !options.at_most_once && options.retry_on.contains(failure.code()) && attempt <= retries;
 }
 
-COVEY_INLINE pool_driver::pool_driver(const actor_pool_options& options, factory make)
-    : m_resources(options.resources), m_where(options.where), m_make(std::move(make)), m_policy(options) {
-    copy_needs(options, m_options);
-    m_options.resources = m_resources;
-    m_options.where = m_where;
-    static_cast<void>(request_of(place_of(m_options)));  // validates them
+COVEY_INLINE pool_driver::pool_driver(const actor_pool_options& options, factory make, hooks callbacks)
+    : m_make(std::move(make)), m_hooks(std::move(callbacks)), m_policy(options) {
+    call_options needs;
+    copy_needs(options, needs);
+    m_request = spread_request_of(needs);
+}
+
+COVEY_INLINE void pool_driver::retire(pool_policy::id instance) {
+    const auto at = m_instances.find(instance);
+    if (at == m_instances.end()) return;
+    m_policy.on_lost(instance);
+    at->second.retired.set();
+    m_changed.set();
+}
+
+COVEY_INLINE void pool_driver::note_loss(instance_state& state) {
+    if (std::exchange(state.is_lost, true)) return;
+    m_last_failed = state.target;
+    m_lost.push_back(state.target);
 }
 
 COVEY_INLINE void pool_driver::dispatch() noexcept {
@@ -104,13 +120,73 @@ COVEY_INLINE std::vector<std::shared_ptr<const pooled_actor>> pool_driver::ready
     return all;
 }
 
+COVEY_INLINE std::vector<pool_policy::id> pool_driver::ready_ids() const {
+    std::vector<pool_policy::id> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [number, each] : m_instances) {
+        if (m_policy.is_ready(number)) all.push_back(number);
+    }
+    return all;
+}
+
+COVEY_INLINE std::optional<error> pool_driver::failure() const {
+    const std::lock_guard lock(m_mutex);
+    if (!m_policy.is_failing()) return std::nullopt;
+    return m_exception
+               ? error(errc::actor_lost, concat({m_exception->type, ": ", message_of_record(m_exception->record)}), m_exception->peer)
+               : m_error;
+}
+
+COVEY_INLINE pool_policy::id pool_driver::adopt(std::shared_ptr<const pooled_actor> instance) {
+    const std::lock_guard lock(m_mutex);
+    const pool_policy::id number = m_policy.adopt();
+    m_instances[number].target = instance->where();
+    m_instances[number].actor = std::move(instance);
+    return number;
+}
+
+COVEY_INLINE void pool_driver::detach() noexcept {
+    m_is_detached = true;
+    close();
+}
+
+COVEY_INLINE void pool_driver::set_load(std::size_t total, const std::map<pool_policy::id, std::size_t>& running) {
+    const std::lock_guard lock(m_mutex);
+    m_policy.set_load(total, running);
+    dispatch();
+}
+
+COVEY_INLINE void pool_driver::replace(pool_policy::id instance) {
+    const std::lock_guard lock(m_mutex);
+    if (m_policy.replace(instance)) m_changed.set();
+}
+
+COVEY_INLINE void pool_driver::reset() {
+    const std::lock_guard lock(m_mutex);
+    m_policy.reset();
+    m_changed.set();
+}
+
+COVEY_INLINE void pool_driver::remove(pool_policy::id instance) {
+    const std::lock_guard lock(m_mutex);
+    retire(instance);
+}
+
+COVEY_INLINE void pool_driver::launch(std::shared_ptr<pool_driver> self, const task_context& owner) {
+    call_service& calls = calls_of(owner);
+    task_context background = calls.services().control_context();
+    background.job = owner.job;
+    {
+        const std::lock_guard lock(self->m_mutex);
+        for (auto& [number, adopted] : self->m_instances) calls.run_detached(run_instance(self, number, &adopted), background);
+    }
+    calls.run_detached(run(std::move(self)), background);
+}
+
 COVEY_INLINE task<std::shared_ptr<pool_driver>> pool_driver::start(std::shared_ptr<pool_driver> self) {
     const task_context& caller = co_await get_context();
-    call_service& calls = calls_of(caller);
     const std::shared_ptr<pool_driver> handle(self.get(), [self](pool_driver*) { self->close(); });
-    task_context background = calls.services().control_context();
-    background.job = caller.job;
-    calls.run_detached(run(self), background);
+    launch(self, caller);
     co_await self->m_started.wait();
     {
         const std::lock_guard lock(self->m_mutex);
@@ -130,8 +206,8 @@ inline task<void> wait_until_time(time_point when) { co_await schedule_at(when);
 COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
     const task_context& here = co_await get_context();
     call_service& calls = calls_of(here);
-    task_context workers = calls.root_context();
-    workers.job = here.job;
+    task_context background = calls.services().control_context();
+    background.job = here.job;
     try {
         for (;;) {
             pool_policy::decisions decided;
@@ -145,11 +221,12 @@ COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
                 }
                 decided = policy.scale(calls.env().now());
                 for (const pool_policy::id each : decided.start)
-                    calls.run_detached(run_instance(self, each, &self->m_instances[each]), workers);
+                    calls.run_detached(run_instance(self, each, &self->m_instances[each]), background);
                 for (const pool_policy::id each : decided.stop) self->m_instances.at(each).retired.set();
                 self->dispatch();
                 self->m_changed.reset();
             }
+            if (self->m_hooks.on_change) self->m_hooks.on_change();
             if (decided.next == never) {
                 co_await self->m_changed.wait();
             } else {
@@ -162,15 +239,15 @@ COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
     self->m_ended.set();
 }
 
-/// Prefers the healthy peer with the fewest of this pool's instances per thread.
-COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, instance_state& state) {
+/// Prefers the healthy peer with the fewest of this pool's instances per thread. Returns no peer if none suits.
+COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, const resource_request& request, instance_state& state) {
     const std::shared_ptr<const mesh::view> view = calls.members();
     const std::lock_guard lock(m_mutex);
     std::map<peer_id, double> hosted;
     for (const auto& [number, each] : m_instances) ++hosted[each.target];
     std::tuple<bool, double, std::uint64_t> best;
     for (const member& m : view->members) {
-        if (!call_service::is_in_reach(m, {}) || m.threads() == 0) continue;
+        if (!call_service::is_in_reach(m, {}) || !request.suits(m) || calls.records().crashes.find(m.id())) continue;
         const bool is_doubtful = m.state() != member_state::alive || m.id() == m_last_failed;
         const std::tuple rank(is_doubtful, (hosted[m.id()] + 1) / m.threads(), calls.env().random());
         if (state.target && best <= rank) continue;
@@ -180,20 +257,52 @@ COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, instance_stat
     return state.target;
 }
 
-COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, instance_state* state) {
+/// After a crash no instance starts in the main process. After any other loss, the replacement does so only for lack of a worker.
+COVEY_INLINE task<std::shared_ptr<const pooled_actor>> pool_driver::spawn(instance_state* state) {
     call_service& calls = calls_of(co_await get_context());
-    actor_options options = m_options;
-    if (!asks_for_something(place_of(options))) options.target = choose_peer(calls, *state);
-    const std::shared_ptr<const pooled_actor> started = co_await m_make(options);
+    const crash_log& crashes = calls.records().crashes;
+    resource_request request;
+    if (m_request != nullptr) request = *m_request;
+    bool needs_worker = crashes.is_isolated;
     {
         const std::lock_guard lock(m_mutex);
+        for (const peer_id each : m_lost) {
+            const std::optional<crash_log::crash> crash = crashes.find(each);
+            if (crash && crash->report.cause != crash_cause::killed) m_has_crashed = true;
+        }
+        needs_worker = needs_worker || m_has_crashed;
+        const bool is_replacement = !m_lost.empty();
+        if (is_replacement) m_lost.pop_back();
+        // The resources of the remaining workers may all be in use.
+        const bool may_find_worker = m_request == nullptr || crashes.expects_replacement(request, calls.env().now());
+        request.avoids_main = needs_worker || (is_replacement && may_find_worker);
+    }
+    co_await calls.wait_for_member(&request);
+    call_options options{.retries = 0};
+    if (m_request == nullptr) {
+        options.target = choose_peer(calls, request, *state);
+        request.avoids_main = needs_worker;
+        if (!options.target) options.target = choose_peer(calls, request, *state);
+    }
+    task<std::shared_ptr<const pooled_actor>> spawning = m_make(options, copy_of(options.target ? nullptr : &request));
+    co_return co_await std::move(spawning);
+}
+
+COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, instance_state* state) {
+    if (state->actor == nullptr) {
+        const std::shared_ptr<const pooled_actor> started = co_await spawn(state);
+        if (m_hooks.prepare) co_await m_hooks.prepare(number, *started);
+        const std::lock_guard lock(m_mutex);
         state->actor = started;
+        state->target = started->where();
         m_last_failed = {};
         m_policy.on_started(number);
         dispatch();
         m_changed.set();
     }
-    static_cast<void>(co_await started->terminated());
+    static_cast<void>(co_await state->actor->terminated());
+    const std::lock_guard lock(m_mutex);
+    note_loss(*state);
 }
 
 COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state) {
@@ -202,7 +311,11 @@ COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> s
     std::optional<captured_error> exception;
     try {
         const auto first = co_await when_any(self->start_and_watch(number, state), wait_until_set(&state->retired));
-        if (first.index() == 1 && state->actor != nullptr) co_await state->actor->stop();
+        if (first.index() == 1 && state->actor != nullptr && !self->m_is_detached) {
+            task<void> stopping = state->actor->stop();
+            if (state->actor->where() == calls.self()) stopping = starts_on(*calls.root_context().scheduler, std::move(stopping));
+            co_await std::move(stopping);
+        }
     } catch (const error& e) {
         failure = e;
     } catch (const stopped&) {
@@ -215,7 +328,12 @@ COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> s
     if (has_failed)
         calls.env().log(log_level::warning, concat({"an actor pool could not start an instance: ",
                                                     failure ? failure->what() : message_of_record(exception->record)}));
+    if (self->m_hooks.on_ended) self->m_hooks.on_ended(number, !state->retired.is_set());
     const std::lock_guard lock(self->m_mutex);
+    if (failure && error_set(errc::link_lost, errc::peer_lost).contains(failure->code())) {
+        if (!state->target) state->target = failure->peer();
+        self->note_loss(*state);
+    }
     if (has_failed) {
         self->m_error = failure;
         self->m_exception = exception;
