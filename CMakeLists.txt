@@ -60,7 +60,7 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
   target_compile_options(covey_compiled PRIVATE -gline-tables-only)
   # Their many coroutines take Clang twice as long with the sanitizers' checks in between, and none of them computes much.
   set(unoptimized ${covey_compiled_sources})
-  list(FILTER unoptimized INCLUDE REGEX "/covey_(actor|group|object|place|peer)\\.cpp$")
+  list(FILTER unoptimized INCLUDE REGEX "/covey_(actor|group|object|place|peer|serve)\\.cpp$")
   set_source_files_properties(${unoptimized} PROPERTIES COMPILE_OPTIONS "-O0")
 endif()
 add_library(covey::compiled ALIAS covey_compiled)
@@ -79,6 +79,12 @@ target_compile_options(covey_compiled PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subo
 add_library(covey INTERFACE)
 add_library(covey::covey ALIAS covey)
 target_link_libraries(covey INTERFACE $<BUILD_INTERFACE:covey_compiled> covey_header_only)
+
+# Serving needs no further dependency, so its code is part of the runtime.
+add_library(covey_serve INTERFACE)
+add_library(covey::serve ALIAS covey_serve)
+set_target_properties(covey_serve PROPERTIES EXPORT_NAME serve)
+target_link_libraries(covey_serve INTERFACE covey)
 
 include(gpu)
 include(fabric)

@@ -3,7 +3,7 @@ include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
 set(covey_cmake_dir ${CMAKE_INSTALL_LIBDIR}/cmake/covey)
-install(TARGETS covey covey_header_only covey_compiled EXPORT covey-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT covey)
+install(TARGETS covey covey_header_only covey_compiled covey_serve EXPORT covey-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT covey)
 install(EXPORT covey-targets NAMESPACE covey:: DESTINATION ${covey_cmake_dir} COMPONENT covey)
 install(DIRECTORY include/covey DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT covey
   FILES_MATCHING PATTERN "*.hpp" PATTERN "*.ipp")

@@ -20,7 +20,7 @@ foreach(name tasks embed)
 endforeach()
 
 if(TARGET peerd)
-  foreach(name calls dataflow services pipelines state orders types)
+  foreach(name calls dataflow services serving pipelines state orders types)
     covey_docs_program(${name})
     covey_docs_test(${name} peerd run -n 3 --threads 1 $<TARGET_FILE:docs_${name}> --covey-label zone=a --covey-resource licences=1)
   endforeach()

@@ -17,6 +17,7 @@
 #include <covey/actor/impl/lease.ipp>
 #include <covey/actor/impl/lease_holder.ipp>
 #include <covey/actor/impl/lease_voter.ipp>
+#include <covey/actor/impl/load_balancer.ipp>
 #include <covey/actor/impl/mailbox.ipp>
 #include <covey/actor/impl/method.ipp>
 #include <covey/actor/impl/method_stream.ipp>
@@ -175,6 +176,13 @@
 #include <covey/sched/impl/pool_relief.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
 #include <covey/sched/impl/pool_timers.ipp>
+#include <covey/serve/impl/batcher.ipp>
+#include <covey/serve/impl/client.ipp>
+#include <covey/serve/impl/controller.ipp>
+#include <covey/serve/impl/controller_commands.ipp>
+#include <covey/serve/impl/instance.ipp>
+#include <covey/serve/impl/router.ipp>
+#include <covey/serve/impl/settings.ipp>
 #include <covey/sim/impl/chaos.ipp>
 #include <covey/sim/impl/event_queue.ipp>
 #include <covey/sim/impl/fault.ipp>

@@ -16,7 +16,10 @@ class driven_mesh {
     const leaks_allowed m_leaks;
 
 public:
-    driven_mesh(std::uint64_t seed, std::size_t size) : sim(seed), peers(start_mesh(sim, size)) { sim.run_for(std::chrono::seconds(3)); }
+    driven_mesh(std::uint64_t seed, std::size_t size, configure_peer configure = nullptr)
+        : sim(seed), peers(start_mesh(sim, size, covey::mesh::profile::local(), configure)) {
+        sim.run_for(std::chrono::seconds(3));
+    }
     driven_mesh(const driven_mesh&) = delete;
     driven_mesh& operator=(const driven_mesh&) = delete;
     ~driven_mesh() { end_mesh(sim, peers, m_started); }

@@ -35,9 +35,12 @@ private:
     bool m_done = false;
 };
 
+using configure_peer = void (*)(std::size_t index, covey::peer_config& config);
+
 /// Peers on new hosts, h0, h1 and so on, which know each other when this returns.
 inline std::vector<std::unique_ptr<covey::peer>> start_mesh(covey::sim::simulation& sim, std::size_t n,
-                                                            const covey::mesh::config& membership = covey::mesh::profile::local()) {
+                                                            const covey::mesh::config& membership = covey::mesh::profile::local(),
+                                                            configure_peer configure = nullptr) {
     std::vector<std::unique_ptr<covey::peer>> peers;
     for (std::size_t i = 0; i < n; ++i) {
         covey::peer_config config;
@@ -45,6 +48,7 @@ inline std::vector<std::unique_ptr<covey::peer>> start_mesh(covey::sim::simulati
         config.name = "h" + std::to_string(i);
         config.membership = membership;
         if (i != 0) config.join = {"10.0.0.1:7400"};
+        if (configure != nullptr) configure(i, config);
         peers.push_back(std::make_unique<covey::peer>(sim.add_host(config.name), config));
     }
     const auto all_know = [&] { return std::ranges::all_of(peers, [n](const auto& p) { return p->members().size() == n; }); };

@@ -36,7 +36,8 @@ inline std::string display_name(std::string_view name) {
                                                        {"::make_actor_there<", false, "spawn_actor<", ">"},
                                                        {"::make_members<", false, "spawn_mesh<", ">"},
                                                        {">::run<", false, "", ""}}};
-    if (name.find("covey::detail::") == std::string_view::npos) return std::string(name);
+    if (name.find("covey::detail::") == std::string_view::npos && name.find("covey::serve::detail::") == std::string_view::npos)
+        return std::string(name);
     for (const wrapper& each : wrappers) {
         const std::size_t at = name.find(each.marker);
         if (at == std::string_view::npos) continue;

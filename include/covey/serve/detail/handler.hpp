@@ -1,0 +1,189 @@
+// The typed end of a request on the instance's peer.
+#pragma once
+
+#include <covey/serve/detail/instance.hpp>
+#include <covey/serve/detail/method.hpp>
+
+#include <memory>
+#include <optional>
+#include <stdexcept>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace covey::serve::detail {
+
+/// Returns true for the failures of a later stage that reach the first caller unchanged. A lost peer is not among them, because the
+/// caller would take it for the loss of this instance.
+inline bool is_forwarded(const std::exception& thrown) noexcept {
+    if (const auto* const own = dynamic_cast<const error*>(&thrown))
+        return own->code() == errc::overloaded || own->code() == errc::timed_out;
+    return as_remote_error(thrown) != nullptr;
+}
+
+template <class T, auto M>
+struct batch_item_of : batch_item {
+    using input_type = std::tuple_element_t<0, typename method<T, M>::arguments>;
+    using output_type = typename method<T, M>::value;
+
+    explicit batch_item_of(input_type value) : input(std::move(value)) {}
+
+    static task<void> run(model* any, context* about, batch_view batch) {
+        std::vector<input_type> inputs;
+        inputs.reserve(batch.size());
+        for (const auto& each : batch) inputs.push_back(std::move(of(*each).input));
+        typename declared<M>::value results;
+        try {
+            auto running = as_task([&] { return invoke_method<T, M>(*any, *about, std::as_const(inputs)); });
+            results = co_await std::move(running);
+        } catch (...) {
+            for (std::size_t i = 0; i < batch.size(); ++i) of(*batch[i]).input = std::move(inputs[i]);
+            throw;
+        }
+        for (std::size_t i = 0; i < batch.size(); ++i) {
+            if (results.size() == batch.size()) {
+                of(*batch[i]).set(std::move(results[i]));
+            } else {
+                const std::string counts = std::to_string(results.size()) + " results for " + std::to_string(batch.size()) + " inputs";
+                batch[i]->failure =
+                    std::make_exception_ptr(std::length_error("a batched method returned " + counts + "; return one for each"));
+            }
+        }
+    }
+
+    input_type input;
+    decltype(reply_of<T, M>::value) output;
+
+private:
+    static batch_item_of& of(batch_item& any) noexcept { return static_cast<batch_item_of&>(any); }
+    template <class Result>
+    void set(Result value) {
+        try {
+            if constexpr (std::is_void_v<output_type>) {
+                value.value();
+                output = true;
+            } else if constexpr (std::is_same_v<Result, result<output_type>>) {
+                output.emplace(std::move(value).value());
+            } else {
+                output.emplace(std::move(value));
+            }
+        } catch (...) {
+            failure = std::current_exception();
+        }
+    }
+};
+
+template <class T, auto M>
+task<reply_of<T, M>> handle_call(context* about, request_header header, typename method<T, M>::arguments values) {
+    const task_context& here = co_await get_context();
+    admission slot(here, header, *about);
+    if (slot.outcome() == verdict::busy) co_await slot.wait(header.max_wait);
+    reply_of<T, M> out;
+    out.outcome = slot.outcome();
+    if (out.outcome != verdict::accepted) co_return out;
+    async_mutex::guard turn;
+    if constexpr (!batched_method<T, M> && !concurrent_method<T, M>) turn = co_await slot->exclusive().lock();
+    try {
+        if (slot.is_abandoned(*about)) {
+            out.outcome = verdict::busy;
+        } else if constexpr (batched_method<T, M>) {
+            const auto item = std::make_shared<batch_item_of<T, M>>(std::get<0>(std::move(values)));
+            item->deadline = about->deadline();
+            item->is_idempotent = header.is_idempotent;
+            co_await slot->run_batched(&batch_item_of<T, M>::run, item);
+            out.value = std::move(item->output);
+            if (!out.value) out.outcome = verdict::busy;
+        } else {
+            auto running = as_task([&] { return apply_method<T, M>(slot->object(), *about, values); });
+            if constexpr (std::is_void_v<typename method<T, M>::value>) {
+                co_await std::move(running);
+            } else {
+                out.value.emplace(co_await std::move(running));
+            }
+        }
+    } catch (const std::exception& e) {
+        if (!is_forwarded(e)) throw;
+        out.forwarded = captured_error::current(about->self());
+    }
+    co_return out;
+}
+
+/// The state of a streaming request.
+template <class T, auto M>
+struct open_stream {
+    open_stream(const task_context& here, const request_header& header, context& about, typename method<T, M>::arguments given)
+        : slot(here, header, about), values(std::move(given)) {}
+
+    /// The locals of an unfinished method are user code, so they are destroyed on a worker and with exclusive access.
+    struct deleter {
+        void operator()(open_stream* raw) const noexcept {
+            std::unique_ptr<open_stream> self(raw);
+            if (!self->is_suspended) return;
+            service_host& host = self->slot->host();
+            if (!host.calls().is_closed()) host.spawn(abandon(std::move(self)));
+        }
+    };
+    static task<void> abandon(std::unique_ptr<open_stream> self) {
+        async_mutex::guard turn;
+        if constexpr (!concurrent_method<T, M>) turn = co_await self->slot->exclusive().lock();
+        self->body = {};
+        co_return;
+    }
+
+    admission slot;
+    typename method<T, M>::arguments values;
+    stream<typename method<T, M>::value> body;
+    bool is_suspended = false;
+};
+
+template <class T, auto M>
+stream<reply_of<T, M>> handle_stream(context* about, request_header header, typename method<T, M>::arguments values) {
+    using state = open_stream<T, M>;
+    const task_context& here = co_await get_context();
+    const std::unique_ptr<state, typename state::deleter> self(new state(here, header, *about, std::move(values)));
+    admission& slot = self->slot;
+    if (slot.outcome() == verdict::busy) co_await slot.wait(header.max_wait);
+    reply_of<T, M> next;
+    next.outcome = slot.outcome();
+    while (next.outcome == verdict::accepted) {
+        async_mutex::guard turn;
+        if constexpr (!concurrent_method<T, M>) turn = co_await slot->exclusive().lock();
+        slot->check_not_expired();
+        if (!self->is_suspended) {
+            if (slot.is_abandoned(*about)) {
+                next.outcome = verdict::busy;
+                break;
+            }
+            self->body = apply_method<T, M>(slot->object(), *about, self->values);
+            self->is_suspended = true;
+        }
+        try {
+            next.value = co_await self->body.next();
+        } catch (const std::exception& e) {
+            if (!is_forwarded(e)) throw;
+            next.value.reset();
+            next.forwarded = captured_error::current(about->self());
+            break;
+        }
+        self->is_suspended = next.value.has_value();
+        if (!self->is_suspended) co_return;
+        turn.unlock();
+        co_yield covey::moved(next);
+    }
+    co_yield covey::moved(next);
+}
+
+/// What routers call. Statistics and crash reports show it under M's name.
+template <class T, auto M>
+struct serve_method {
+    using result_type = std::conditional_t<method<T, M>::is_stream, stream<reply_of<T, M>>, task<reply_of<T, M>>>;
+    static result_type handle(context& about, request_header header, typename method<T, M>::arguments values) {
+        if constexpr (method<T, M>::is_stream) {
+            return handle_stream<T, M>(&about, header, std::move(values));
+        } else {
+            return handle_call<T, M>(&about, header, std::move(values));
+        }
+    }
+};
+
+}  // namespace covey::serve::detail

@@ -1,0 +1,139 @@
+// Collects the requests to one method of one instance, and runs them in batches.
+#pragma once
+
+#include <covey/core/metrics.hpp>
+#include <covey/serve/detail/batch_policy.hpp>
+#include <covey/serve/detail/instance.hpp>
+#include <covey/serve/detail/wait.hpp>
+
+#include <stdexcept>
+#include <utility>
+#include <vector>
+
+namespace covey::serve::detail {
+
+/// Batches run in a task of their own, so that no member's deadline or cancellation affects another. Thread-safe.
+class batcher {
+public:
+    batcher(instance& owner, const settings& config, batch_function method)
+        : m_owner(&owner),
+          m_method(method),
+          m_sizes("covey_serve_batch_size", "Requests in each batch.", {{"deployment", config.name}},
+                  {1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024}),
+          m_policy(config->max_batch_size, config->max_batch_wait) {}
+
+    void add(const std::shared_ptr<batch_item>& item) {
+        const std::lock_guard lock(m_mutex);
+        const time_point before = m_policy.due();
+        m_policy.add(item, now(), item->deadline);
+        if (m_policy.due() < before) m_changed.set();
+        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(run(m_owner->shared_from_this()));
+    }
+    void cancel(const std::shared_ptr<batch_item>& item) {
+        const std::lock_guard lock(m_mutex);
+        m_policy.cancel(item);
+        item->cancelled.set();
+        m_changed.set();
+    }
+
+private:
+    time_point now() const noexcept { return m_owner->host().calls().env().now(); }
+    bool is_wanted(const batch_item& item) const noexcept {
+        return !item.cancelled.is_set() && (item.deadline == never || now() < item.deadline);
+    }
+
+    task<void> run(std::shared_ptr<instance> owner) {
+        for (;;) {
+            co_await schedule();  // requests that wait for this worker join first
+            time_point due;
+            {
+                const std::lock_guard lock(m_mutex);
+                m_is_running = !m_policy.empty();
+                if (!m_is_running) break;
+                due = m_policy.due();
+                m_changed.reset();
+            }
+            if (const time_point current = now(); current < due) {
+                co_await wait_for(&m_changed, due - current);
+                continue;
+            }
+            const async_mutex::guard turn = co_await owner->exclusive().lock();
+            const std::vector<std::shared_ptr<batch_item>> batch = take();
+            if (!batch.empty()) co_await run_isolated(batch);
+        }
+    }
+
+    std::vector<std::shared_ptr<batch_item>> take() {
+        const std::lock_guard lock(m_mutex);
+        std::vector<std::shared_ptr<batch_item>> batch = m_policy.take();
+        std::erase_if(batch, [this](const std::shared_ptr<batch_item>& item) {
+            if (is_wanted(*item)) return false;
+            item->done.set();
+            return true;
+        });
+        return batch;
+    }
+
+    /// If the method throws, the members that may run again do so alone, so that only the one at fault fails.
+    task<void> run_isolated(batch_view batch) {
+        std::exception_ptr thrown;
+        bool has_invalid_input = false;
+        m_sizes.observe(static_cast<double>(batch.size()));
+        try {
+            co_await when_any(wait_until_cancelled(batch), invoke(batch));
+        } catch (const std::invalid_argument&) {
+            thrown = std::current_exception();
+            has_invalid_input = true;
+        } catch (...) {
+            thrown = std::current_exception();
+        }
+        for (std::size_t i = 0; i < batch.size(); ++i) {
+            batch_item& item = *batch[i];
+            if (thrown && batch.size() > 1 && (has_invalid_input || item.is_idempotent) && is_wanted(item)) {
+                co_await run_isolated(batch.subspan(i, 1));
+                continue;
+            }
+            if (thrown) item.failure = thrown;
+            item.done.set();
+        }
+    }
+
+    task<void> invoke(batch_view batch) {
+        const task_context& here = co_await get_context();
+        const peer_id self = m_owner->host().calls().self();
+        context about(self, self, here);
+        m_owner->show_resources(about);
+        co_await m_method(&m_owner->object(), &about, batch);
+    }
+    static task<void> wait_until_cancelled(batch_view batch) {
+        for (const std::shared_ptr<batch_item>& item : batch) co_await item->cancelled.wait();
+    }
+
+    instance* m_owner;
+    batch_function m_method;
+    metrics::histogram m_sizes;
+    std::mutex m_mutex;
+    batch_policy<std::shared_ptr<batch_item>> m_policy;
+    bool m_is_running = false;
+    event m_changed;
+};
+
+COVEY_INLINE task<void> instance::run_batched(batch_function method, std::shared_ptr<batch_item> item) {
+    batcher* queue = nullptr;
+    {
+        const std::lock_guard lock(m_mutex);
+        std::shared_ptr<batcher>& known = m_batchers[method];
+        if (known == nullptr) known = std::make_shared<batcher>(*this, m_settings, method);
+        queue = known.get();
+    }
+    queue->add(item);
+    try {
+        co_await item->done.wait();
+    } catch (const stopped&) {
+        queue->cancel(item);
+        throw;
+    }
+    if (item->failure) std::rethrow_exception(std::exchange(item->failure, nullptr));
+}
+
+}  // namespace covey::serve::detail

@@ -1,0 +1,197 @@
+// Routing, deadlines, batches and streams in virtual time.
+#include <covey/serve/detail/wait.hpp>
+
+#include "scene.hpp"
+
+namespace serve_test::requests {
+
+TEST_CASE("new instances take over waiting requests", "[serve]") {
+    const std::size_t routers = GENERATE(1U, 4U);
+    scene s({.max_instances = 10, .max_concurrency = 1});
+    std::vector<started<receipt>*> all;
+    for (std::size_t i = 0; i < 10; ++i) all.push_back(&s.submit(s.work(20s), i % routers));
+    std::set<int> instances;
+    for (auto* each : all) instances.insert(s.finish(*each).instance);
+    CHECK(instances.size() == 10);
+    CHECK(observed.max_running == 1);
+    CHECK(none_ran_twice());
+}
+
+TEST_CASE("a queued request expires on time and never runs, and a full queue rejects at once", "[serve]") {
+    scene s({.max_concurrency = 1, .max_queued = 1, .where = GENERATE("host=1", "host=2")});
+    auto& running = s.submit(s.work(10s));
+    auto& expiring = s.submit(error_of(s.work(1s, {.deadline = 1s})));
+    auto& excess = s.submit(error_of(s.work(1s)));
+    REQUIRE(excess.done());
+    CHECK(excess.result() == errc::overloaded);
+    s.sim.run_for(1s);
+    REQUIRE(expiring.done());
+    CHECK(expiring.result() == errc::timed_out);
+    s.finish(running);
+    s.sim.run_for(5s);
+    CHECK(observed.runs.size() == 1);
+}
+
+TEST_CASE("requests expire and instances start while user code holds the worker", "[serve]") {
+    scene s({.max_instances = 2, .max_concurrency = 1, .where = "role=worker"});
+    s.submit(s.work(60s), 0);
+    scheduler& control = s.sim.at(0).control();
+    auto& expiring = s.start(0, starts_on(control, error_of(s.work(1s, {.deadline = 500ms}))));
+    s.start(0, starts_on(control, s.work(1s)));
+    s.sim.run_for(10us);
+    s.sim.at(0).hold_worker(10s);
+    s.sim.run_for(3s);
+    CHECK(observed.runs == std::map<int, int>{{1, 1}, {3, 1}});
+    CHECK(s.finish(expiring) == errc::timed_out);
+}
+
+template <class T>
+task<void> cancel_after(task<T> call, duration time) {
+    co_await when_any(std::move(call), serve::detail::sleep_for(time));
+}
+
+TEST_CASE("cancelling stops a handler, or a batch that nobody waits for", "[serve]") {
+    scene s({.max_concurrency = 1, .where = GENERATE("host=1", "host=2")});
+    s.run(1, cancel_after(s.work(1h), 500ms));
+    s.run(1, cancel_after(s.service.call<&worker::twice>(1), 500ms));
+    s.run(1, s.work(1ms));
+    CHECK(observed.cancelled == 2);
+}
+
+TEST_CASE("methods run one at a time unless they are listed in runs_beside", "[serve]") {
+    scene s({});
+    for (int i = 0; i < 3; ++i) s.submit(s.service.call<&worker::work_alone>(1s));
+    CHECK(s.run(1, error_of(s.service.call_with<&worker::work_alone>({.deadline = 500ms}, 1s))) == errc::timed_out);
+    s.run(1, s.service.call<&worker::twice>(1));
+    CHECK(observed.max_running == 1);
+    CHECK(observed.runs[0] == 4);
+    for (int i = 0; i < 3; ++i) s.submit(s.work(1s));
+    CHECK(observed.max_running == 3);
+}
+
+TEST_CASE("a key selects the same instance from every peer", "[serve]") {
+    scene s({.min_instances = 3});
+    std::set<int> used;
+    for (int key = 0; key < 20; ++key) {
+        const auto keyed = s.service.with_key(std::to_string(key));
+        const int instance = s.run(0, keyed.call<&worker::work>(0, 1ms)).instance;
+        CHECK(s.run(3, keyed.call<&worker::work>(0, 1ms)).instance == instance);
+        used.insert(instance);
+    }
+    CHECK(used.size() == 3);
+}
+
+TEST_CASE("batches form by size and by wait, across peers", "[serve]") {
+    scene s({.max_batch_size = 4, .max_batch_wait = 5s});
+    std::vector<started<int>*> all;
+    for (std::size_t i = 0; i < 6; ++i) all.push_back(&s.submit(s.service.call<&worker::twice>(i), i % 4));
+    s.sim.run_for(4s);
+    CHECK(observed.batches == std::vector<std::size_t>{4});
+    s.sim.run_for(1s);
+    CHECK(observed.batches == std::vector<std::size_t>{4, 2});
+    for (std::size_t i = 0; i < all.size(); ++i) CHECK(s.finish(*all[i]) == static_cast<int>(2 * i));
+    CHECK(s.run(1, s.service.call_with<&worker::twice>({.deadline = 3s}, 4)) == 8);
+}
+
+TEST_CASE("an invalid or cancelled request affects no other in its batch", "[serve]") {
+    const input bad = GENERATE(rejected, invalid, throws);
+    scene s({.max_batch_size = 4, .max_batch_wait = 5s, .idempotent = bad == throws});
+    s.run(1, cancel_after(s.service.call<&worker::twice>(dropped), 100ms));  // in the queue
+    s.submit(cancel_after(s.service.call<&worker::twice>(1), 500ms));        // while the batch runs
+    auto& before = s.submit(s.service.call<&worker::twice>(2));
+    auto& failing = s.submit(s.service.call<&worker::twice>(bad));
+    auto& behind = s.submit(s.service.call<&worker::twice>(3));
+    CHECK(s.finish(before) == 4);
+    CHECK_THROWS_AS(s.finish(failing), remote_error);
+    CHECK(s.finish(behind) == 6);
+    CHECK(observed.batches.front() == 4);
+}
+
+TEST_CASE("a wrong result count, or an exception that forbids a second run, fails only that batch", "[serve]") {
+    const input bad = GENERATE(dropped, throws);
+    scene s({.max_batch_size = 2, .max_batch_wait = 1s});
+    const std::vector failing{&s.submit(s.service.call<&worker::twice>(1)), &s.submit(s.service.call<&worker::twice>(bad))};
+    CHECK(s.run(1, s.service.call<&worker::twice>(2)) == 4);
+    for (auto* each : failing) CHECK_THROWS_WITH(s.finish(*each), Catch::Contains(bad == dropped ? "1 results for 2 inputs" : "broken"));
+    CHECK(observed.batches == std::vector<std::size_t>{2, 1});
+}
+
+TEST_CASE("a stream is retried only before its first item", "[serve]") {
+    scene s({.gpus = 1, .idempotent = true});
+    const std::size_t host = s.run(1, s.work(1ms)).peer == s.id(2) ? 2 : 3;
+    stream<char> letters = s.service.call<&worker::spell>("abc");
+    auto& first = s.submit(detail::next_of(letters));
+    s.kill(host);
+    CHECK(s.finish(first) == 'a');
+    s.kill(5 - host);
+    CHECK(error_set(errc::peer_lost, errc::link_lost).contains(s.run(1, error_of(detail::next_of(letters)))));
+}
+
+struct stage {
+    stage(int number, serve::service<stage> following) : index(number), next(std::move(following)) {}
+    task<int> pass(int request) const {
+        ++observed.runs[10 * request + index];
+        co_await schedule_after(50ms);
+        if (!next && request < 0) throw std::invalid_argument("negative");
+        if (!next) co_return 1;
+        co_return 1 + co_await next.call<&stage::pass>(request);
+    }
+    using runs_beside = methods<&stage::pass>;
+
+    int index;
+    serve::service<stage> next;
+};
+
+TEST_CASE("a ten-stage chain retries idempotent requests at each hop, and runs no other twice", "[serve]") {
+    const bool idempotent = GENERATE(true, false);
+    sim_test::run_seeds(2, [idempotent](std::uint64_t seed) {
+        INFO("COVEY_SIM_SEED=" << seed);
+        scene s({.min_instances = 0}, seed);
+        serve::service<stage> chain;
+        for (int i = 0; i < 10; ++i) chain = s.run(0, serve::deploy<stage>({.min_instances = 2, .idempotent = idempotent}, i, chain));
+        std::vector<started<int>*> all;
+        for (int i = 0; i < 30; ++i) all.push_back(&s.submit(chain.call<&stage::pass>(i)));
+        s.kill(seed % 2 == 0 ? 0 : 2);  // with the controllers, or without
+        int failed = 0;
+        for (auto* each : all) {
+            try {
+                const int stages = s.finish(*each);
+                CHECK(stages == 10);
+            } catch (const std::runtime_error&) {
+                ++failed;
+            }
+        }
+        CHECK((failed == 0) == idempotent);
+        CHECK(none_ran_twice() != idempotent);
+    });
+}
+
+TEST_CASE("the overload or exception of a later stage reaches the first caller unchanged", "[serve]") {
+    scene s({.min_instances = 0});
+    const auto last = s.run(0, serve::deploy<stage>({.max_concurrency = 1, .max_queued = 0}, 0, serve::service<stage>()));
+    const auto first = s.run(0, serve::deploy<stage>({}, 1, last));
+    auto& failing = s.submit(first.call<&stage::pass>(-1));
+    CHECK(s.run(1, error_of(first.call<&stage::pass>(1))) == errc::overloaded);
+    std::string type;
+    try {
+        s.finish(failing);
+    } catch (const remote_error& e) {
+        type = e.type_name();
+    }
+    CHECK(type == "std::invalid_argument");
+}
+
+std::vector<std::size_t> lengths(std::span<const std::string> batch) noexcept {
+    std::vector<std::size_t> all;
+    for (const std::string& each : batch) all.push_back(each.size());
+    return all;
+}
+
+TEST_CASE("a function can be deployed and batched", "[serve]") {
+    scene s({.min_instances = 0});
+    const std::vector<std::string> words{"a", "bc"};
+    CHECK(s.run(1, s.run(0, serve::deploy<lengths>({})).call(std::span(words))) == std::vector<std::size_t>{1, 2});
+    CHECK(s.run(1, s.run(0, serve::deploy<serve::batched_function<lengths>>({})).call("abc")) == 3);
+}
+
+}  // namespace serve_test::requests
