@@ -209,6 +209,11 @@ void picture::take_samples(time_point now) {
     if (has_news) {
         m_rates_since = now;
         m_measured = m_why_nobody ? 0 : std::min(m_measured + 1, 3u);
+        std::vector<const covey::metrics::snapshot*> live;
+        for (const auto& [id, m] : m_members) {
+            if (m.is == fate::here) live.push_back(&m.registered);
+        }
+        m_deployments.sample(live, seconds);
     }
     // Half of it was there before, so that numbers can be read.
     const auto take = [&](rate& r) {
@@ -368,6 +373,7 @@ nlohmann::json picture::state(time_point now, std::int64_t wall_ms) const {
             {"refused", std::move(refused)},
             {"waiting", waiting_json()},
             {"actors", actors_json()},
+            {"deployments", m_deployments.to_json()},
             {"events", std::move(events)}};
 }
 

@@ -1,6 +1,8 @@
 // What a mesh looks like and did lately, put together from what its members say. Asks nobody and reads no clock.
 #pragma once
 
+#include <peerd/deployments.hpp>
+
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>
 #include <covey/call/waiting.hpp>
@@ -131,6 +133,7 @@ private:
     std::map<std::string, one_function> m_functions;
     std::array<std::uint64_t, covey::call_counts::exception> m_refused{};
     std::deque<event> m_events;
+    deployments m_deployments;
     time_point m_next_sample, m_rates_since;
     bool m_has_news = false;  // since then
     unsigned m_measured = 0;  // how often, 3 at most: the first time counts from an unknown moment
