@@ -39,13 +39,8 @@ covey::task<void> crowd::ask_in_turn(std::size_t number) {
 /// The time counts from when the question was due, not from when it was sent: if this program is late, whoever asks meanwhile waits as
 /// well. To leave that out is the mistake known as coordinated omission, and makes a pause look like one slow answer.
 covey::task<void> crowd::ask_one(std::uint32_t which, picture question, covey::time_point due) {
-    const counted me(m_waiting);
-    if (me.before() >= most_waiting) {
-        m_seen.add_lost("too many wait already");
-        co_return;
-    }
     try {
-        const answer a = co_await covey::timeout(m_servers.ask(question), 30s);
+        const answer a = co_await m_servers.call_with<&server::ask>({.deadline = 30s}, question);
         const std::chrono::duration<double, std::milli> took = m_self.env().now() - due;
         m_seen.add(took.count(), a, a.which == which);
     } catch (const std::exception& e) {

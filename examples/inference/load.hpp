@@ -2,11 +2,11 @@
 #pragma once
 
 #include "report.hpp"
-#include "router.hpp"
+#include "server.hpp"
 
 #include <covey/covey.hpp>
+#include <covey/serve.hpp>
 
-#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -25,9 +25,7 @@ struct load {
 /// All that it refers to must outlive it.
 class crowd {
 public:
-    static constexpr std::size_t most_waiting = 100'000;  ///< for answers; who comes then goes without one
-
-    crowd(covey::peer& self, router& servers, std::span<const float> known, load how, report& seen)
+    crowd(covey::peer& self, const covey::serve::service<server>& servers, std::span<const float> known, load how, report& seen)
         : m_self(self), m_servers(servers), m_known(known), m_how(how), m_seen(seen) {}
 
     /// Ends when all have their answers.
@@ -42,11 +40,10 @@ private:
     covey::task<void> ask_one(std::uint32_t which, picture question, covey::time_point due);
 
     covey::peer& m_self;
-    router& m_servers;
+    const covey::serve::service<server>& m_servers;
     const std::span<const float> m_known;
     const load m_how;
     report& m_seen;
-    std::atomic<std::size_t> m_waiting{0};
     const covey::time_point m_begin = m_self.env().now();
     const covey::time_point m_end = m_begin + std::chrono::seconds(m_how.seconds);
 };

@@ -3,6 +3,7 @@
 
 #include <covey/covey.hpp>
 
+#include <algorithm>
 #include <charconv>
 #include <chrono>
 #include <cstdio>
@@ -31,7 +32,9 @@ constexpr const char* help =
     "  --kill SECONDS   after so long one peer is killed, so that you see what happens\n";
 
 struct options {
-    settings servers;
+    // Each peer offers one "server", which stands for a GPU. With real ones, write `.gpus = 1` instead.
+    covey::serve::options servers{.name = "inference", .max_queued = 100'000, .resources = "server=1", .idempotent = true};
+    std::chrono::milliseconds launch{4};
     load asked;
 };
 
@@ -57,11 +60,11 @@ options parse(std::span<const std::string> args) {
         } else if (name == "--seconds") {
             o.asked.seconds = number(1, 600);
         } else if (name == "--max-batch") {
-            o.servers.max_batch = static_cast<std::uint32_t>(number(1, 1024));
+            o.servers.max_batch_size = static_cast<std::uint32_t>(number(1, 1024));
         } else if (name == "--max-wait") {
-            o.servers.max_wait = std::chrono::milliseconds(number(0, 1000));
+            o.servers.max_batch_wait = std::chrono::milliseconds(number(0, 1000));
         } else if (name == "--launch") {
-            o.servers.launch = std::chrono::milliseconds(number(0, 1000));
+            o.launch = std::chrono::milliseconds(number(0, 1000));
         } else if (name == "--kill") {
             o.asked.kill_after = number(1, 600);
         } else {
@@ -71,6 +74,20 @@ options parse(std::span<const std::string> args) {
     return o;
 }
 
+std::uint32_t count_workers(const std::vector<covey::member>& members) {
+    return static_cast<std::uint32_t>(std::ranges::count_if(members, [](const covey::member& m) { return m.threads() != 0; }));
+}
+
+/// Keeps one instance for each peer. To scale with the load instead, set `max_instances`.
+covey::task<void> follow_members(covey::peer& self, covey::serve::service<server> servers) {
+    for (;;) {
+        const std::uint64_t seen = self.change_count();
+        const std::uint32_t count = count_workers(self.members());
+        co_await servers.resize(count, count);
+        co_await self.next_change(seen);
+    }
+}
+
 covey::task<bool> serve(covey::peer& self, options o) {
     const std::vector<covey::member> members = self.members();
     if (o.asked.kill_after != 0 && members.size() < 2) throw std::invalid_argument("--kill needs two peers: peerd run -n 2 ...");
@@ -78,15 +95,16 @@ covey::task<bool> serve(covey::peer& self, options o) {
 
     const std::vector<float> known = draw_pictures();
     const auto weights = co_await covey::put(known);
-    router servers(weights, o.servers);
-    co_await servers.look_at(members);
+    o.servers.min_instances = count_workers(members);
+    const auto servers = co_await covey::serve::deploy<server>(o.servers, weights, o.launch);
 
     const auto begin = std::chrono::steady_clock::now();
     report seen;
     crowd people(self, servers, known, o.asked, seen);
-    co_await covey::when_any(people.ask(), people.watch(), servers.follow(self));  // until all have their answers
+    co_await covey::when_any(people.ask(), people.watch(), follow_members(self, servers));  // until all have their answers
     const std::chrono::duration<double> took = std::chrono::steady_clock::now() - begin;
-    co_return seen.print_all(took.count(), servers.repeated());
+    const covey::metrics::counter retries("covey_serve_retries_total", "", {{"deployment", servers.name()}});
+    co_return seen.print_all(took.count(), static_cast<std::size_t>(retries.value()));
 }
 
 covey::task<int> run(covey::peer& self) {
@@ -108,5 +126,7 @@ int main(int argc, char** argv) {
             return 0;
         }
     }
-    return covey::run(argc, argv, run);
+    covey::peer_config config;
+    config.resources = {{"server", 1}};
+    return covey::run(argc, argv, run, config);
 }
