@@ -37,6 +37,7 @@ SHORT_ARGUMENTS = {
     ],
     "fabric": ["--mib 64 --repeat 5"],
     "flow": ["--runs 50 --repeat 5"],
+    "serve": ["--calls 5000 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
     "mesh_sim": ["--peers 100,1000 --seeds 1"],
