@@ -103,11 +103,13 @@ need_to_build() {
     need nlohmann-json3-dev "peerd's JSON output" have_header nlohmann/json.hpp
     need libcpp-httplib-dev "peerd's dashboard" have_header httplib.h
     need pkg-config "finds the last one" have pkg-config
+    need 'libboost1.81-dev|libboost-dev' "the parser of covey::http (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
 
 need_to_test() {
     need ccache "caches compilations" have ccache
+    need curl "an independent client of covey::http" have curl
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h

@@ -7,7 +7,7 @@ if(CONSUME STREQUAL "fetch_content")
   FetchContent_Declare(covey GIT_REPOSITORY ${COVEY_URL} GIT_TAG main)
   FetchContent_MakeAvailable(covey)
 else()
-  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric)
+  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric http)
 endif()
 
 add_executable(app app/main.cpp app/square.cpp app/print.cpp)
@@ -24,6 +24,11 @@ target_link_libraries(compiled PRIVATE covey::compiled)
 if(TARGET covey::fabric)
   add_executable(fabric fabric.cpp)
   target_link_libraries(fabric PRIVATE covey::fabric)
+endif()
+
+if(TARGET covey::http)
+  add_executable(http http.cpp)
+  target_link_libraries(http PRIVATE covey::http)
 endif()
 
 # Where there is CUDA.

@@ -1,0 +1,99 @@
+// Tensors as JSON, and as the little-endian bytes of the protocol's binary extension.
+#pragma once
+
+#include <covey/core/bytes.hpp>
+#include <covey/http/detail/binding.hpp>
+#include <covey/http/impl/text.hpp>
+#include <covey/http/tensor.hpp>
+
+#include <array>
+
+namespace covey::http::detail {
+
+inline constexpr std::array<std::string_view, std::variant_size_v<tensor_data>> datatypes{
+    "BOOL", "UINT8", "UINT16", "UINT32", "UINT64", "INT8", "INT16", "INT32", "INT64", "FP32", "FP64", "BYTES"};
+
+/// Returns no elements of a datatype, or nothing if the datatype is unknown.
+template <std::size_t Index = 0>
+std::optional<tensor_data> empty_data(std::string_view datatype) {
+    if constexpr (Index == datatypes.size()) {
+        return std::nullopt;
+    } else {
+        if (datatype == datatypes[Index]) return tensor_data(std::in_place_index<Index>);
+        return empty_data<Index + 1>(datatype);
+    }
+}
+
+/// Returns how a tensor differs from its declaration or its own shape, or an empty string.
+inline std::string mismatch(const tensor& given, const tensor_info& declared) {
+    const std::string_view datatype = datatypes[given.data.index()];
+    if (datatype != declared.datatype) return concat({"datatype: expected ", declared.datatype, ", got ", datatype});
+    const auto fits = [](std::int64_t size, std::int64_t wanted) { return size >= 0 && (wanted == -1 || size == wanted); };
+    if (!std::equal(given.shape.begin(), given.shape.end(), declared.shape.begin(), declared.shape.end(), fits))
+        return concat({"shape: expected ", json_text(declared.shape), ", got ", json_text(given.shape)});
+    std::size_t expected = 1;
+    for (const std::int64_t size : given.shape) {
+        if (__builtin_mul_overflow(expected, static_cast<std::size_t>(size), &expected)) return "shape: too many elements";
+    }
+    const std::size_t count = std::visit([](const auto& all) { return all.size(); }, given.data);
+    return count == expected ? std::string() : concat({"data: the shape has ", expected, " elements, got ", count});
+}
+
+/// The nesting is bounded by max_json_depth.
+inline void for_each_leaf(const json& data, function_ref<void(const json&)> visit) {
+    if (!data.is_array()) return visit(data);
+    for (const json& each : data) for_each_leaf(each, visit);
+}
+
+inline void read_json_elements(const json& data, tensor_data& into, std::string_view where) {
+    const auto read = [&]<class T>(std::vector<T>& all) {
+        for_each_leaf(data, [&](const json& each) { all.push_back(convert<T>(each, where)); });
+    };
+    std::visit(read, into);
+}
+
+inline json json_elements(const tensor& from) {
+    const auto write = [&]<class T>(const std::vector<T>& all) {
+        if constexpr (std::is_floating_point_v<T>) {
+            if (!std::all_of(all.begin(), all.end(), [](T each) { return std::isfinite(each); }))
+                throw status_error(500, concat({"output ", from.name, " has NaN or infinity, which JSON lacks; request binary data"}));
+        }
+        return json(all);
+    };
+    return std::visit(write, from.data);
+}
+
+/// Throws errc::bad_message if the data ends inside an element.
+inline void read_binary_elements(std::string_view data, tensor_data& into) {
+    byte_reader in(as_bytes_view(data));
+    const auto read = [&]<class T>(std::vector<T>& all) {
+        while (in.left() != 0) {
+            if constexpr (std::same_as<T, std::string>) {
+                all.emplace_back(as_text(in.raw(in.number<std::uint32_t>())));
+            } else if constexpr (std::same_as<T, bool>) {
+                all.push_back(in.number<std::uint8_t>() != 0);
+            } else {
+                all.push_back(in.number<T>());
+            }
+        }
+    };
+    std::visit(read, into);
+}
+
+inline void append_binary_elements(const tensor_data& from, std::string& out) {
+    const auto write = [&]<class T>(const std::vector<T>& all) {
+        if constexpr (std::same_as<T, std::string>) {
+            for (const std::string& each : all) {
+                const auto size = static_cast<std::uint32_t>(each.size());
+                out.append(as_text(std::as_bytes(std::span(&size, 1)))).append(each);
+            }
+        } else if constexpr (std::same_as<T, bool>) {
+            for (const bool each : all) out += static_cast<char>(each);
+        } else {
+            out.append(as_text(std::as_bytes(std::span(all))));
+        }
+    };
+    std::visit(write, from);
+}
+
+}  // namespace covey::http::detail

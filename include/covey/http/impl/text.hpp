@@ -1,0 +1,73 @@
+// The character classes and encodings of HTTP.
+#pragma once
+
+#include <covey/core/detail/concat.hpp>
+
+#include <algorithm>
+#include <charconv>
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace covey::http::detail {
+
+using covey::detail::concat;
+
+constexpr char lower(char c) noexcept { return c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c; }
+
+inline std::string lower_case(std::string_view text) {
+    std::string result(text);
+    for (char& c : result) c = lower(c);
+    return result;
+}
+
+inline bool equal_ignoring_case(std::string_view a, std::string_view b) noexcept {
+    return std::equal(a.begin(), a.end(), b.begin(), b.end(), [](char x, char y) { return lower(x) == lower(y); });
+}
+
+constexpr bool is_alphanumeric(char c) noexcept { return (lower(c) >= 'a' && lower(c) <= 'z') || (c >= '0' && c <= '9'); }
+constexpr bool is_control(char c) noexcept { return (static_cast<unsigned char>(c) < ' ' && c != '\t') || c == '\x7f'; }
+
+inline bool has_control(std::string_view text) noexcept {
+    return std::any_of(text.begin(), text.end(), [](char c) { return is_control(c); });
+}
+
+/// Tests for a token of RFC 9110, such as a header name.
+inline bool is_token(std::string_view text) noexcept {
+    const auto allowed = [](char c) { return is_alphanumeric(c) || std::string_view("!#$%&'*+-.^_`|~").find(c) != std::string_view::npos; };
+    return !text.empty() && std::all_of(text.begin(), text.end(), allowed);
+}
+
+/// Removes the text up to and including the first separator, or all of it, and returns it without the separator.
+inline std::string_view take_until(std::string_view& text, char separator) noexcept {
+    const std::string_view first = text.substr(0, text.find(separator));
+    text.remove_prefix(std::min(text.size(), first.size() + 1));
+    return first;
+}
+
+/// Returns nothing for an invalid escape or a zero byte. `plus` replaces a plus sign.
+inline std::optional<std::string> percent_decode(std::string_view text, char plus = '+') {
+    std::string decoded;
+    for (std::size_t i = 0; i < text.size(); ++i) {
+        if (text[i] != '%') {
+            decoded += text[i] == '+' ? plus : text[i];
+            continue;
+        }
+        unsigned char value = 0;
+        const char* const digits = text.data() + i + 1;
+        if (text.size() - i < 3 || std::from_chars(digits, digits + 2, value, 16).ptr != digits + 2 || value == 0) return std::nullopt;
+        decoded += static_cast<char>(value);
+        i += 2;
+    }
+    return decoded;
+}
+
+inline void append_number(std::string& out, std::size_t number, int base = 10) {
+    char digits[20];
+    out.append(digits, static_cast<std::size_t>(std::to_chars(digits, digits + sizeof digits, number, base).ptr - digits));
+}
+
+/// Empties a string and frees its memory.
+inline void release(std::string& buffer) noexcept { std::string().swap(buffer); }
+
+}  // namespace covey::http::detail

@@ -1,0 +1,10 @@
+if(NOT COVEY_HAVE_HTTP)
+  add_test(NAME test_http COMMAND sh -c "echo 'SKIPPED: Boost 1.81 or nlohmann::json is not installed (or COVEY_HTTP is OFF)'; exit 77")
+  set_tests_properties(test_http PROPERTIES LABELS unit SKIP_RETURN_CODE 77)
+  return()
+endif()
+file(GLOB sources CONFIGURE_DEPENDS *.cpp)
+covey_add_test(test_http unit ${sources} ../cluster/process.cpp)
+target_link_libraries(test_http PRIVATE covey::http)
+# Copied, because a path in the compiler's options would defeat its cache.
+file(COPY ../fuzz/corpus/http_connection DESTINATION ${PROJECT_BINARY_DIR}/corpus)

@@ -1,0 +1,190 @@
+// Typed routes, OpenAPI, the Open Inference Protocol, and servers on every peer.
+#include <http/site.hpp>
+
+#include <thread>
+
+namespace http_routes {
+
+using namespace std::chrono_literals;
+using Catch::Contains;
+using Catch::StartsWith;
+using covey_test::failure_of;
+using covey_test::http_client;
+using covey_test::http_site;
+using nlohmann::json;
+namespace http = covey::http;
+
+struct tree {
+    std::uint8_t size = 7;
+    std::optional<std::string> label;
+    std::vector<tree> children;
+};
+
+tree same(const tree& given) { return given; }
+
+std::string search(int id, std::string_view name, std::optional<bool> exact, const std::vector<int>& tags) {
+    return std::to_string(id).append(name).append(exact ? "!" : "").append(json(tags).dump());
+}
+
+struct backend {
+    void fail(int how) const {
+        if (how == 400) throw std::invalid_argument("too small");
+        if (how == 500) throw std::runtime_error("a secret");
+        if (how == 503) throw covey::error(covey::errc::overloaded, "a later stage is full");
+        throw http::status_error(how, "chosen");
+    }
+    covey::stream<std::string> spell(std::string text) const {
+        for (const char c : text) {
+            if (c == '!') throw std::invalid_argument("too loud");
+            co_yield std::string(1, c);
+        }
+    }
+    http::tensors infer(http::tensors inputs) const { return inputs; }
+};
+
+TEST_CASE("path and query parameters become arguments", "[http]") {
+    http_site site;
+    site.routes.get("/items/{id}/{name}?exact&tag", search);
+    site.routes.get("/items/1/first", [] { return "literal"; });
+    site.routes.remove("/items/{id}", [](const http::request& message) {
+        http::response answer(202, std::string(*message.parameter("id")));
+        answer.add_header("X-Note", message.parameter("note").value_or(""));
+        return answer;
+    });
+    site.routes.get("/required?id&name&exact&tag", search);
+    http_client client = site.start();
+    CHECK(client.call("GET /items/-3/a%2Fb+c/").body == R"("-3a/b+c[]")");
+    CHECK(client.call("GET /items/1/x?tag=4&exact=true&tag=5&other").body == R"("1x![4,5]")");
+    CHECK(client.call("GET /items/1/first").body == R"("literal")");
+    CHECK(failure_of(client.call("GET /items/one/x")) == "400 id: expected an integer, got string");
+    CHECK(failure_of(client.call("GET /required?id=1")) == "400 name: missing query parameter");
+    CHECK(failure_of(client.call("GET /required?id=1&id=2")) == "400 id: repeated query parameter");
+    CHECK(client.call("GET /items//x").status == 404);
+    CHECK_THAT(client.call("PUT /items/1/first").head, Contains(" 405 ") && Contains("Allow: GET, HEAD\r\n"));
+    CHECK_THAT(client.call("DELETE /items/9?note=a+b").head, Contains(" 202 ") && Contains("X-Note: a b\r\n"));
+    CHECK_THAT(client.call("DELETE /items/9?note=%0D%0AExtra:1").head, Contains(" 500 ") && !Contains("Extra"));
+    for (const char* const pattern : {"a?b&c&d", "/few", "/many?a&b&c&d&e", "/x{a}?b&c&d", "/{a}?a&b&c", "/items/{a}/{b}?c&d"})
+        CHECK_THROWS_WITH(site.routes.get(pattern, search), Contains("cannot add GET"));
+}
+
+TEST_CASE("bad JSON gets 400 with the field, and OpenAPI describes the good", "[http]") {
+    http_site site;
+    site.routes.post("/tree", same, {.summary = "Echoes"});
+    site.routes.put("/tree", same, {.allow_missing_fields = true, .allow_unknown_fields = true});
+    site.routes.get("/z/{id}?name&exact&tag", search);
+    http_client client = site.start();
+    const auto refusal = [&](const std::string& body) { return failure_of(client.call("POST /tree", body)); };
+    const std::string good = R"({"children":[],"label":"\")" + std::string(100, '[') + R"(","size":1})";
+    CHECK(client.call("POST /tree", good).body == good);
+    CHECK(client.call("PUT /tree", R"({"other":1})").body == R"({"children":[],"label":null,"size":7})");
+    CHECK(refusal(R"({"size":1,"children":[{"size":256}]})") == "400 body: children[0].size: expected an integer from 0 to 255, got 256");
+    CHECK(refusal("{}") == "400 body: size: missing field");
+    CHECK_THAT(refusal("{\"\xff"), StartsWith("400 body: invalid JSON"));
+    CHECK_THAT(refusal(good + '\0'), StartsWith("400 body: invalid JSON"));
+    CHECK_THAT(refusal(std::string(100'000, '[')), StartsWith("400 body: nested more than 64"));
+    CHECK(client.call("POST /tree", good, "Content-Encoding: gzip\r\n").status == 415);
+
+    json document = json::parse(client.call("GET /openapi.json").body);
+    json& schema = document["components"]["schemas"]["tree"];
+    CHECK(schema["required"].dump() == R"(["size","children"])");
+    CHECK(schema["properties"]["children"].dump() == R"({"items":{"$ref":"#/components/schemas/tree"},"type":"array"})");
+    CHECK(document["paths"]["/tree"]["post"]["summary"].dump() == R"("Echoes")");
+    CHECK(document["paths"]["/z/{id}"]["get"]["parameters"][1].dump() ==
+          R"({"in":"query","name":"name","required":true,"schema":{"type":"string"}})");
+}
+
+http::routes backend_routes(const covey::actor<backend>& instance) {
+    http::routes routes;
+    routes.get<&backend::fail>("/fail/{how}", instance);
+    routes.events<&backend::spell>("/spell", instance);
+    const std::vector<http::tensor_info> both{{"x", "INT8", {-1, 2}}, {"s", "BYTES", {1}}};
+    http::add_model<&backend::infer>(routes, {"same", both, both}, instance);
+    http::add_model<&backend::infer>(routes, {"wrong", {}, both}, instance);
+    http::add_generator<&backend::spell>(routes, "letters", instance);
+    return routes;
+}
+
+TEST_CASE("a method's exceptions and streams look the same from any peer", "[http]") {
+    http_site site(2);
+    const auto instance = site.peers[0].run(covey::spawn_actor<backend>({.target = site.peers.id(GENERATE(0U, 1U))}));
+    site.routes = backend_routes(instance);
+    http_client client = site.start();
+    CHECK(failure_of(client.call("GET /fail/400")) == "400 too small");
+    CHECK(failure_of(client.call("GET /fail/409")) == "409 chosen");
+    CHECK(failure_of(client.call("GET /fail/500")) == "500 the handler failed; see the server's log");
+    CHECK(client.call("GET /fail/503").status == 503);
+    CHECK(client.call("POST /spell", R"("a\n")").body == "data: \"a\"\n\ndata: \"\\n\"\n\n");
+    CHECK(client.call("POST /spell", R"("")").status == 200);
+    CHECK(failure_of(client.call("POST /spell", R"("!")")) == "400 too loud");
+    client.send("POST /spell", R"("a!")");
+    CHECK_THAT(client.read_through("event: error"), Contains("data: \"a\""));
+    CHECK_THROWS_WITH(client.read_through("0\r\n\r\n"), StartsWith("closed"));
+    site.peers[0].run(instance.stop());
+    CHECK(site.connect().call("GET /fail/400").status == 503);
+}
+
+TEST_CASE("inference requests and results are checked against the model", "[http]") {
+    http_site site(2);
+    site.routes = backend_routes(site.peers[0].run(covey::spawn_actor<backend>({.target = site.peers.id(1)})));
+    http_client client = site.start();
+    const auto with = [](const std::string& from, const std::string& to) {
+        std::string body = R"({"id":"7","outputs":[{"name":"x"}],"inputs":[{"name":"s","datatype":"BYTES","shape":[1],"data":["a"]},
+            {"name":"x","datatype":"INT8","shape":[2,2],"data":[[1,2],[3,4]]}]})";
+        return body.replace(body.find(from), from.size(), to);
+    };
+    const auto infer = [&](const std::string& text, const std::string& binary = "") {
+        return client.call("POST /v2/models/same/infer", text + binary,
+                           "Inference-Header-Content-Length: " + std::to_string(text.size()) + "\r\n");
+    };
+    const std::string expected =
+        R"({"id":"7","model_name":"same","model_version":"1","outputs":[{"data":[1,2,3,4],"datatype":"INT8","name":"x","shape":[2,2]}]})";
+    CHECK(client.call("POST /v2/models/same/versions/1/infer", with("", "")).body == expected);
+    CHECK(failure_of(infer(with("INT8", "FP16"))) == "400 inputs[1].datatype: expected INT8, got FP16");
+    CHECK(failure_of(infer(with("[2,2]", "[4]"))) == "400 inputs[1].shape: expected [-1,2], got [4]");
+    CHECK(failure_of(infer(with("[2,2]", "[3,2]"))) == "400 inputs[1].data: the shape has 6 elements, got 4");
+    CHECK_THAT(failure_of(infer(with("4", "400"))), StartsWith("400 inputs[1].data: expected an integer from -128"));
+    CHECK_THAT(failure_of(infer(with("\"s\"", "\"x\""))), StartsWith("400 inputs[1].name"));
+    CHECK_THAT(failure_of(infer(with("\"x\"", "\"y\""))), StartsWith("400 outputs[0].name"));
+    CHECK(failure_of(infer(R"({"inputs":[]})")) == "400 inputs: \"x\" is missing");
+    CHECK(client.call("POST /v2/models/wrong/infer", R"({"inputs":[]})").status == 500);
+    CHECK(client.call("GET /v2/models/same/versions/2/ready").status == 404);
+
+    const std::string binary = with(R"("data":["a"])", R"("parameters":{"binary_data_size":5})");
+    CHECK(infer(binary, {1, 0, 0, 0, 'a'}).body == expected);
+    CHECK(infer(binary, {2, 0, 0, 0, 'a'}).status == 400);
+    CHECK(infer(binary, "abc").status == 400);
+    CHECK(infer(with("{", R"({"parameters":{"binary_data_output":true},)")).body.ends_with("}\1\2\3\4"));
+
+    const std::string answer = R"({"model_name":"letters","model_version":"1","text_output":"€"})";  // three tokens
+    CHECK(client.call("POST /v2/models/letters/generate", R"({"text_input":"€"})").body == answer);
+    CHECK(client.call("POST /v2/models/letters/generate_stream", R"({"text_input":"€"})").body == "data: " + answer + "\n\n");
+}
+
+TEST_CASE("every peer serves, including one that joins later", "[http]") {
+    covey_test_call::group peers(2);
+    const auto instance = peers[0].run(covey::spawn_actor<backend>({.target = peers.id(1)}));
+    const auto start = [&](const http::server_options& options) {
+        return peers[0].run(http::start_on_every_peer<backend_routes>(options, instance));
+    };
+    CHECK_THROWS_WITH(start({.bind = "127.0.0.1:0", .certificate_file = "absent.crt", .private_key_file = "key"}), Contains("absent.crt"));
+    const http::ingress all = start({.bind = "127.0.0.1:0"});
+    CHECK(all.addresses().size() == 2);
+    covey::peer_config config;
+    config.threads = 1;
+    config.join = {to_string(peers[0].address())};
+    const covey::peer late(config);
+    for (int i = 0; i < 6000 && all.addresses().size() < 3; ++i) std::this_thread::sleep_for(10ms);
+    for (const auto& each : all.addresses()) CHECK(http_client(each.second.port).call("GET /fail/409").status == 409);
+    http_client client(all.addresses().at(late.id()).port);
+    SECTION("the servers stop together") {
+        peers[0].run(all.stop());
+        CHECK_THROWS_WITH(client.receive(), "closed after: ");
+    }
+    SECTION("the servers outlive the peer that started them") {
+        peers[0].close();
+        REQUIRE(peers[0].drain(60s));
+        CHECK(client.call("GET /fail/409").status == 409);
+    }
+}
+
+}  // namespace http_routes
