@@ -43,6 +43,7 @@ TEST_CASE("an open stream keeps its instance until it ends or is destroyed", "[s
     while (s.run(1, detail::next_of(letters))) ++count;
     CHECK(count == (reads_all ? 15 : 1));
     s.sim.run_for(3s);
+    CHECK(observed.cancelled == (reads_all ? 0 : 1));
     CHECK(observed.stops == 1);
 }
 

@@ -9,6 +9,7 @@ TEST_CASE("new instances take over waiting requests", "[serve]") {
     const std::size_t routers = GENERATE(1U, 4U);
     scene s({.max_instances = 10, .max_concurrency = 1});
     std::vector<started<receipt>*> all;
+    all.reserve(10);
     for (std::size_t i = 0; i < 10; ++i) all.push_back(&s.submit(s.work(20s), i % routers));
     std::set<int> instances;
     for (auto* each : all) instances.insert(s.finish(*each).instance);
@@ -84,6 +85,7 @@ TEST_CASE("a key selects the same instance from every peer", "[serve]") {
 TEST_CASE("batches form by size and by wait, across peers", "[serve]") {
     scene s({.max_batch_size = 4, .max_batch_wait = 5s});
     std::vector<started<int>*> all;
+    all.reserve(6);
     for (std::size_t i = 0; i < 6; ++i) all.push_back(&s.submit(s.service.call<&worker::twice>(i), i % 4));
     s.sim.run_for(4s);
     CHECK(observed.batches == std::vector<std::size_t>{4});
@@ -150,6 +152,7 @@ TEST_CASE("a ten-stage chain retries idempotent requests at each hop, and runs n
         serve::service<stage> chain;
         for (int i = 0; i < 10; ++i) chain = s.run(0, serve::deploy<stage>({.min_instances = 2, .idempotent = idempotent}, i, chain));
         std::vector<started<int>*> all;
+        all.reserve(30);
         for (int i = 0; i < 30; ++i) all.push_back(&s.submit(chain.call<&stage::pass>(i)));
         s.kill(seed % 2 == 0 ? 0 : 2);  // with the controllers, or without
         int failed = 0;

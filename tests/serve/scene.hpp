@@ -71,7 +71,8 @@ public:
         }
         co_return all;
     }
-    stream<char> spell(std::string_view text) const {
+    stream<char> spell(context& about, std::string_view text) const {
+        const stop_callback on_cancel(about.stop_token(), [] { ++observed.cancelled; });
         for (const char c : text) {
             co_await schedule_after(1s);
             co_yield c;

@@ -108,17 +108,22 @@ task<reply_of<T, M>> handle_call(context* about, request_header header, typename
     co_return out;
 }
 
-/// The state of a streaming request.
+/// The state of a streaming request. It can outlive the call, so the method gets a context of its own.
 template <class T, auto M>
 struct open_stream {
     open_stream(const task_context& here, const request_header& header, context& about, typename method<T, M>::arguments given)
-        : slot(here, header, about), values(std::move(given)) {}
+        : trace(about.trace()),
+          limits{.stop = stop.get_token(), .deadline = about.deadline(), .peer = here.peer, .trace = &trace},
+          own(about.caller(), about.self(), limits, about.caller_role()),
+          slot(here, header, own),
+          values(std::move(given)) {}
 
     /// The locals of an unfinished method are user code, so they are destroyed on a worker and with exclusive access.
     struct deleter {
         void operator()(open_stream* raw) const noexcept {
             std::unique_ptr<open_stream> self(raw);
             if (!self->is_suspended) return;
+            self->stop.request_stop();
             service_host& host = self->slot->host();
             if (!host.calls().is_closed()) host.spawn(abandon(std::move(self)));
         }
@@ -130,6 +135,10 @@ struct open_stream {
         co_return;
     }
 
+    stop_source stop;
+    trace_context trace;
+    task_context limits;
+    context own;
     admission slot;
     typename method<T, M>::arguments values;
     stream<typename method<T, M>::value> body;
@@ -141,6 +150,7 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
     using state = open_stream<T, M>;
     const task_context& here = co_await get_context();
     const std::unique_ptr<state, typename state::deleter> self(new state(here, header, *about, std::move(values)));
+    const stop_callback forward_stop(about->stop_token(), [source = &self->stop] { source->request_stop(); });
     admission& slot = self->slot;
     if (slot.outcome() == verdict::busy) co_await slot.wait(header.max_wait);
     reply_of<T, M> next;
@@ -154,7 +164,7 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
                 next.outcome = verdict::busy;
                 break;
             }
-            self->body = apply_method<T, M>(slot->object(), *about, self->values);
+            self->body = apply_method<T, M>(slot->object(), self->own, self->values);
             self->is_suspended = true;
         }
         try {
