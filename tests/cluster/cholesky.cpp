@@ -9,6 +9,7 @@
 namespace covey_test_cluster_cholesky {
 
 using namespace covey_test;
+using covey_test::peerd;  // not the namespace
 
 TEST_CASE("the dataflow Cholesky matches the serial result after a kill", "[busy]") {
     if (!std::filesystem::exists(program("cholesky"))) return skip("the example needs Eigen");

@@ -9,6 +9,7 @@
 namespace covey_test_cluster_collatz {
 
 using namespace covey_test;
+using covey_test::peerd;  // not the namespace
 using namespace std::chrono_literals;
 
 TEST_CASE("collatz finds the same sequence for any number of calls") {

@@ -10,6 +10,7 @@
 namespace covey_test_cluster_large {
 
 using namespace covey_test;
+using covey_test::peerd;  // not the namespace
 using namespace std::chrono_literals;
 
 TEST_CASE("every kind of message carries large values over every transport", "[busy][timeout=3600]") {
@@ -33,8 +34,8 @@ TEST_CASE("every kind of message carries large values over every transport", "[b
 }
 
 TEST_CASE("a limit comes from a flag, else a variable, else the config, and its error names it") {
-    const auto error_of = [](const char* flag, std::vector<std::string> environment) {
-        process job = peerd({"run", "-n", "2", program("cluster_large"), "1", "100", "depth_max=50", flag}, std::move(environment));
+    const auto error_of = [](const char* flag, const std::vector<std::string>& environment) {
+        process job = peerd({"run", "-n", "2", program("cluster_large"), "1", "100", "depth_max=50", flag}, environment);
         CHECK(job.wait(60s) == 1);
         return job.err();
     };

@@ -16,6 +16,7 @@
 namespace covey_test_cluster_pauses {
 
 using namespace covey_test;
+using covey_test::peerd;  // not the namespace
 using namespace std::chrono_literals;
 
 /// Three peers, with the workers on this host or under a daemon.

@@ -9,6 +9,7 @@
 namespace covey_test_cluster_spinning {
 
 using namespace covey_test;
+using covey_test::peerd;  // not the namespace
 using namespace std::chrono_literals;
 
 TEST_CASE("peers whose workers all spin stay members, keep leases and answer", "[serial][timeout=300]") {
