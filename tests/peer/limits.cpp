@@ -75,6 +75,8 @@ TEST_CASE("limits are set by name, and the message limit follows the memory shar
     CHECK(config.effective_links().message_limit() == 65536);
     config.set_limit("message_bytes_max=9GiB");
     CHECK(config.effective_links().message_limit() == std::uint64_t{9} << 30);
+    config.set_limit("links.silence_max=0.5s");
+    CHECK(config.effective_links().ping_after == std::chrono::milliseconds(125));
     config.set_limit("silence_max=2min");
     CHECK(config.links.silence_max == std::chrono::minutes(2));
     config.set_limit(" Spill-Max = 1.5g");

@@ -21,7 +21,11 @@ class limit_assignment {
 public:
     explicit limit_assignment(std::string_view text)
         : m_name(folded_name(text.substr(0, text.find('=')))),
-          m_value(text.find('=') == std::string_view::npos ? std::string_view() : text.substr(text.find('=') + 1)) {}
+          m_value(text.find('=') == std::string_view::npos ? std::string_view() : text.substr(text.find('=') + 1)) {
+        for (const std::string_view prefix : {"links.", "link_limits."}) {
+            if (m_name.starts_with(prefix)) m_name.erase(0, prefix.size());
+        }
+    }
 
     template <class Field>
     void size(std::string_view name, Field& field, std::uint64_t min, std::uint64_t max = std::uint64_t{1} << 60) {
@@ -122,6 +126,8 @@ COVEY_INLINE net::link_config peer_config::effective_links() const {
     if (links.message_bytes_max == 0 && links.body_bytes_max == defaults.body_bytes_max)
         result.message_bytes_max =
             std::clamp<std::uint64_t>(detail::peer_memory(memory_mib), links.body_bytes_max, wire::extended_size_max);
+    // An idle link must be pinged well before it counts as silent.
+    if (links.ping_after == defaults.ping_after) result.ping_after = std::min(links.ping_after, links.silence_max / 4);
     // One message of the max size must not shut out the other calls of its link.
     if (links.served_bytes_max == defaults.served_bytes_max) result.served_bytes_max += result.message_bytes_max;
     return result;
