@@ -164,7 +164,7 @@ TEST_CASE("peerd stack finds a local job and shows its running calls", "[waits]"
     const temporary_directory runtime;
     const words environment{"XDG_RUNTIME_DIR=" + runtime.path()};
     REQUIRE(covey_test::peerd({"keygen", runtime.file("key")}).wait() == 0);
-    process job(launch({"-n", "2", "--key-file", runtime.file("key")}, {"wait"}), {environment});
+    process job(launch({"-n", "2", "--key-file", runtime.file("key")}, {"wait", "--covey-cluster", "named"}), {environment});
     job.expect("[1] stdio", 60s);
     const std::string pid = std::to_string(job.pid());
 

@@ -1,3 +1,4 @@
+#include <covey/core/detail/setting_text.hpp>
 #include <peerd/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
@@ -37,6 +38,22 @@ std::string path_for_others(const std::string& path) {
     return std::filesystem::absolute(path, ignored);
 }
 
+/// Returns the value of the last flag that overrides a variable, such as --covey-key-file for COVEY_KEY_FILE.
+std::optional<std::string> flag_value(const std::vector<std::string>& argv, const std::string& variable) {
+    using covey::detail::folded_name;
+    std::optional<std::string> value;
+    for (std::size_t i = 1; i < argv.size() && argv[i] != "--"; ++i) {
+        const std::size_t equals = argv[i].find('=');
+        if (folded_name(argv[i].substr(0, equals)) != folded_name("--" + variable)) continue;
+        if (equals != std::string::npos) {
+            value = argv[i].substr(equals + 1);
+        } else if (++i < argv.size()) {
+            value = argv[i];
+        }
+    }
+    return value;
+}
+
 }  // namespace
 
 local_job_file::local_job_file(const std::string& address, const program& main) {
@@ -48,13 +65,14 @@ local_job_file::local_job_file(const std::string& address, const program& main) 
         const auto at = std::find_if(variables.begin(), variables.end(), [&](const auto& each) { return each.starts_with(name + "="); });
         return at != variables.end() ? at->substr(name.size() + 1) : std::string();
     };
+    const auto setting = [&](const std::string& name) { return flag_value(main.argv, name).value_or(value_of(name)); };
     const nlohmann::json record{{"pid", getpid()},
                                 {"address", address},
-                                {"cluster", value_of("COVEY_CLUSTER")},
-                                {"key_file", path_for_others(value_of("COVEY_KEY_FILE"))},
-                                {"certificate_file", path_for_others(value_of("COVEY_CERTIFICATE_FILE"))},
-                                {"private_key_file", path_for_others(value_of("COVEY_PRIVATE_KEY_FILE"))},
-                                {"authority_file", path_for_others(value_of("COVEY_AUTHORITY_FILE"))}};
+                                {"cluster", setting("COVEY_CLUSTER")},
+                                {"key_file", path_for_others(setting("COVEY_KEY_FILE"))},
+                                {"certificate_file", path_for_others(setting("COVEY_CERTIFICATE_FILE"))},
+                                {"private_key_file", path_for_others(setting("COVEY_PRIVATE_KEY_FILE"))},
+                                {"authority_file", path_for_others(setting("COVEY_AUTHORITY_FILE"))}};
     const std::string text = record.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
 
     // It gets its final name only once it is locked and complete.
