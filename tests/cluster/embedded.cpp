@@ -33,6 +33,14 @@ TEST_CASE("a failed start hook ends the job with its message", "[cluster]") {
     CHECK(covey_test::has(job.err(), "cannot open the model"));
 }
 
+TEST_CASE("a worker whose first start hook fails is not restarted", "[cluster][waits]") {
+    process job({"/bin/sh", "-c", R"(exec "$0" run -n 2 "$1" bad-worker 2>&1)", program("peerd"), program("cluster_embedded")});
+    CHECK(covey_test::has(job.expect("peerd: peer 1 ", timeout), "exit code 2"));
+    job.signal(SIGTERM);
+    job.wait(timeout);
+    CHECK_THAT(job.out(), Catch::Contains("no model here") && !Catch::Contains("restarting"));
+}
+
 TEST_CASE("a signal reaches an ordinary main function through the stop token", "[cluster]") {
     process idle({program("cluster_embedded"), "idle"});
     idle.expect("listening ", timeout);

@@ -30,10 +30,11 @@ std::optional<crash_report> supervisor::on_end(int status, bool may_restart) {
     crash_report report;
     bool is_leaving = false;
     bool is_explained = false;
+    const bool is_replacement = m_has_run_peer;
     for (int i = 0; i < max_messages; ++i) {
         const std::optional<covey::detail::launcher_message> message = m_socket.receive();
         if (!message) break;
-        m_has_run_peer = true;
+        m_has_run_peer = is_replacement || message->kind != type::failed_to_start;
         if (message->kind == type::progressed) {
             m_restarts = 0;
             m_pauses = {};

@@ -18,10 +18,11 @@ namespace covey::detail {
 
 struct launcher_message {
     enum class type : std::uint8_t {
-        started,     ///< to the launcher; `report.peer` is the id of the process's peer
-        leaving,     ///< to the launcher; the process ends on purpose
-        crashed,     ///< to the launcher about the sender, or to the main process about a worker
-        progressed,  ///< to the launcher; the process has finished calls, so it is not in a crash loop
+        started,          ///< to the launcher; `report.peer` is the id of the process's peer
+        leaving,          ///< to the launcher; the process ends on purpose
+        crashed,          ///< to the launcher about the sender, or to the main process about a worker
+        progressed,       ///< to the launcher; the process has finished calls, so it is not in a crash loop
+        failed_to_start,  ///< to the launcher; the start hook or the join failed
     };
     type kind = type::started;
     crash_report report{};

@@ -342,6 +342,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         self.emplace(std::move(config), [&launcher](peer& made) { crash_monitor::announce(made, launcher); });
         monitor.emplace(*self, *faults, std::move(launcher), enforces_deadlines);
     } catch (const std::exception& e) {
+        launcher.send({.kind = launcher_message::type::failed_to_start});
         std::fprintf(stderr, "%s: %s\n", name, e.what());
         return 2;
     }

@@ -15,6 +15,7 @@ int scale(int x) { return x * factor; }
 
 void load(covey::peer& self) {
     if (self.args().back() == "no-model") throw std::runtime_error("cannot open the model");
+    if (self.args().back() == "bad-worker" && std::getenv("COVEY_JOIN") != nullptr) throw std::runtime_error("no model here");
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
     factor = 7;
 }
