@@ -1,4 +1,5 @@
 // Typed routes, OpenAPI, the Open Inference Protocol, and servers on every peer.
+#include <cluster/process.hpp>
 #include <http/site.hpp>
 
 #include <thread>
@@ -167,6 +168,12 @@ TEST_CASE("every peer serves, including one that joins later", "[http]") {
         return peers[0].run(http::start_on_every_peer<backend_routes>(options, instance));
     };
     CHECK_THROWS_WITH(start({.bind = "127.0.0.1:0", .certificate_file = "absent.crt", .private_key_file = "key"}), Contains("absent.crt"));
+    const std::uint16_t shared_port = covey_test::free_port();
+    const http::ingress sharing = start({.bind = "127.0.0.1:" + std::to_string(shared_port)});
+    CHECK(sharing.addresses().at(peers.id(0)) == sharing.addresses().at(peers.id(1)));
+    CHECK(http_client(shared_port).call("GET /fail/409").status == 409);
+    peers[0].run(sharing.stop());
+
     const http::ingress all = start({.bind = "127.0.0.1:0"});
     CHECK(all.addresses().size() == 2);
     covey::peer_config config;

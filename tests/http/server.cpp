@@ -169,6 +169,7 @@ TEST_CASE("handlers are cancelled after the drain timeout, and when the peer clo
     busy.send("GET /hold");
     REQUIRE(site.begun.reaches(1));
     if (closes) {
+        site.peers[0].close();
         site.peers.destroy(0);
     } else {
         CHECK(covey_test_call::outcome_of(site.peers[0], covey::timeout(site.server->wait(), 1ms)).code == covey::errc::timed_out);

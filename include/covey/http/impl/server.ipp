@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/records.hpp>
 #include <covey/http/detail/access.hpp>
 #include <covey/http/impl/connection.hpp>
 #include <covey/http/impl/lifetime.hpp>
@@ -137,7 +138,8 @@ private:
 
     static task<void> run(std::unique_ptr<server_state> self, std::shared_ptr<lifetime> life) {
         self->begin();
-        for (bool is_running = true; is_running;) {
+        // The drain hooks of earlier services may take long, and they stop this peer's actors.
+        for (bool is_running = true; is_running && !self->m_set.calls.records().leaves;) {
             self->m_listener.resume();
             self->tick();
             is_running = co_await life->sleep(tick_interval);
