@@ -6,5 +6,8 @@ endif()
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 covey_add_test(test_http unit ${sources} ../cluster/process.cpp)
 target_link_libraries(test_http PRIVATE covey::http)
+if(TARGET serve_echo)
+  add_dependencies(test_http serve_echo)
+endif()
 # Copied, because a path in the compiler's options would defeat its cache.
 file(COPY ../fuzz/corpus/http_connection DESTINATION ${PROJECT_BINARY_DIR}/corpus)
