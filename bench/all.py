@@ -39,6 +39,7 @@ SHORT_ARGUMENTS = {
     "flow": ["--runs 50 --repeat 5"],
     "serve": ["--calls 5000 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],
+    "http": ["--seconds 1 --repeat 3"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
     "mesh_sim": ["--peers 100,1000 --seeds 1"],
     "object": ["--repeat 3"],
@@ -51,7 +52,7 @@ SHORT_ARGUMENTS = {
     "sched_primitives": ["--repeat 5"],
     "spread": ["--mib 128"],
 }
-NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU, where there is none
+NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU or a tool, where there is none
 COMMAND_LIMIT_S = 900
 SHORT_RUN_LIMIT_S = 360
 FIGURES = Path("build/figures.csv")
