@@ -90,6 +90,7 @@ def main():
     check = {"curl": check_curl, "triton": check_triton, "schemas": check_schemas}[sys.argv[1]]
     with subprocess.Popen([sys.argv[2], "127.0.0.1:0"], stdout=subprocess.PIPE, text=True) as program:
         try:
+            assert program.stdout
             models, shop = (program.stdout.readline().strip() for _ in range(2))
             assert shop.startswith("http://127.0.0.1:"), "the program did not start"
             check(shop, models)
