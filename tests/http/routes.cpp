@@ -31,6 +31,7 @@ struct backend {
     void fail(int how) const {
         if (how == 400) throw std::invalid_argument("too small");
         if (how == 500) throw std::runtime_error("a secret");
+        if (how == 502) throw covey::error(covey::errc::peer_lost, "a later stage died");
         if (how == 503) throw covey::error(covey::errc::overloaded, "a later stage is full");
         throw http::status_error(how, "chosen");
     }
@@ -83,6 +84,9 @@ TEST_CASE("bad JSON gets 400 with the field, and OpenAPI describes the good", "[
     CHECK_THAT(refusal("{\"\xff"), StartsWith("400 body: invalid JSON"));
     CHECK_THAT(refusal(good + '\0'), StartsWith("400 body: invalid JSON"));
     CHECK_THAT(refusal(std::string(100'000, '[')), StartsWith("400 body: nested more than 64"));
+    std::string wide = "[";
+    for (int i = 0; i < 1'000'000; ++i) wide += "{},";
+    CHECK_THAT(refusal(wide), StartsWith("413 body: more than a million"));
     CHECK(client.call("POST /tree", good, "Content-Encoding: gzip\r\n").status == 415);
 
     json document = json::parse(client.call("GET /openapi.json").body);
@@ -94,9 +98,13 @@ TEST_CASE("bad JSON gets 400 with the field, and OpenAPI describes the good", "[
           R"({"in":"query","name":"name","required":true,"schema":{"type":"string"}})");
 }
 
+std::atomic<bool> fails_once{false};
+
 http::routes backend_routes(const covey::actor<backend>& instance) {
+    if (fails_once.exchange(false)) throw std::runtime_error("not ready yet");
     http::routes routes;
     routes.get<&backend::fail>("/fail/{how}", instance);
+    routes.post<&backend::fail>("/fail/{how}", instance);
     routes.events<&backend::spell>("/spell", instance);
     const std::vector<http::tensor_info> both{{"x", "INT8", {-1, 2}}, {"s", "BYTES", {1}}};
     http::add_model<&backend::infer>(routes, {"same", both, both}, instance);
@@ -113,6 +121,8 @@ TEST_CASE("a method's exceptions and streams look the same from any peer", "[htt
     CHECK(failure_of(client.call("GET /fail/400")) == "400 too small");
     CHECK(failure_of(client.call("GET /fail/409")) == "409 chosen");
     CHECK(failure_of(client.call("GET /fail/500")) == "500 the handler failed; see the server's log");
+    CHECK(client.call("POST /fail/502").status == 502);
+    CHECK(client.call("GET /fail/502").status == 503);
     CHECK(client.call("GET /fail/503").status == 503);
     CHECK(client.call("POST /spell", R"("a\n")").body == "data: \"a\"\n\ndata: \"\\n\"\n\n");
     CHECK(client.call("POST /spell", R"("")").status == 200);
@@ -172,6 +182,7 @@ TEST_CASE("every peer serves, including one that joins later", "[http]") {
     const http::ingress sharing = start({.bind = "127.0.0.1:" + std::to_string(shared_port)});
     CHECK(sharing.addresses().at(peers.id(0)) == sharing.addresses().at(peers.id(1)));
     CHECK(http_client(shared_port).call("GET /fail/409").status == 409);
+    CHECK_THROWS_WITH(start({.bind = "127.0.0.1:" + std::to_string(shared_port)}), Contains("choose another port"));
     peers[0].run(sharing.stop());
 
     const http::ingress all = start({.bind = "127.0.0.1:0"});
@@ -179,6 +190,7 @@ TEST_CASE("every peer serves, including one that joins later", "[http]") {
     covey::peer_config config;
     config.threads = 1;
     config.join = {to_string(peers[0].address())};
+    fails_once = true;
     const covey::peer late(config);
     for (int i = 0; i < 6000 && all.addresses().size() < 3; ++i) std::this_thread::sleep_for(10ms);
     for (const auto& each : all.addresses()) CHECK(http_client(each.second.port).call("GET /fail/409").status == 409);

@@ -141,6 +141,31 @@ TEST_CASE("limits on connections, bodies and slow clients", "[http]") {
         CHECK(first.receive().status == 204);
         CHECK(first.call("POST /echo", body).status == 200);
     }
+    SECTION("the body of an expired request counts until its handler ends") {
+        const std::string body(100'000, 'x');
+        http_client blocked = site.start({.limits = {.max_body_bytes = 100'000, .max_total_body_bytes = 150'000}});
+        blocked.send("GET /block");
+        REQUIRE(site.begun.reaches(1));
+        CHECK(site.connect().call("GET /hold/briefly", body).status == 504);
+        CHECK(site.connect().call("GET /hold/briefly", body).status == 503);
+        site.unblocked.add();
+    }
+    SECTION("unsent responses") {
+        site.routes.get("/large", [] { return http::bytes{std::string(48 << 20, 'x')}; });
+        http_client slow = site.start({.limits = {.max_total_body_bytes = 16 << 20}});
+        slow.send("GET /large");
+        slow.read_through("\r\n\r\n");
+        int status = 0;
+        for (int i = 0; i < 3000 && status != 503; ++i, std::this_thread::sleep_for(10ms))
+            status = site.connect().call("POST /echo").status;
+        CHECK(status == 503);
+    }
+    SECTION("a stalled TLS handshake") {
+        covey::net::test::certificate_maker maker;
+        const auto [certificate, key, authority] = maker.issue(covey::net::test::node_1);
+        http_client silent = site.start({.certificate_file = certificate, .private_key_file = key, .limits = {.read_timeout = 20ms}});
+        CHECK_THROWS_WITH(silent.receive(), "closed after: ");
+    }
     SECTION("a slow client") {
         http_client slow = site.start({.limits = {.read_timeout = 20ms}});
         slow.write("GET /");
@@ -215,6 +240,7 @@ TEST_CASE("without a token, foreign host names and origins are refused", "[http]
     CHECK(client.call("POST /echo", "", "Origin: http://localhost\r\n").status == 200);
     CHECK(client.call("POST /echo", "", "Origin: http://a.test\r\n").status == 403);
     CHECK(client.call("POST /echo", "", "Origin: null\r\n").status == 403);
+    CHECK(client.call("POST /echo", "", "Sec-Fetch-Site: cross-site\r\n").status == 403);
     client = site.start({.allowed_hosts = "b.test, A.test"});
     CHECK(status_for("a.test:80") == 204);
 }

@@ -8,7 +8,7 @@ namespace covey::http {
 
 namespace detail {
 
-/// A model without its C++ types. It has one of the two functions, whose arguments outlive their results.
+/// A model without its C++ types. It has one of the two functions. The tensors and the prompt outlive the result.
 struct model {
     model_info info;
     unique_function<task<tensors>(tensors&&)> infer;

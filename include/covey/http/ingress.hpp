@@ -44,8 +44,8 @@ task<ingress> start_ingress(remote_starter starter);
 task<endpoint> host_server(std::uint64_t id, settings from, routes table);
 
 template <auto MakeRoutes, class... Args>
-task<endpoint> start_hosted(std::uint64_t id, settings from, Args... args) {
-    return host_server(id, std::move(from), MakeRoutes(std::move(args)...));
+task<endpoint> start_hosted(std::uint64_t id, settings from, const Args&... args) {
+    return host_server(id, std::move(from), MakeRoutes(args...));
 }
 
 }  // namespace detail
@@ -54,7 +54,7 @@ task<endpoint> start_hosted(std::uint64_t id, settings from, Args... args) {
 /// lives. The arguments must be serializable. Peers on one machine share the port, and each reads the certificate from its own disk.
 /// If a current peer cannot start its server, this stops the others and throws as `remote` does.
 template <auto MakeRoutes, std::copy_constructible... Args>
-    requires std::is_invocable_r_v<routes, decltype(MakeRoutes), Args...>
+    requires std::is_invocable_r_v<routes, decltype(MakeRoutes), const Args&...>
 task<ingress> start_on_every_peer(const server_options& options, const Args&... args) {
     return detail::start_ingress([from = detail::ingress_settings(options), args...](const call_options& where, std::uint64_t id) {
         return remote(where, fn<&detail::start_hosted<MakeRoutes, Args...>>, id, from, args...);

@@ -16,11 +16,11 @@ struct server_limits {
     std::uint32_t max_header_bytes = 16 * 1024;               ///< The request line (414) and the headers (431) together.
     std::uint32_t max_headers = 100;                          ///< Headers per request (431).
     std::size_t max_body_bytes = std::size_t{16} << 20;       ///< One request's body (413).
-    std::size_t max_total_body_bytes = std::size_t{1} << 30;  ///< All request bodies in memory (503).
+    std::size_t max_total_body_bytes = std::size_t{1} << 30;  ///< All requests and unsent responses in memory (503).
     std::uint32_t max_json_depth = 64;                        ///< Nested arrays and objects (400). At most 256.
     std::uint32_t max_connections = 16'384;                   ///< Open connections (429).
-    std::uint32_t max_in_flight = 4096;                       ///< Requests that are being handled, streams included (503).
-    duration read_timeout = std::chrono::seconds(10);         ///< For all headers, and for a gap in the body (408).
+    std::uint32_t max_in_flight = 16'384;                     ///< Requests that are being handled, streams included (503).
+    duration read_timeout = std::chrono::seconds(10);         ///< For the TLS handshake, all headers, and a gap in the body (408).
     std::uint32_t min_bytes_per_second = 1024;                ///< A body may fall behind this rate by `read_timeout` (408).
     duration write_timeout = std::chrono::seconds(60);        ///< A client that reads nothing for this long is disconnected.
     duration idle_timeout = std::chrono::seconds(75);         ///< A connection without a request is closed after this.

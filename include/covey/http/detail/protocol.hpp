@@ -52,11 +52,16 @@ public:
     void fail(int status, std::string_view message, time_point now);
 
     /// Returns a complete request once, or null.
-    std::unique_ptr<exchange> take_request() noexcept { return m_phase == phase::handling ? std::move(m_exchange) : nullptr; }
+    std::unique_ptr<exchange> take_request() noexcept {
+        if (m_phase != phase::handling) return nullptr;
+        m_body_bytes = 0;
+        return std::move(m_exchange);
+    }
     std::string_view output() const noexcept { return std::string_view(m_output).substr(m_sent); }
     bool wants_input() const noexcept { return !m_has_input_ended && (is_reading() || m_input.size() < max_backlog); }
-    /// The size of the current request's body so far.
+    /// The size of the current request's body, until the request is taken.
     std::size_t body_bytes() const noexcept { return m_body_bytes; }
+    std::size_t output_bytes() const noexcept { return m_output.size(); }
     time_point deadline() const noexcept { return m_deadline < m_write_deadline ? m_deadline : m_write_deadline; }
     bool is_cancelled() const noexcept { return m_is_cancelled; }
     bool has_output_ended() const noexcept { return m_phase >= phase::lingering; }

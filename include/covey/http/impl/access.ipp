@@ -40,7 +40,8 @@ COVEY_INLINE std::optional<response> access_policy::check(const request& message
     if (m_token.empty()) {
         // Browsers let any page post to a local server, but they name the page's origin.
         const std::optional<std::string_view> origin = message.header("origin");
-        if (!origin || equal_ignoring_case(origin->substr(origin->rfind('/') + 1), host)) return std::nullopt;
+        const bool is_same = !origin || equal_ignoring_case(origin->substr(origin->rfind('/') + 1), host);
+        if (is_same && message.header("sec-fetch-site") != "cross-site") return std::nullopt;
         return error_response(403, "cross-origin requests need a server with a token, or a public route");
     }
     if (has_token(message)) return std::nullopt;

@@ -7,7 +7,8 @@ namespace covey::http::detail {
 
 /// Runs before the parser, which would allocate every level.
 inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
-    std::int64_t depth = 0;
+    constexpr std::int64_t max_containers = 1'000'000;
+    std::int64_t depth = 0, containers = 0;
     bool in_string = false;
     for (std::size_t i = 0; i < text.size(); ++i) {
         const char c = text[i];
@@ -19,6 +20,7 @@ inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
         } else if (c == ']' || c == '}') {
             --depth;
         } else if (c == '[' || c == '{') {
+            if (++containers > max_containers) throw status_error(413, "body: more than a million arrays and objects; flatten the data");
             if (++depth > max_depth) throw status_error(400, concat({"body: nested more than ", max_depth, " deep (max_json_depth)"}));
         }
     }

@@ -51,7 +51,7 @@ private:
     std::size_t write_encrypted(std::string_view data);
     void update_socket() noexcept;
 
-    static task<void> handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current);
+    static task<void> handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current, std::size_t accounted);
     task<std::optional<response>> produce(exchange* current);
     task<void> send_events(stream<server_event> events);
 
@@ -66,6 +66,7 @@ private:
     descriptor m_socket;
     protocol m_protocol;
     std::optional<tls_stream> m_tls;
+    time_point m_handshake_deadline = never;
     std::size_t m_encrypted = 0;  // bytes of the protocol's output whose ciphertext is unsent
     std::size_t m_accounted = 0;  // its share of connection_set::body_bytes
     std::uint32_t m_interest = EPOLLIN;

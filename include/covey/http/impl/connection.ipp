@@ -14,7 +14,9 @@ inline constexpr std::size_t max_control_body = std::size_t{64} * 1024;
 
 COVEY_INLINE connection::connection(connection_set& set, poller& on, descriptor socket, const endpoint& client)
     : m_set(set), m_poller(on), m_client(client), m_socket(std::move(socket)), m_protocol(set.host, set.limits, set.calls.env().now()) {
-    if (set.certificate != nullptr) m_tls.emplace(set.certificate.get());
+    if (set.certificate == nullptr) return;
+    m_tls.emplace(set.certificate.get());
+    m_handshake_deadline = after(set.calls.env().now(), set.limits.read_timeout);
 }
 
 COVEY_INLINE void connection::start(bool is_over_limit) {
@@ -40,9 +42,11 @@ COVEY_INLINE void connection::update(function_ref<void(protocol&, time_point)> c
     } catch (const std::exception&) {
         m_protocol.close();
     }
+    if (m_tls && m_tls->is_open()) m_handshake_deadline = never;
+    if (now >= m_handshake_deadline) m_protocol.close();
     account_for_body();
     update_socket();
-    m_deadline.store(m_protocol.deadline(), std::memory_order_relaxed);
+    m_deadline.store(std::min(m_protocol.deadline(), m_handshake_deadline), std::memory_order_relaxed);
     const bool cancels = m_protocol.is_cancelled();
     const bool resumes = m_protocol.output().size() < protocol::max_backlog && std::exchange(m_is_stream_paused, false);
     lock.unlock();
@@ -142,7 +146,7 @@ COVEY_INLINE void connection::update_socket() noexcept {
 COVEY_INLINE void connection::advance(time_point now) {
     for (;;) {
         flush(now);
-        if (!account_for_body()) {
+        if (!account_for_body() && m_protocol.body_bytes() != 0) {
             m_protocol.reject(503, "too many large requests (max_total_body_bytes); retry later", now);
         } else if (std::unique_ptr<exchange> next = m_protocol.take_request()) {
             dispatch(std::move(next), now);
@@ -152,9 +156,10 @@ COVEY_INLINE void connection::advance(time_point now) {
     }
 }
 
-/// Returns false if the body grew beyond the server's total. Small bodies are bounded by the number of connections.
+/// Returns false if a request or response grew beyond the server's total. Small bodies are bounded by the number of connections.
 COVEY_INLINE bool connection::account_for_body() noexcept {
-    const std::size_t size = m_protocol.body_bytes() > protocol::max_backlog ? m_protocol.body_bytes() : 0;
+    const std::size_t held = m_protocol.body_bytes() + m_protocol.output_bytes();
+    const std::size_t size = held > protocol::max_backlog ? held : 0;
     const std::size_t before = std::exchange(m_accounted, size);
     if (size < before) m_set.body_bytes -= before - size;
     return size <= before || (m_set.body_bytes += size - before) <= m_set.limits.max_total_body_bytes;
@@ -162,19 +167,22 @@ COVEY_INLINE bool connection::account_for_body() noexcept {
 
 COVEY_INLINE void connection::dispatch(std::unique_ptr<exchange> next, time_point now) {
     const route& matched = *next->matched;
+    if (m_set.body_bytes > m_set.limits.max_total_body_bytes && !matched.is_probe)
+        return m_protocol.fail(503, "too many large responses (max_total_body_bytes); retry later", now);
     task_context where = m_set.calls.root_context();
     where.stop = m_stop.get_token();
     if (matched.options.never_blocks && next->message.body.size() <= max_control_body) where.scheduler = &where.scheduler->control();
     next->message.client = m_client;
-    task<void> work = handle(shared_from_this(), std::move(next));
+    task<void> work = handle(shared_from_this(), std::move(next), m_accounted);
     if (++m_set.in_flight > m_set.limits.max_in_flight && !matched.is_probe) {
         --m_set.in_flight;
         return m_protocol.fail(503, "too many requests in flight (max_in_flight); retry later", now);
     }
+    m_accounted = 0;  // the handler has the body now, and may outlive the socket
     m_set.calls.run_detached(std::move(work), where);
 }
 
-COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current) {
+COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current, std::size_t accounted) {
     std::optional<response> answer;
     std::optional<status_error> failure;
     try {
@@ -185,6 +193,8 @@ COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std
     } catch (...) {
         failure = current_failure(*current->matched, self->m_set.calls.env());
     }
+    current.reset();
+    self->m_set.body_bytes -= accounted;
     // The client's next request must not count this one. From here on only an open socket keeps the set alive.
     --self->m_set.in_flight;
     self->update([&](protocol& state, time_point now) {

@@ -29,7 +29,7 @@ inline std::optional<status_error> expected_failure(const std::exception& thrown
 /// Describes the current exception. The text of an unexpected one goes only to the log, because it may reveal internals.
 inline status_error current_failure(const route& failed, environment& env) {
     std::string text = "an exception not derived from std::exception";
-    bool is_unavailable = false;
+    bool is_unavailable = false, may_have_run = false;
     try {
         throw;
     } catch (const stopped&) {
@@ -37,12 +37,14 @@ inline status_error current_failure(const route& failed, environment& env) {
     } catch (const std::exception& e) {
         if (const std::optional<status_error> known = expected_failure(e)) return *known;
         text = e.what();
+        may_have_run = has_code(e, errc::peer_lost) || has_code(e, errc::link_lost);
         for (const errc code : {errc::peer_lost, errc::link_lost, errc::unreachable, errc::unknown_peer, errc::shut_down, errc::actor_lost,
                                 errc::no_such_resources})
             is_unavailable = is_unavailable || has_code(e, code);
     } catch (...) {}
     std::replace_if(text.begin(), text.end(), is_control, ' ');
     env.log(log_level::warning, concat({"http: ", failed.method, " ", failed.path, " failed: ", text}));
+    if (may_have_run && !failed.options.idempotent) return status_error(502, "the instance was lost; the request may have run");
     if (is_unavailable) return status_error(503, "the service is unavailable; see the server's log");
     return status_error(500, "the handler failed; see the server's log");
 }

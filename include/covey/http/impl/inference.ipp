@@ -181,6 +181,7 @@ inline stream<server_event> generate_text(const model* served, exchange* current
     auto asked = convert<generate_request>(document, "body", {.allow_unknown = true});
     if (document["parameters"].is_null()) document["parameters"] = json::object();
     stream<std::string> tokens = served->generate(std::move(asked.text_input), document["parameters"]);
+    document = nullptr;  // it may be large, and the stream may last
     json answer = inference_call::answer_of(served->info);
     std::string text;
     for (bool has_ended = false; !has_ended;) {

@@ -51,8 +51,8 @@ public:
     std::map<peer_id, endpoint> addresses() {
         const std::lock_guard lock(m_mutex);
         std::map<peer_id, endpoint> all;
-        for (const auto& [id, address] : m_peers) {
-            if (address) all.emplace(id, *address);
+        for (const auto& [id, each] : m_peers) {
+            if (each.address) all.emplace(id, *each.address);
         }
         return all;
     }
@@ -73,34 +73,48 @@ public:
             for (const peer_id id : self->new_members()) starting.spawn(self->start_on(id, false));
             is_running = co_await life->sleep(std::chrono::milliseconds(100));
         }
+        const bool stops_others = !self->m_calls.root_context().stop.stop_requested();
+        if (stops_others) co_await self->stop_all();
         co_await starting.join();
-        if (!self->m_calls.root_context().stop.stop_requested()) co_await self->stop_all();
-        self->m_starter = nullptr;  // its arguments may belong to the peer
+        if (stops_others) co_await self->stop_all();  // those that were still starting
+        self->m_starter = nullptr;                    // its arguments may belong to the peer
         life->finish();
     }
 
 private:
-    /// Also forgets the peers that have gone.
+    static constexpr int max_retries = 12;
+
+    struct peer_state {
+        std::optional<endpoint> address;
+        time_point next_attempt = time_point::min();
+        int failures = 0;
+    };
+
+    /// Returns the members that are due for an attempt, and forgets the peers that have gone.
     std::vector<peer_id> new_members() {
         std::vector<peer_id> members = m_calls.for_everything();
         std::sort(members.begin(), members.end());
         const std::lock_guard lock(m_mutex);
         std::erase_if(m_peers, [&](const auto& each) { return !std::binary_search(members.begin(), members.end(), each.first); });
-        std::erase_if(members, [&](peer_id id) { return !m_peers.emplace(id, std::nullopt).second; });
+        std::erase_if(members, [&](peer_id id) { return m_peers[id].next_attempt > m_calls.env().now(); });
+        for (const peer_id id : members) m_peers[id].next_attempt = never;
         return members;
     }
 
     task<void> start_on(peer_id id, bool is_required) {
-        const call_options where = on(id, {.retries = 8});
+        const call_options where = on(id, {.deadline = std::chrono::minutes(is_required ? 0 : 1), .retries = 8});
         try {
             const endpoint address = co_await m_starter(where, m_id);
             const std::lock_guard lock(m_mutex);
-            m_peers[id] = address;
+            m_peers[id].address = address;
         } catch (const std::exception& e) {
             const std::lock_guard lock(m_mutex);
             if (is_required && !m_calls.has_gone(id)) {
                 m_failure = std::current_exception();
             } else {
+                peer_state& failed = m_peers[id];
+                if (failed.failures < max_retries)
+                    failed.next_attempt = m_calls.env().now() + std::chrono::milliseconds(250 << failed.failures++);
                 m_calls.env().log(log_level::warning, concat({"http: no server on peer ", to_string(id), ": ", e.what()}));
             }
         }
@@ -127,7 +141,7 @@ private:
     const std::uint64_t m_id;
     remote_starter m_starter;
     std::mutex m_mutex;
-    std::map<peer_id, std::optional<endpoint>> m_peers;  // no address: starting or failed
+    std::map<peer_id, peer_state> m_peers;
     std::exception_ptr m_failure;
 };
 
@@ -135,8 +149,9 @@ COVEY_INLINE settings ingress_settings(const server_options& options) {
     if (options.listening_socket >= 0)
         throw error(errc::bad_argument, "http::start_on_every_peer: listening_socket belongs to one process; use bind");
     settings checked(options);
-    checked.reuse_port = true;
     static_cast<void>(access_policy(checked, listener::address_of(checked)));
+    if (!checked.reuse_port) static_cast<void>(listener(checked));  // fails if another job or ingress has the port
+    checked.reuse_port = true;
     return checked;
 }
 
