@@ -99,7 +99,7 @@ TEST_CASE("an update tries an instance even at zero, and repairs a failing deplo
     CHECK_THROWS_WITH(s.run(1, s.service.update(2)), Catch::Contains("no weights"));
     s.service = s.run(0, serve::deploy<worker>({.min_instances = 0}, 2));
     CHECK_THROWS_WITH(s.run(1, s.work(0s)), Catch::Contains("no weights"));
-    CHECK_FALSE(s.run(1, s.is_ready()));
+    for (int i = 0; i < 4; ++i, s.sim.run_for(300ms)) CHECK_FALSE(s.run(1, s.is_ready()));
     s.run(1, s.service.update(3));
     CHECK(s.run(1, s.is_ready()));
     CHECK(s.run(1, s.work(0s)).version == 3);
@@ -116,6 +116,17 @@ TEST_CASE("an unhealthy or stuck instance is replaced", "[serve]") {
     CHECK(s.run(1, s.work(0s)).instance == 3);
     CHECK(s.status().stopping == 0);
     s.end_load();
+}
+
+TEST_CASE("a busy instance stays, and a stuck one gives up its requests and its GPU", "[serve]") {
+    scene s({.gpus = 1, .where = "host=2", .health_period = 1s, .health_timeout = 3s, .drain_timeout = 5s});
+    for (int i = 0; i < 7; ++i) s.submit(s.service.call<&worker::work_alone>(2s));
+    s.run(1, s.service.call<&worker::work_alone>(2s));
+    CHECK(s.run(1, s.work(0s)).instance == 1);
+    auto& stuck = s.submit(error_of(s.service.call<&worker::work_alone>(1h)));
+    CHECK_NOTHROW(s.run(1, s.service.call<&worker::work_alone>(1s)));
+    CHECK(s.finish(stuck) == errc::timed_out);
+    CHECK(observed.starts == 2);
 }
 
 TEST_CASE("requests continue without the controller, whose successor keeps the instances", "[serve]") {

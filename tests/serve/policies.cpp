@@ -48,6 +48,19 @@ TEST_CASE("a batch is due when it is full or its most urgent member has waited",
     CHECK(policy.due() == start + 11s);
 }
 
+TEST_CASE("an update frees more resources only after it got the last ones", "[serve]") {
+    using policy = serve::detail::rollout_policy;
+    policy rollout(1s, 60s);
+    time_point now(1s);
+    rollout.begin(now);
+    for (std::size_t current = 0, outdated = 4; current < 2; ++current) {
+        for (int i = 0; i < 10; ++i) {
+            if (rollout.step({outdated, current, true}, now += 1s) == policy::action::remove_outdated) --outdated;
+        }
+        CHECK(outdated + current == 3);
+    }
+}
+
 TEST_CASE("an update survives the loss of one peer, but not of two or a stall", "[serve]") {
     using policy = serve::detail::rollout_policy;
     const int losses = GENERATE(1, 2);

@@ -145,15 +145,18 @@ struct stage {
 };
 
 TEST_CASE("a ten-stage chain retries idempotent requests at each hop, and runs no other twice", "[serve]") {
-    const bool idempotent = GENERATE(true, false);
-    sim_test::run_seeds(2, [idempotent](std::uint64_t seed) {
+    const std::string marked = GENERATE("deployments", "request", "nothing");
+    const bool idempotent = marked != "nothing";
+    const call_options options{.idempotent = marked == "request"};
+    sim_test::run_seeds(2, [&](std::uint64_t seed) {
         INFO("COVEY_SIM_SEED=" << seed);
         scene s({.min_instances = 0}, seed);
         serve::service<stage> chain;
-        for (int i = 0; i < 10; ++i) chain = s.run(0, serve::deploy<stage>({.min_instances = 2, .idempotent = idempotent}, i, chain));
+        for (int i = 0; i < 10; ++i)
+            chain = s.run(0, serve::deploy<stage>({.min_instances = 2, .idempotent = marked == "deployments"}, i, chain));
         std::vector<started<int>*> all;
         all.reserve(30);
-        for (int i = 0; i < 30; ++i) all.push_back(&s.submit(chain.call<&stage::pass>(i)));
+        for (int i = 0; i < 30; ++i) all.push_back(&s.submit(chain.call_with<&stage::pass>(options, i)));
         s.kill(seed % 2 == 0 ? 0 : 2);  // with the controllers, or without
         int failed = 0;
         for (auto* each : all) {

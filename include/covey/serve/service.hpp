@@ -32,11 +32,6 @@ constexpr auto default_method() noexcept {
     }
 }
 
-template <class Item>
-task<std::optional<Item>> next_item(stream<Item>* items) {
-    co_return co_await items->next();
-}
-
 }  // namespace detail
 
 /// Refers to a deployment of T. It can be copied and sent to any peer, where its requests go directly to the instances. The deployment
@@ -135,7 +130,7 @@ private:
                     request.on_refused(reply.outcome);
                     continue;
                 }
-                if (reply.forwarded) reply.forwarded->rethrow();
+                if (reply.forwarded) request.throw_forwarded(*reply.forwarded);
                 request.on_success();
                 if constexpr (std::is_void_v<typename detail::method<T, M>::value>) {
                     co_return;
@@ -171,7 +166,7 @@ private:
                         request.on_refused(reply->outcome);
                         break;
                     }
-                    if (reply->forwarded) reply->forwarded->rethrow();
+                    if (reply->forwarded) request.throw_forwarded(*reply->forwarded);
                     has_items = true;
                     co_yield covey::moved(reply->value.value());
                 }

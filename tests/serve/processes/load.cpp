@@ -38,11 +38,17 @@ httplib::Response fetch(const std::string& url, const std::string& path, bool is
 }
 
 struct site {
-    explicit site(const std::string& peers) : job(covey_test::peerd({"run", "-n", peers, "--threads", "2", program("serve_site")})) {}
+    /// A single peer runs without the launcher, and so in the default cluster.
+    explicit site(const std::string& peers, bool isolates = false)
+        : job(peers == "1" ? process({program("serve_site")})
+                           : covey_test::peerd({"run", "-n", peers, isolates ? "--isolate" : "--threads=2", program("serve_site")})) {}
     json get(const std::string& path) const { return json::parse(fetch(url, path).body); }
     int post(const std::string& path) const { return fetch(url, path, true).status; }
     bool reaches(const char* field, int count) const {
         return eventually([&] { return get("/status").at(field) == count; });
+    }
+    bool answers_with_one_instance() const {
+        return eventually([this] { return get("/times/1").at("value") > 0 && get("/status").at("ready") == 1; });
     }
     int worker_pid() const {
         int found = pid;
@@ -114,7 +120,7 @@ private:
 TEST_CASE("a kill, scaling from 1 to 4 to 0 to 1, an update and a rollback fail no HTTP request", "[serve]") {
     site s("3");
     CHECK(s.get("/times/5").at("value") == 10);
-    CHECK(s.reaches("ready", 1));
+    CHECK(s.answers_with_one_instance());
     clients load(s.url, 9);
     REQUIRE(s.reaches("ready", 4));
 
@@ -131,7 +137,7 @@ TEST_CASE("a kill, scaling from 1 to 4 to 0 to 1, an update and a rollback fail 
     CHECK(s.reaches("ready", 0));
     CHECK(s.reaches("stopping", 0));
     CHECK(s.get("/times/5").at("value") == 15);
-    CHECK(s.reaches("ready", 1));
+    CHECK(s.answers_with_one_instance());
     s.end();
 }
 
@@ -165,8 +171,19 @@ TEST_CASE("the replacement of a crashed instance waits for a worker instead of s
     s.end();
 }
 
+TEST_CASE("an input that crashes every batch costs two processes and fails alone", "[serve]") {
+    site s("2", true);
+    REQUIRE(s.post("/resize/1") == 204);
+    clients load(s.url, 1);
+    CHECK(fetch(s.url, "/times/-1").status >= 500);
+    load.expect_no_failure();
+    CHECK(s.get("/times/1").at("value") == 2);
+    s.end();
+    CHECK(std::ranges::count(s.job.out(), '!') == 2);
+}
+
 TEST_CASE("the dashboard and /metrics show a deployment's rate, latency, batch size and instances", "[serve][waits]") {
-    site s("2");
+    site s("1");
     REQUIRE(s.post("/resize/2") == 204);
     clients load(s.url, 4);
     process dashboard = covey_test::peerd({"dashboard", "--address", s.mesh, "--listen", "127.0.0.1:0"});

@@ -20,11 +20,12 @@ public:
     explicit multiplier(int factor) : m_factor(factor) {
         if (factor < 0) throw std::runtime_error("no weights");
     }
-    /// Aborts the process whose negated id it is given, and on 0 waits until it is cancelled.
+    /// Aborts on -1 and on its negated process id, and on 0 waits until it is cancelled.
     covey::task<std::vector<product>> times(std::span<const int> batch) const {
         std::vector<product> all;
         for (const int x : batch) {
-            if (x == -getpid()) std::abort();
+            if (x == -1) std::cout << "!" << std::endl;
+            if (x == -1 || x == -getpid()) std::abort();
             if (x == 0) co_await covey::schedule_after(1h);
             all.push_back({m_factor * x, getpid()});
         }

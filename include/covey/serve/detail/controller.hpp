@@ -57,6 +57,7 @@ private:
         bool is_checking = false;
     };
     struct update {
+        std::uint64_t command_id = 0;
         version wanted;
         std::string cause;  // of the last failure
         bool has_ended = false;

@@ -1,6 +1,7 @@
 // The typed end of a request on the instance's peer.
 #pragma once
 
+#include <covey/call/crash.hpp>
 #include <covey/serve/detail/instance.hpp>
 #include <covey/serve/detail/method.hpp>
 
@@ -13,11 +14,12 @@
 
 namespace covey::serve::detail {
 
-/// Returns true for the failures of a later stage that reach the first caller unchanged. A lost peer is not among them, because the
-/// caller would take it for the loss of this instance.
+/// Returns true for the failures of a later stage that reach the first caller unchanged. A crash is not among them, because every
+/// earlier stage would retry it.
 inline bool is_forwarded(const std::exception& thrown) noexcept {
+    if (const auto* const crash = dynamic_cast<const crash_error*>(&thrown)) return crash->cause() == crash_cause::killed;
     if (const auto* const own = dynamic_cast<const error*>(&thrown))
-        return own->code() == errc::overloaded || own->code() == errc::timed_out;
+        return error_set(errc::overloaded, errc::timed_out, errc::link_lost, errc::peer_lost).contains(own->code());
     return as_remote_error(thrown) != nullptr;
 }
 
@@ -82,19 +84,29 @@ task<reply_of<T, M>> handle_call(context* about, request_header header, typename
     out.outcome = slot.outcome();
     if (out.outcome != verdict::accepted) co_return out;
     async_mutex::guard turn;
-    if constexpr (!batched_method<T, M> && !concurrent_method<T, M>) turn = co_await slot->exclusive().lock();
+    const bool needs_turn = batched_method<T, M> ? header.runs_alone : !concurrent_method<T, M>;
+    if (needs_turn) turn = co_await slot->lock_unless_closing();
     try {
-        if (slot.is_abandoned(*about)) {
+        if (needs_turn && !turn) {
+            out.outcome = verdict::closed;
+        } else if (slot.is_abandoned(*about)) {
             out.outcome = verdict::busy;
         } else if constexpr (batched_method<T, M>) {
             const auto item = std::make_shared<batch_item_of<T, M>>(std::get<0>(std::move(values)));
             item->deadline = about->deadline();
-            item->is_idempotent = header.is_idempotent;
-            co_await slot->run_batched(&batch_item_of<T, M>::run, item);
+            item->header = header;
+            if (header.runs_alone) {
+                const std::shared_ptr<batch_item> only = item;
+                co_await slot->until_expiry(batch_item_of<T, M>::run(&slot->object(), about, batch_view(&only, 1)));
+                if (item->failure) std::rethrow_exception(item->failure);
+            } else {
+                co_await slot->run_batched(&batch_item_of<T, M>::run, item);
+            }
             out.value = std::move(item->output);
             if (!out.value) out.outcome = verdict::busy;
         } else {
             auto running = as_task([&] { return apply_method<T, M>(slot->object(), *about, values); });
+            if constexpr (method<T, M>::is_task) running = slot->until_expiry(std::move(running));
             if constexpr (std::is_void_v<typename method<T, M>::value>) {
                 co_await std::move(running);
             } else {
@@ -106,6 +118,11 @@ task<reply_of<T, M>> handle_call(context* about, request_header header, typename
         out.forwarded = captured_error::current(about->self());
     }
     co_return out;
+}
+
+template <class Item>
+task<std::optional<Item>> next_item(stream<Item>* items) {
+    co_return co_await items->next();
 }
 
 /// The state of a streaming request. It can outlive the call, so the method gets a context of its own.
@@ -130,7 +147,7 @@ struct open_stream {
     };
     static task<void> abandon(std::unique_ptr<open_stream> self) {
         async_mutex::guard turn;
-        if constexpr (!concurrent_method<T, M>) turn = co_await self->slot->exclusive().lock();
+        if constexpr (!concurrent_method<T, M>) turn = co_await self->slot->lock();
         self->body = {};
         co_return;
     }
@@ -157,8 +174,7 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
     next.outcome = slot.outcome();
     while (next.outcome == verdict::accepted) {
         async_mutex::guard turn;
-        if constexpr (!concurrent_method<T, M>) turn = co_await slot->exclusive().lock();
-        slot->check_not_expired();
+        if constexpr (!concurrent_method<T, M>) turn = co_await slot->lock();
         if (!self->is_suspended) {
             if (slot.is_abandoned(*about)) {
                 next.outcome = verdict::busy;
@@ -168,7 +184,7 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
             self->is_suspended = true;
         }
         try {
-            next.value = co_await self->body.next();
+            next.value = co_await slot->until_expiry(next_item(&self->body));
         } catch (const std::exception& e) {
             if (!is_forwarded(e)) throw;
             next.value.reset();

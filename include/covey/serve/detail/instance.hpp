@@ -7,6 +7,7 @@
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/semaphore.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <atomic>
 #include <exception>
@@ -22,7 +23,7 @@ class batcher;
 /// One request to a batched method. A derived class has the input and the output.
 struct batch_item {
     time_point deadline = never;
-    bool is_idempotent = false;
+    request_header header;
     std::exception_ptr failure;
     event done;       // with neither a failure nor an output if it expired in the queue
     event cancelled;  // nobody waits for it any more
@@ -43,10 +44,24 @@ public:
     service_host& host() const noexcept { return *m_host; }
     /// Valid during an admission.
     model& object() const noexcept { return *m_model; }
-    async_mutex& exclusive() noexcept { return m_exclusive; }
     void show_resources(context& about) const noexcept { about.use(m_resources.place()); }
     /// Throws once `drain_timeout` has passed.
-    void check_not_expired() const;
+    task<void> fail_at_expiry();
+    /// Runs user code, and cancels it then.
+    template <class R>
+    task<R> until_expiry(task<R> work) {
+        if (m_expired.is_set()) co_await fail_at_expiry();
+        [[maybe_unused]] auto first = co_await when_any(std::move(work), fail_at_expiry());
+        if constexpr (!std::is_void_v<R>) co_return std::get<0>(std::move(first));
+    }
+    /// Waits for exclusive access.
+    task<async_mutex::guard> lock();
+    /// The same for a request that has not started. Returns an empty guard if the instance closes first.
+    task<async_mutex::guard> lock_unless_closing();
+    /// Counts the grants of exclusive access, which tells a busy instance from a stuck one.
+    std::uint64_t progress() const noexcept { return m_unfinished_checks > 1 ? stuck_in_check : m_progress.load(); }
+    /// The progress once two health checks in a row have started and not finished.
+    static constexpr std::uint64_t stuck_in_check = UINT64_MAX;
 
     /// Waits until the item's batch has run, and throws the item's failure.
     task<void> run_batched(batch_function method, std::shared_ptr<batch_item> item);
@@ -56,6 +71,7 @@ public:
 
 private:
     friend class admission;
+    task<async_mutex::guard> drain();
 
     service_host* m_host;
     settings m_settings;
@@ -63,8 +79,10 @@ private:
     std::unique_ptr<model> m_model;
     semaphore m_slots;
     async_mutex m_exclusive;
-    std::atomic<bool> m_is_closing{false};
-    std::atomic<bool> m_has_expired{false};
+    std::atomic<std::uint64_t> m_progress{0};
+    std::atomic<int> m_unfinished_checks{0};
+    event m_closing;
+    event m_expired;
     std::mutex m_mutex;
     std::map<batch_function, std::shared_ptr<batcher>> m_batchers;
 };

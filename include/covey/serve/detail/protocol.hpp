@@ -42,6 +42,8 @@ struct request_header {
     std::uint64_t instance = 0;
     duration max_wait{};  // for admission, while other routers keep the instance full
     bool is_idempotent = false;
+    bool is_at_most_once = false;
+    bool runs_alone = false;  // outside the batcher, so that a crash is attributed to this request
 };
 
 /// A request that is not accepted has not run, and returns to its router's queue.
@@ -65,6 +67,7 @@ struct routing_table {
     std::uint64_t max_requests = 0;
     std::vector<instance_address> instances;
     std::optional<failure> unavailable;  // why requests should not wait for an instance
+    bool is_failing = false;             // no instance has started since `unavailable` was set
     friend bool operator==(const routing_table&, const routing_table&) = default;
 };
 
@@ -91,7 +94,7 @@ struct stop {};
 
 }  // namespace commands
 
-/// For the controller. A version asks for an update.
+/// For the controller. A version asks for an update; its number is random, and identifies a repeated command.
 using command = std::variant<commands::watch, commands::report, commands::status, commands::resize, commands::stop, version>;
 
 struct answer {

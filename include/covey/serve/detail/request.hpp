@@ -38,6 +38,11 @@ public:
     void on_refused(verdict why);
     /// The same if the error allows another attempt; otherwise returns false.
     bool retry_after(const error& cause);
+    /// Throws the failure of a later stage, for which `retry_after` does not blame this instance.
+    [[noreturn]] void throw_forwarded(const captured_error& cause) {
+        m_is_forwarded = true;
+        cause.rethrow();
+    }
     void on_success() noexcept { m_has_succeeded = true; }
 
 private:
@@ -51,9 +56,12 @@ private:
     error_set m_retry_on;
     covey::priority m_priority;
     bool m_is_idempotent;
+    bool m_is_at_most_once;
     int m_retries;
     int m_busy_count = 0;
     int m_undelivered_count = 0;
+    bool m_is_forwarded = false;
+    bool m_has_seen_crash = false;
     bool m_must_wait = false;
     bool m_has_succeeded = false;
     // The router sets these.

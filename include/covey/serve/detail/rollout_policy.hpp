@@ -52,11 +52,15 @@ public:
             m_outdated = seen.outdated;
             m_has_failed = m_has_failed || now >= after(m_progress_at, m_timeout);
             m_is_updating = !m_has_failed && now < after(m_complete_since, m_window);
+            if (!m_is_updating) m_next_removal_at = 0;
             if (!m_is_updating) return m_has_failed ? action::roll_back : action::commit;
         }
-        m_blocked_since = seen.is_blocked && seen.outdated != 0 ? std::min(m_blocked_since, now) : never;
+        if (seen.outdated == 0) m_next_removal_at = 0;
+        m_blocked_since =
+            seen.is_blocked && seen.outdated != 0 && seen.current >= m_next_removal_at ? std::min(m_blocked_since, now) : never;
         if (now < after(m_blocked_since, resource_wait)) return action::none;
         m_blocked_since = never;
+        m_next_removal_at = seen.current + 1;
         return action::remove_outdated;
     }
 
@@ -68,6 +72,7 @@ private:
     peer_id m_lost;
     std::size_t m_outdated = 0;
     std::size_t m_to_replace = 0;
+    std::size_t m_next_removal_at = 0;  // so many current instances, because other work may take the freed resources
     time_point m_progress_at{};
     time_point m_complete_since = never;
     time_point m_blocked_since = never;

@@ -57,7 +57,7 @@ private:
                 co_await wait_for(&m_changed, due - current);
                 continue;
             }
-            const async_mutex::guard turn = co_await owner->exclusive().lock();
+            const async_mutex::guard turn = co_await owner->lock();
             const std::vector<std::shared_ptr<batch_item>> batch = take();
             if (!batch.empty()) co_await run_isolated(batch);
         }
@@ -80,7 +80,7 @@ private:
         bool has_invalid_input = false;
         m_sizes.observe(static_cast<double>(batch.size()));
         try {
-            co_await when_any(wait_until_cancelled(batch), invoke(batch));
+            co_await when_any(wait_until_cancelled(batch), m_owner->until_expiry(invoke(batch)));
         } catch (const std::invalid_argument&) {
             thrown = std::current_exception();
             has_invalid_input = true;
@@ -89,7 +89,8 @@ private:
         }
         for (std::size_t i = 0; i < batch.size(); ++i) {
             batch_item& item = *batch[i];
-            if (thrown && batch.size() > 1 && (has_invalid_input || item.is_idempotent) && is_wanted(item)) {
+            const bool may_repeat = item.header.is_idempotent || (has_invalid_input && !item.header.is_at_most_once);
+            if (thrown && batch.size() > 1 && may_repeat && is_wanted(item)) {
                 co_await run_isolated(batch.subspan(i, 1));
                 continue;
             }

@@ -41,6 +41,8 @@ COVEY_INLINE task<answer> ask_controller(shared_ref to, peer_id hint, command wh
 }
 
 COVEY_INLINE task<void> execute(shared_ref on, command what) {
+    const service_host& host = service_host::of(co_await get_context());
+    if (auto* const update = std::get_if<version>(&what)) update->number = host.calls().env().random();
     const answer said = co_await ask_controller(on, on->controller, std::move(what));
     if (said.failed) throw error(said.failed->code, said.failed->text);
 }

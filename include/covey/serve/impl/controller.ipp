@@ -149,6 +149,7 @@ COVEY_INLINE void controller::publish() {
     }
     if (const std::optional<error> cause = m_pool->failure()) routes.unavailable = failure_of(m_name, "cannot start an instance: ", *cause);
     if (m_is_stopping) routes.unavailable = was_stopped(m_name);
+    routes.is_failing = instances.empty() && (routes.unavailable || m_routes.is_failing);
     if (routes == m_routes) return;
     m_routes = std::move(routes);
     m_routes.epoch = m_host->calls().env().random() | 1U;
@@ -240,6 +241,26 @@ inline task<void> run_health_check(std::uint64_t id) {
     if (found != nullptr) co_await found->check_health();
 }
 
+inline task<std::uint64_t> read_progress(std::uint64_t id) {
+    const task_context& here = co_await get_context();
+    const std::shared_ptr<instance> found = instance::find(here, id);
+    co_return found != nullptr ? found->progress() : 0;
+}
+
+/// A check that times out behind requests does not count while those advance.
+inline task<void> check_unless_busy(instance_address at, duration limit) {
+    const call_options there{.deadline = limit, .target = at.peer};
+    const std::uint64_t before = co_await remote(there, control_fn<read_progress>(), at.id);
+    try {
+        co_await remote(there, fn<run_health_check>, at.id);
+        co_return;
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+    }
+    const std::uint64_t since = co_await remote(there, control_fn<read_progress>(), at.id);
+    if (since == before || since == instance::stuck_in_check) throw error(errc::timed_out, "no progress within health_timeout");
+}
+
 COVEY_INLINE void controller::start_health_checks() {
     constexpr duration period_in_update = std::chrono::milliseconds(200);
     const time_point current = now();
@@ -256,7 +277,7 @@ COVEY_INLINE void controller::start_health_checks() {
 
 COVEY_INLINE task<void> controller::check_health(std::shared_ptr<controller> self, pool::id number, instance_address at, duration limit) {
     try {
-        co_await remote({.deadline = limit, .target = at.peer}, fn<run_health_check>, at.id);
+        co_await check_unless_busy(at, limit);
     } catch (const std::exception& e) {
         const std::lock_guard lock(self->m_mutex);
         if (self->m_members.contains(number) && is_fault_of_instance(e)) {

@@ -105,9 +105,14 @@ COVEY_INLINE task<void> controller::handle(commands::stop, answer*) {
 }
 
 COVEY_INLINE task<void> controller::handle(version wanted, answer* out) {
-    const auto mine = std::make_shared<update>();
+    auto mine = std::make_shared<update>();
+    mine->command_id = wanted.number;
     mine->wanted = std::move(wanted);
     task<void> beginning = wait_until([this, &mine] {
+        if (m_update != nullptr && m_update->command_id == mine->command_id) {
+            mine = m_update;
+            return true;
+        }
         if (m_rollout.is_updating()) return false;
         m_update = mine;
         m_update->wanted.number = ++m_state.last_version;

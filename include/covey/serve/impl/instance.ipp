@@ -2,6 +2,7 @@
 
 #include <covey/serve/detail/directory.hpp>
 #include <covey/serve/detail/instance.hpp>
+#include <covey/serve/detail/wait.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <utility>
@@ -10,7 +11,7 @@ namespace covey::serve::detail {
 
 using instance_directory = directory<std::uint64_t, instance>;
 
-inline task<void> acquire_slots(semaphore* slots, std::size_t count) { co_await slots->acquire(count); }
+inline task<void> acquire_slot(semaphore* slots) { co_await slots->acquire(); }
 
 COVEY_INLINE instance::instance(service_host& host, settings config, const version& from, const context& about)
     : m_host(&host),
@@ -25,32 +26,56 @@ COVEY_INLINE std::shared_ptr<instance> instance::find(const task_context& here, 
     return service_host::of(here).get<instance_directory>()->find(id);
 }
 
-COVEY_INLINE void instance::check_not_expired() const {
-    if (m_has_expired) throw error(errc::shut_down, message(m_settings.name, "the stream outlasted its instance; raise drain_timeout"));
+COVEY_INLINE task<void> instance::fail_at_expiry() {
+    co_await m_expired.wait();
+    throw error(errc::timed_out, message(m_settings.name, "the request outlasted its instance; raise drain_timeout"));
+}
+
+COVEY_INLINE task<async_mutex::guard> instance::lock() {
+    async_mutex::guard turn = co_await m_exclusive.lock();
+    ++m_progress;
+    co_return turn;
+}
+
+COVEY_INLINE task<async_mutex::guard> instance::lock_unless_closing() {
+    if (m_exclusive.try_lock()) {
+        ++m_progress;
+        co_return async_mutex::guard(m_exclusive, std::adopt_lock);
+    }
+    auto first = co_await when_any(lock(), wait_for(&m_closing));
+    if (first.index() != 0) co_return async_mutex::guard();
+    co_return std::get<0>(std::move(first));
 }
 
 COVEY_INLINE task<void> instance::check_health() {
     const async_mutex::guard turn = co_await m_exclusive.lock();
-    if (!m_is_closing) co_await m_model->check_health();
+    ++m_unfinished_checks;
+    if (!m_closing.is_set()) co_await m_model->check_health();
+    m_unfinished_checks = 0;
+}
+
+COVEY_INLINE task<async_mutex::guard> instance::drain() {
+    co_await m_slots.acquire(m_settings->max_concurrency);
+    m_slots.release(m_settings->max_concurrency);
+    co_return co_await lock();
 }
 
 COVEY_INLINE task<void> instance::close() {
-    m_is_closing = true;
+    m_closing.set();
+    async_mutex::guard turn;
     try {
-        co_await timeout(acquire_slots(&m_slots, m_settings->max_concurrency), m_settings->drain_timeout);
+        turn = co_await timeout(drain(), m_settings->drain_timeout);
     } catch (const error&) {
-        m_has_expired = true;
+        m_expired.set();
         co_return;  // the last request destroys the object
     }
-    m_slots.release(m_settings->max_concurrency);
-    const async_mutex::guard turn = co_await m_exclusive.lock();
     const std::unique_ptr<model> last = std::move(m_model);
     co_await last->stop();
 }
 
 COVEY_INLINE admission::admission(const task_context& here, const request_header& header, context& about)
     : m_instance(instance::find(here, header.instance)) {
-    if (m_instance == nullptr || m_instance->m_is_closing) return;
+    if (m_instance == nullptr || m_instance->m_closing.is_set()) return;
     m_instance->show_resources(about);
     m_outcome = verdict::busy;
     if (m_instance->m_slots.try_acquire()) on_slot();
@@ -62,12 +87,12 @@ COVEY_INLINE admission::~admission() {
 
 COVEY_INLINE void admission::on_slot() noexcept {
     m_has_slot = true;
-    m_outcome = m_instance->m_is_closing ? verdict::closed : verdict::accepted;
+    m_outcome = m_instance->m_closing.is_set() ? verdict::closed : verdict::accepted;
 }
 
 COVEY_INLINE task<void> admission::wait(duration limit) {
     try {
-        co_await timeout(acquire_slots(&m_instance->m_slots, 1), limit);
+        co_await timeout(acquire_slot(&m_instance->m_slots), limit);
         on_slot();
     } catch (const error&) {
         // Another instance may be free.

@@ -190,7 +190,7 @@ private:
     void apply(const answer& said) {
         const std::lock_guard lock(m_mutex);
         m_unavailable = said.failed ? said.failed : said.routes.unavailable;
-        m_is_ready = !m_unavailable || !said.routes.instances.empty();
+        m_is_ready = said.failed ? said.failed != was_stopped(name()) && !m_instances.empty() : !said.routes.is_failing;
         if (!said.failed) {
             m_max_requests = said.routes.max_requests;
             std::map<std::uint64_t, destination> before = std::exchange(m_instances, {});
@@ -266,6 +266,7 @@ COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, 
       m_retry_on(options.retry_on),
       m_priority(options.priority),
       m_is_idempotent(!options.at_most_once && (options.idempotent || to->is_idempotent)),
+      m_is_at_most_once(options.at_most_once),
       m_retries(m_is_idempotent ? 3 : 0) {
     if (options.retries >= 0 && !options.at_most_once) m_retries = options.retries;
     m_router->submit(*this);
@@ -297,7 +298,7 @@ COVEY_INLINE call_options request::attempt() const {
 }
 
 COVEY_INLINE request_header request::header() const noexcept {
-    return {m_instance.id, std::chrono::milliseconds(10 << m_busy_count), m_is_idempotent};
+    return {m_instance.id, std::chrono::milliseconds(10 << m_busy_count), m_is_idempotent, m_is_at_most_once, m_has_seen_crash};
 }
 
 COVEY_INLINE scheduler* request::local_workers() const noexcept {
@@ -315,14 +316,16 @@ COVEY_INLINE bool request::retry_after(const error& cause) {
     const bool was_lost = error_set(errc::link_lost, errc::peer_lost).contains(cause.code());
     if (!was_undelivered && !was_lost) return false;
     const auto* const crash = dynamic_cast<const crash_error*>(&cause);
+    const router::suspect blamed = std::exchange(m_is_forwarded, false) ? router::suspect::nothing : router::suspect::peer;
+    if (crash != nullptr && crash->cause() != crash_cause::killed) m_has_seen_crash = true;
     const bool is_culprit = crash != nullptr && crash->call_role() == crash_error::role::culprit;
     const bool may_retry =
         was_lost ? !is_culprit && m_retry_on.contains(cause.code()) && m_retries-- > 0 : ++m_undelivered_count < max_undelivered;
     if (may_retry) {
         m_router->count_retry();
-        m_router->resubmit(*this, router::suspect::peer);
+        m_router->resubmit(*this, blamed);
     } else {
-        m_router->suspend(m_instance, router::suspect::peer);
+        m_router->suspend(m_instance, blamed);
     }
     return may_retry;
 }
