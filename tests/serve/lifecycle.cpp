@@ -167,6 +167,39 @@ TEST_CASE("a peer that dies or leaves during an update fails no request", "[serv
     });
 }
 
+TEST_CASE("a stop completes without its caller or its controller", "[serve]") {
+    const bool is_cancelled = GENERATE(false, true);
+    const std::string fault = GENERATE("", "dies", "leaves");
+    CAPTURE(is_cancelled, fault);
+    scene s({.name = "a", .min_instances = 2, .where = "role=worker"});
+    auto& running = s.submit(s.work(30s));
+    auto& stopping = s.submit(error_of(timeout(s.service.stop(), is_cancelled ? 1s : 100s)));
+    s.sim.run_for(2s);
+    if (fault == "dies") s.kill(0);
+    if (fault == "leaves") s.peers[0]->start_leave([leaving = s.peers[0].get()] { leaving->close(); });
+    s.sim.run_for(20s);
+    CHECK(stopping.done() == is_cancelled);
+    CHECK(s.run(3, error_of(s.work(0s))) == errc::actor_lost);
+    CHECK_NOTHROW(s.finish(running));
+    CHECK(s.finish(stopping) == (is_cancelled ? make_error_code(errc::timed_out) : std::error_code()));
+    if (is_cancelled) s.sim.run_for(1s);
+    CHECK(observed.starts == 2);
+    CHECK(observed.stops == 2);
+    CHECK_NOTHROW(s.run(1, serve::deploy<worker>({.name = "a"}, 1)));
+}
+
+TEST_CASE("an idle deployment does not delay a peer's exit", "[serve]") {
+    bool has_left = false;
+    scene s({.where = "host=2"});
+    s.run(1, s.work(0s));
+    peer& leaving = *s.peers[GENERATE(0U, 1U, 2U)];  // the controller, a router, the instance
+    leaving.start_leave([&has_left] { has_left = true; });
+    REQUIRE(s.sim.run_until([&] { return has_left; }, 500ms));
+    leaving.close();
+    s.sim.run_for(10ms);
+    CHECK(leaving.drain(0s));
+}
+
 struct lookup {
     explicit lookup(object<std::string> from) : table(std::move(from)) {}
     task<std::size_t> size() const {

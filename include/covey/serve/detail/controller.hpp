@@ -32,6 +32,7 @@ struct saved_deployment {
     version committed;
     std::uint64_t last_version = 1;
     std::vector<saved_instance> instances;
+    bool is_stopping = false;
 };
 
 inline std::string actor_name(const std::string& deployment) { return "serve/" + deployment; }
@@ -81,6 +82,9 @@ private:
     static task<void> run(std::shared_ptr<controller> self);
     task<void> keep_reconciling();
     task<void> keep_saving();
+    /// Stops the instances and ends the actor, whether or not a caller still waits.
+    static task<void> finish_stop(std::shared_ptr<controller> self);
+    task<void> stop_instances();
     static task<void> prepare(std::shared_ptr<controller> self, pool::id number, actor<instance_actor> handle);
     static task<void> check_health(std::shared_ptr<controller> self, pool::id number, instance_address at, duration limit);
     void on_ended(pool::id number, bool was_lost);
@@ -116,7 +120,6 @@ private:
     routing_table m_routes;
     rollout_policy m_rollout;
     std::shared_ptr<update> m_update;  // the last one
-    bool m_is_stopping = false;
     std::shared_ptr<event> m_next_round = std::make_shared<event>();
 };
 

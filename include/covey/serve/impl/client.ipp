@@ -59,8 +59,6 @@ COVEY_INLINE task<void> stop_deployment(shared_ref which) {
     const answer said = co_await ask_controller(which, which->controller, order);
     if (said.failed == was_stopped(which->name)) co_return;
     if (said.failed) throw error(said.failed->code, said.failed->text);
-    const std::optional<actor<deployment_actor>> found = co_await covey::find<deployment_actor>(actor_name(which->name));
-    if (found) co_await found->stop();
 }
 
 COVEY_INLINE task<shared_ref> create_deployment(settings config, const char* type, version first) {

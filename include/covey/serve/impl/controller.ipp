@@ -40,9 +40,11 @@ COVEY_INLINE void controller::start(const task_context& owner) {
     m_pool.emplace(m_state.config.for_pool(), std::move(hooks));
     for (const saved_instance& each : m_state.instances) m_members[m_pool->adopt(each.handle)] = {each, true, now()};
     publish();
+    if (m_state.is_stopping) m_pool->resize(0, 0);  // starts no instance
     m_pool->start(owner);
     m_host->get<directory<std::string, controller>>()->add(m_name, shared_from_this());
     m_host->spawn_control(run(shared_from_this()));
+    if (m_state.is_stopping) m_host->spawn_control(finish_stop(shared_from_this()));
 }
 
 COVEY_INLINE void controller::close() noexcept {
@@ -63,7 +65,7 @@ COVEY_INLINE task<void> controller::keep_reconciling() {
             const std::lock_guard lock(m_mutex);
             if (m_closed.is_set()) break;
             m_changed.reset();
-            advance_rollout();
+            if (!m_state.is_stopping) advance_rollout();
             apply_load();
             start_health_checks();
             publish();
@@ -99,7 +101,7 @@ COVEY_INLINE void controller::apply_load() {
     for (const auto& [number, each] : m_members) running[number] = by_id[each.saved.id];
     // Short requests fall between the samples, and an update needs an instance to try.
     if (total == 0 && (!m_routers.empty() || m_rollout.is_updating())) total = 1;
-    m_pool->set_load(total, running);
+    if (!m_state.is_stopping) m_pool->set_load(total, running);
 }
 
 COVEY_INLINE void controller::advance_rollout() {
@@ -144,16 +146,18 @@ COVEY_INLINE void controller::publish() {
     routing_table routes{m_routes.epoch, m_state.config.max_requests(), {}, {}};
     std::vector<saved_instance> instances;
     for (const pool::id number : ready()) {
+        if (m_state.is_stopping) break;
         const saved_instance& each = instances.emplace_back(m_members.at(number).saved);
         routes.instances.push_back({each.id, each.handle.where()});
     }
     if (const std::optional<error> cause = m_pool->failure()) routes.unavailable = failure_of(m_name, "cannot start an instance: ", *cause);
-    if (m_is_stopping) routes.unavailable = was_stopped(m_name);
+    if (m_state.is_stopping) routes.unavailable = was_stopped(m_name);
     routes.is_failing = instances.empty() && (routes.unavailable || m_routes.is_failing);
     if (routes == m_routes) return;
     m_routes = std::move(routes);
     m_routes.epoch = m_host->calls().env().random() | 1U;
     m_instance_count.set(static_cast<double>(instances.size()));
+    if (m_state.is_stopping) return;  // a successor must wait for the saved instances
     m_state.instances = std::move(instances);
     mark_unsaved();
 }
@@ -186,6 +190,24 @@ COVEY_INLINE task<void> controller::keep_saving() {
             m_unsaved.set();  // until the actor answers, or ends and closes this controller
         }
         co_await schedule_after(std::chrono::seconds(1));
+    }
+}
+
+COVEY_INLINE task<void> controller::stop_instances() {
+    co_await wait_until_saved();
+    co_await m_pool->stop();
+}
+
+COVEY_INLINE task<void> controller::finish_stop(std::shared_ptr<controller> self) {
+    co_await when_any(wait_for(&self->m_closed), self->stop_instances());
+    while (!self->m_closed.is_set()) {
+        try {
+            const std::optional<actor<deployment_actor>> store = co_await covey::find<deployment_actor>(actor_name(self->m_name));
+            if (store && !self->m_closed.is_set()) co_await store->stop();
+        } catch (const std::exception&) {
+            // Retries until the actor ends or moves, which closes this controller.
+        }
+        co_await wait_for(&self->m_closed, std::chrono::seconds(1));
     }
 }
 

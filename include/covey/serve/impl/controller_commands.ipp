@@ -99,9 +99,13 @@ COVEY_INLINE task<void> controller::handle(commands::resize limits, answer* out)
 
 COVEY_INLINE task<void> controller::handle(commands::stop, answer*) {
     const std::lock_guard lock(m_mutex);
-    m_is_stopping = true;
-    m_changed.set();
-    return m_pool->stop();
+    if (!std::exchange(m_state.is_stopping, true)) {
+        mark_unsaved();
+        m_changed.set();
+        m_host->spawn_control(finish_stop(shared_from_this()));
+    }
+    // When this controller closes, the caller asks again, and finds a successor or a free name.
+    return wait_until([] { return false; });
 }
 
 COVEY_INLINE task<void> controller::handle(version wanted, answer* out) {

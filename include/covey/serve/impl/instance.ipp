@@ -70,7 +70,7 @@ COVEY_INLINE task<void> instance::close() {
         co_return;  // the last request destroys the object
     }
     const std::unique_ptr<model> last = std::move(m_model);
-    co_await last->stop();
+    if (last != nullptr) co_await last->stop();
 }
 
 COVEY_INLINE admission::admission(const task_context& here, const request_header& header, context& about)
@@ -115,8 +115,8 @@ COVEY_INLINE task<bool> instance_actor::load(context& about, std::uint64_t id, s
 }
 
 COVEY_INLINE task<void> instance_actor::on_stop() {
-    const std::shared_ptr<instance> last = std::move(m_instance);
-    if (last != nullptr) co_await last->close();
+    // The loss of the controller cancels this. It runs again for the successor, or when the last handle is destroyed.
+    if (m_instance != nullptr) co_await m_instance->close();
 }
 
 }  // namespace covey::serve::detail
