@@ -125,6 +125,29 @@ TEST_CASE("every state has a time limit", "[http]") {
     CHECK(echo.state.is_closed());
 }
 
+TEST_CASE("a client must read at the min rate, except for small events", "[http]") {
+    const auto seconds_open = [](bool is_stream, std::size_t size, std::size_t rate) {
+        http_echo echo;
+        echo.limits.min_bytes_per_second = 100;
+        echo.feed(head("GET /wait"));
+        const std::string data(size, 'x');
+        echo.state.respond(is_stream ? http::response(covey::stream<http::server_event>()) : http::response(200, data), echo.now);
+        if (is_stream) echo.state.send_event(data, echo.now);
+        echo.state.sent(size / 2, echo.now);  // a fast start earns no extra time
+        int seconds = 0;
+        for (; seconds < 200 && !echo.state.is_closed(); ++seconds) {
+            echo.state.sent(rate, echo.now += 1s);
+            echo.state.tick(echo.now);
+        }
+        return seconds;
+    };
+    for (const bool is_stream : {false, true}) {
+        CHECK(seconds_open(is_stream, 200'000, 100) == 200);
+        CHECK(seconds_open(is_stream, 200'000, 50) == 120);
+    }
+    CHECK(seconds_open(true, 10'000, 1) == 200);
+}
+
 TEST_CASE("a stream fails with a status before its head, and with an event after it", "[http]") {
     http_echo echo;
     for (const bool is_late : {false, true}) {

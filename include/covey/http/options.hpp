@@ -21,7 +21,7 @@ struct server_limits {
     std::uint32_t max_connections = 16'384;                   ///< Open connections (429).
     std::uint32_t max_in_flight = 16'384;                     ///< Requests that are being handled, streams included (503).
     duration read_timeout = std::chrono::seconds(10);         ///< For the TLS handshake, all headers, and a gap in the body (408).
-    std::uint32_t min_bytes_per_second = 1024;                ///< A body may fall behind this rate by `read_timeout` (408).
+    std::uint32_t min_bytes_per_second = 1024;                ///< A body may lag by `read_timeout` (408) or `write_timeout`.
     duration write_timeout = std::chrono::seconds(60);        ///< A client that reads nothing for this long is disconnected.
     duration idle_timeout = std::chrono::seconds(75);         ///< A connection without a request is closed after this.
     duration request_timeout = std::chrono::minutes(5);       ///< For a handler whose route has no timeout, except streams (504).

@@ -173,8 +173,13 @@ COVEY_INLINE void protocol::finish_response(time_point now) {
 
 COVEY_INLINE void protocol::sent(std::size_t count, time_point now) {
     m_sent += count;
-    m_write_deadline = after(now, m_limits.write_timeout);
-    if (m_sent < m_output.size()) return;
+    if (m_sent < m_output.size()) {
+        // A stream of small events holds little memory, so its client sets the pace.
+        const bool has_min_rate = m_phase != phase::streaming || m_output.size() > 2 * max_backlog;
+        const duration earned = duration(std::chrono::seconds(static_cast<std::int64_t>(count))) / m_limits.min_bytes_per_second;
+        m_write_deadline = std::min(has_min_rate ? after(m_write_deadline, earned) : never, after(now, m_limits.write_timeout));
+        return;
+    }
     release(m_output);
     m_sent = 0;
     m_write_deadline = never;
