@@ -3,6 +3,7 @@
 
 #include <covey/call/context.hpp>
 #include <covey/call/options.hpp>
+#include <covey/http/detail/offload.hpp>
 #include <covey/http/detail/schema.hpp>
 #include <covey/wire/held_view.hpp>
 
@@ -208,9 +209,16 @@ public:
     }
 
     task<response> operator()(exchange* current) const {
-        std::tuple<Args...> arguments = read(*current);
+        std::optional<std::tuple<Args...>> decoded;
+        if (count_of<bytes> == 0 && must_offload(*current, current->message.body)) {
+            task<void> decoding = offload(current, [&] { decoded.emplace(read(*current)); });
+            co_await std::move(decoding);
+        } else {
+            decoded.emplace(read(*current));
+        }
+        std::tuple<Args...>& arguments = *decoded;
         if constexpr (covey::detail::is_stream<result>) {
-            co_return response(events(std::move(arguments)));
+            co_return response(events(current, std::move(arguments)));
         } else if constexpr (std::is_void_v<result>) {
             call(arguments);
             co_return response();
@@ -219,9 +227,11 @@ public:
             co_return response();
         } else if constexpr (covey::detail::is_task<result>) {
             auto value = co_await call(arguments);
+            if (detail::must_offload(*current, value)) co_return co_await to_large_response(current, &value);
             co_return detail::to_response(value);
         } else {
             result value = call(arguments);
+            if (detail::must_offload(*current, value)) co_return co_await to_large_response(current, &value);
             co_return detail::to_response(value);
         }
     }
@@ -239,11 +249,25 @@ private:
 
     result call(std::tuple<Args...>& arguments) const { return std::apply(m_function, std::move(arguments)); }
 
+    template <class T>
+    static task<response> to_large_response(const exchange* current, T* value) {
+        response answer;
+        task<void> encoding = offload(current, [&] { answer = detail::to_response(*value); });
+        co_await std::move(encoding);
+        co_return std::move(answer);
+    }
+
     /// Owns the arguments, which the function may take by reference.
-    stream<server_event> events(std::tuple<Args...> arguments) const {
+    stream<server_event> events(const exchange* current, std::tuple<Args...> arguments) const {
         result items = call(arguments);
         while (auto item = co_await items.next()) {
-            server_event converted = detail::to_event(*item);
+            server_event converted;
+            if (detail::must_offload(*current, *item)) {
+                task<void> encoding = offload(current, [&] { converted = detail::to_event(*item); });
+                co_await std::move(encoding);
+            } else {
+                converted = detail::to_event(*item);
+            }
             co_yield covey::moved(converted);
         }
     }

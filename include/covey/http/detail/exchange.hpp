@@ -3,6 +3,7 @@
 
 #include <covey/core/time.hpp>
 #include <covey/http/message.hpp>
+#include <covey/task/semaphore.hpp>
 
 #include <cstdint>
 
@@ -20,6 +21,7 @@ struct exchange {
     const route* matched = nullptr;
     duration timeout{};  // after which the server answers in place of the handler
     std::uint32_t max_json_depth = 0;
+    semaphore* offload_slots = nullptr;  // set if the handler runs as control work
 };
 
 /// Returns `{"error": message}`. A long message is shortened, because it may quote the request.

@@ -2,6 +2,7 @@
 
 #include <covey/http/detail/binding.hpp>
 #include <covey/http/impl/text.hpp>
+#include <covey/sched/blocking.hpp>
 
 namespace covey::http::detail {
 
@@ -67,5 +68,17 @@ COVEY_INLINE void throw_wrong_count(std::string_view name, std::size_t count) {
 }
 
 COVEY_INLINE std::string json_text(const json& value) { return value.dump(-1, ' ', false, json::error_handler_t::replace); }
+
+COVEY_INLINE task<void> offload(const exchange* current, unique_function<void()> conversion) {
+    co_await current->offload_slots->acquire();
+    std::exception_ptr failure;
+    try {
+        co_await blocking(conversion);
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    current->offload_slots->release();
+    if (failure) std::rethrow_exception(failure);
+}
 
 }  // namespace covey::http::detail

@@ -7,6 +7,7 @@
 #include <covey/http/impl/tls.hpp>
 #include <covey/task/event.hpp>
 
+#include <algorithm>
 #include <atomic>
 #include <unordered_map>
 
@@ -23,7 +24,8 @@ struct connection_set {
     const std::shared_ptr<SSL_CTX> certificate;
     std::atomic<std::size_t> in_flight{0};
     std::atomic<std::size_t> body_bytes{0};
-    std::mutex mutex;  // guards `open`
+    semaphore offload_slots{std::max(calls.env().concurrency(), 2U)};  // bounds the threads and the JSON documents in memory
+    std::mutex mutex;                                                  // guards `open`
     std::unordered_map<const connection*, std::shared_ptr<connection>> open;
 };
 
@@ -53,7 +55,7 @@ private:
 
     static task<void> handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current, std::size_t accounted);
     task<std::optional<response>> produce(exchange* current);
-    task<void> send_events(stream<server_event> events);
+    task<void> send_events(const exchange* current, stream<server_event> events);
 
     connection_set& m_set;
     poller& m_poller;

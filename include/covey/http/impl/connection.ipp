@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/http/detail/offload.hpp>
 #include <covey/http/impl/connection.hpp>
 #include <covey/http/impl/failure.hpp>
 #include <covey/task/schedule.hpp>
@@ -8,9 +9,6 @@
 #include <sys/socket.h>
 
 namespace covey::http::detail {
-
-/// Larger bodies take too long to decode as control work.
-inline constexpr std::size_t max_control_body = std::size_t{64} * 1024;
 
 COVEY_INLINE connection::connection(connection_set& set, poller& on, descriptor socket, const endpoint& client)
     : m_set(set), m_poller(on), m_client(client), m_socket(std::move(socket)), m_protocol(set.host, set.limits, set.calls.env().now()) {
@@ -171,7 +169,10 @@ COVEY_INLINE void connection::dispatch(std::unique_ptr<exchange> next, time_poin
         return m_protocol.fail(503, "too many large responses (max_total_body_bytes); retry later", now);
     task_context where = m_set.calls.root_context();
     where.stop = m_stop.get_token();
-    if (matched.options.never_blocks && next->message.body.size() <= max_control_body) where.scheduler = &where.scheduler->control();
+    if (matched.options.never_blocks) {
+        where.scheduler = &where.scheduler->control();
+        next->offload_slots = &m_set.offload_slots;
+    }
     next->message.client = m_client;
     task<void> work = handle(shared_from_this(), std::move(next), m_accounted);
     if (++m_set.in_flight > m_set.limits.max_in_flight && !matched.is_probe) {
@@ -214,15 +215,21 @@ COVEY_INLINE task<std::optional<response>> connection::produce(exchange* current
         co_return std::move(answer);
     }
     update([&](protocol& state, time_point now) { state.respond(answer, now); });
-    co_await send_events(std::move(*answer.m_events));
+    co_await send_events(current, std::move(*answer.m_events));
     co_return std::nullopt;
 }
 
-COVEY_INLINE task<void> connection::send_events(stream<server_event> events) {
+COVEY_INLINE task<void> connection::send_events(const exchange* current, stream<server_event> events) {
     for (unsigned count = 1;; ++count) {
         const std::optional<server_event> item = co_await events.next();
         if (!item) co_return;
-        const std::string encoded = encode_event(*item);
+        std::string encoded;
+        if (must_offload(*current, item->data)) {
+            task<void> encoding = offload(current, [&] { encoded = encode_event(*item); });
+            co_await std::move(encoding);
+        } else {
+            encoded = encode_event(*item);
+        }
         bool must_wait = false;
         update([&](protocol& state, time_point now) {
             state.send_event(encoded, now);

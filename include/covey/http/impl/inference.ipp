@@ -160,9 +160,19 @@ private:
 
 inline task<response> infer(const model* served, exchange* current) {
     inference_call call(served->info);
-    tensors inputs = call.read(*current);
+    tensors inputs;
+    if (must_offload(*current, current->message.body)) {
+        task<void> decoding = offload(current, [&] { inputs = call.read(*current); });
+        co_await std::move(decoding);
+    } else {
+        inputs = call.read(*current);
+    }
     const tensors outputs = co_await served->infer(std::move(inputs));
-    co_return call.write(outputs);
+    if (!must_offload(*current, outputs)) co_return call.write(outputs);
+    response answer;
+    task<void> encoding = offload(current, [&] { answer = call.write(outputs); });
+    co_await std::move(encoding);
+    co_return std::move(answer);
 }
 
 /// Returns the length without an unfinished UTF-8 character at the end.
@@ -174,14 +184,25 @@ inline std::size_t complete_length(std::string_view text) noexcept {
     return text.size();
 }
 
+/// Fills `asked`, which must outlive the stream.
+inline stream<std::string> read_generation(const model& served, const exchange& current, generate_request& asked) {
+    json document = parse_body(current, current.message.body);
+    asked = convert<generate_request>(document, "body", {.allow_unknown = true});
+    if (document["parameters"].is_null()) document["parameters"] = json::object();
+    return served.generate(std::move(asked.text_input), document["parameters"]);
+}
+
 /// Yields the answer in pieces, or once as a whole. Tokens may split a character, which JSON cannot.
 inline stream<server_event> generate_text(const model* served, exchange* current, bool in_pieces) {
     constexpr std::size_t max_text_bytes = std::size_t{16} << 20;
-    json document = parse_body(*current, current->message.body);
-    auto asked = convert<generate_request>(document, "body", {.allow_unknown = true});
-    if (document["parameters"].is_null()) document["parameters"] = json::object();
-    stream<std::string> tokens = served->generate(std::move(asked.text_input), document["parameters"]);
-    document = nullptr;  // it may be large, and the stream may last
+    generate_request asked;
+    stream<std::string> tokens;
+    if (must_offload(*current, current->message.body)) {
+        task<void> decoding = offload(current, [&] { tokens = read_generation(*served, *current, asked); });
+        co_await std::move(decoding);
+    } else {
+        tokens = read_generation(*served, *current, asked);
+    }
     json answer = inference_call::answer_of(served->info);
     std::string text;
     for (bool has_ended = false; !has_ended;) {
@@ -193,7 +214,13 @@ inline stream<server_event> generate_text(const model* served, exchange* current
         if (in_pieces ? length == 0 : !has_ended) continue;
         answer["text_output"] = text.substr(0, length);
         text.erase(0, length);
-        server_event piece{.data = json_text(answer)};
+        server_event piece;
+        if (must_offload(*current, answer)) {
+            task<void> encoding = offload(current, [&] { piece.data = json_text(answer); });
+            co_await std::move(encoding);
+        } else {
+            piece.data = json_text(answer);
+        }
         co_yield covey::moved(piece);
     }
 }
