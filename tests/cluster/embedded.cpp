@@ -48,4 +48,13 @@ TEST_CASE("a signal reaches an ordinary main function through the stop token", "
     CHECK(idle.wait(timeout) == 128 + SIGTERM);
 }
 
+TEST_CASE("the two signals of one Ctrl-C let the main function clean up", "[cluster]") {
+    process idle({program("cluster_embedded"), "idle"});
+    idle.expect("listening ", timeout);
+    idle.signal(SIGINT);
+    idle.signal(SIGTERM);
+    CHECK(idle.wait(timeout) > 128);
+    CHECK(covey_test::has(idle.out(), "cleaned up"));
+}
+
 }  // namespace embedded

@@ -91,10 +91,13 @@ private:
     }
     void watch(peer& self) {
         unsigned char number = 0;
+        unsigned seen = 0;
         while (::read(m_pipe[0], &number, 1) == 1 && number != 0) {
-            const bool is_first = m_received.exchange(number, std::memory_order_acq_rel) == 0;
-            if (!is_first && m_is_patient) continue;
-            if (!is_first) _exit(128 + number);
+            // Only a repeat forces the end: one Ctrl-C brings SIGINT from the terminal and SIGTERM from the launcher.
+            const unsigned before = std::exchange(seen, seen | 1U << number);
+            if (seen == before && !m_is_patient) _exit(128 + number);
+            if (before != 0) continue;
+            m_received.store(number, std::memory_order_release);
             m_told.set();
             if (!m_serves) self.request_stop();
         }

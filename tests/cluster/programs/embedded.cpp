@@ -28,6 +28,8 @@ int application(covey::peer& self) {
         std::promise<void> ended;
         const covey::stop_callback on_signal(self.root_context().stop, [&ended] { ended.set_value(); });
         ended.get_future().wait();
+        std::this_thread::sleep_for(std::chrono::milliseconds(200));
+        std::puts("cleaned up");
         return 0;
     }
     if (self.args().back() != "now") self.run(self.wait_for_members(3, std::chrono::seconds(60)));
