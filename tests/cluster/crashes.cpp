@@ -111,6 +111,11 @@ TEST_CASE("a crash is reported in a program that has loaded libfabric") {
     CHECK_THAT(output, Contains("crashed: signal 11 (Segmentation fault) in fail(") && Contains("crash: signal 11:"));
 }
 
+TEST_CASE("a stack names its functions without addr2line") {
+    CHECK_THAT(output_of(launch({"-n", "2"}, {"target", "segv"}, {"/usr/bin/env", "PATH=/nonexistent"})),
+               Contains(" read_int(") && Contains("source lines need addr2line"));
+}
+
 TEST_CASE("a stack overflow is reported like any other crash") {
     if (COVEY_TSAN) return skip("ThreadSanitizer's own stack overflows first");
     CHECK_THAT(output_of(launch({"-n", "2"}, {"target", "overflow"})), Contains("#30 recurse"));

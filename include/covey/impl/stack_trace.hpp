@@ -5,6 +5,7 @@
 #include <covey/core/detail/child_process.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
+#include <covey/impl/symbol_table.hpp>
 
 #include <array>
 #include <cerrno>
@@ -90,15 +91,28 @@ inline std::string module_offset(const stack_frame& frame) {
     return concat({frame.module_path.empty() ? std::string(program_invocation_name) : frame.module_path, "+", hex_address(frame.address)});
 }
 
+/// Prefers LLVM's addr2line, because GNU's can take many seconds for a large program that Clang built.
+inline std::string run_addr2line(const std::string& path, const std::vector<stack_frame*>& frames,
+                                 std::chrono::steady_clock::time_point deadline) {
+    std::vector<std::string> command{"", "-afiC", "-e", path};
+    for (const stack_frame* each : frames) command.push_back(hex_address(each->address));
+    for (const char* const program : {"llvm-addr2line", "llvm-addr2line-19", "llvm-addr2line-18", "addr2line"}) {
+        command.front() = program;
+        if (std::string output = command_output(command, deadline); !output.empty()) return output;
+    }
+    return {};
+}
+
+inline void add_line(stack_frame& frame, std::string_view function, std::string_view position) {
+    constexpr std::size_t max_size = 160;
+    frame.lines.push_back(concat({function.substr(0, max_size), function.size() > max_size ? "... at " : " at ", position}));
+}
+
 /// Fills in the lines of frames of one module. Returns false if no addr2line answered.
 inline bool symbolize(const std::vector<stack_frame*>& frames, std::chrono::steady_clock::time_point deadline) {
-    constexpr std::size_t max_name_size = 160;
-    const std::string& path = frames.front()->module_path;
-    std::vector<std::string> command{"addr2line", "-afiC", "-e", path.empty() ? concat({"/proc/", ::getpid(), "/exe"}) : path};
-    for (const stack_frame* each : frames) command.push_back(hex_address(each->address));
-    std::string output = command_output(command, deadline);
-    command.front() = "llvm-addr2line";
-    if (output.empty()) output = command_output(command, deadline);
+    const std::string& library = frames.front()->module_path;
+    const std::string path = library.empty() ? concat({"/proc/", ::getpid(), "/exe"}) : library;
+    const std::string output = run_addr2line(path, frames, deadline);
 
     // Each address is followed by pairs of lines: a function and its source position.
     std::istringstream lines(output);
@@ -108,10 +122,14 @@ inline bool symbolize(const std::vector<stack_frame*>& frames, std::chrono::stea
             ++seen;
         } else if (std::getline(lines, position) && seen - 1 < frames.size() && name != "??") {
             stack_frame& frame = *frames[seen - 1];
-            if (name.size() > max_name_size) name = name.substr(0, max_name_size) + "...";
             const bool has_line = !position.ends_with(":?") && !position.ends_with(":0");
-            frame.lines.push_back(concat({name, " at ", has_line ? position.substr(0, position.find(" (discr")) : module_offset(frame)}));
+            add_line(frame, name, has_line ? position.substr(0, position.find(" (discr")) : module_offset(frame));
         }
+    }
+    symbol_table symbols(path);
+    for (stack_frame* const each : frames) {
+        if (!each->lines.empty()) continue;
+        if (const std::string name = symbols.function_at(each->address); !name.empty()) add_line(*each, name, module_offset(*each));
     }
     return seen != 0;
 }
@@ -136,7 +154,7 @@ inline std::string format_stack(std::span<void* const> addresses, std::chrono::s
             if (i != 0 && line.starts_with("covey::resume_work")) return text;  // the rest is the scheduler's loop
         }
     }
-    return has_symbols ? text : text + "  (function names need addr2line, from the package binutils)\n";
+    return has_symbols ? text : text + "  (source lines need addr2line, from the package binutils)\n";
 }
 
 }  // namespace covey::detail
