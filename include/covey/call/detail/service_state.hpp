@@ -57,6 +57,7 @@ struct call_service::state {
     std::deque<std::pair<peer_id, time_point>> awaited;  // peers that were called before anybody told of them, and when first; the same
     std::shared_ptr<std::atomic<int>> own_load;
     std::atomic<std::uint32_t> links_lost{0};
+    std::atomic<bool> is_drained{false};  // the peer is being destroyed, and would not wait for a new task
 };
 
 }  // namespace covey

@@ -274,9 +274,13 @@ COVEY_INLINE task<void> call_service::hand_over() {
     co_await m_services.drain();
 }
 
-COVEY_INLINE void call_service::end_parts() noexcept { m_services.close(); }
+COVEY_INLINE void call_service::end_parts() noexcept {
+    m_state->is_drained.store(true, std::memory_order_release);
+    m_services.close();
+}
 
 COVEY_INLINE void call_service::run_detached(task<void> t, const task_context& context) {
+    if (m_state->is_drained.load(std::memory_order_acquire)) return;
     context.scheduler->post(detail::run_detached(m_state->records, context, std::move(t)).handle);
 }
 
