@@ -55,7 +55,8 @@ TEST_CASE("an update frees more resources only after it got the last ones", "[se
     rollout.begin(now);
     for (std::size_t current = 0, outdated = 4; current < 2; ++current) {
         for (int i = 0; i < 10; ++i) {
-            if (rollout.step({outdated, current, true}, now += 1s) == policy::action::remove_outdated) --outdated;
+            now += 1s;
+            if (rollout.step({outdated, current, true}, now) == policy::action::remove_outdated) --outdated;
         }
         CHECK(outdated + current == 3);
     }
