@@ -266,7 +266,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
         const bool is_main = calls.members()->members.front().role() == member_role::main;
         // Otherwise somebody sees its holder, or one who may know more does not answer yet: this peer is told to try again.
         if (is_granted && (!last.may_go_on() || !may_restart_here(calls, is_main, last))) {
-            // This peer had missed that it has begun anew since, for the last time or on a peer that crashed.
+            // This peer missed a later restart, which was the last one allowed or was on a peer that crashed.
             const std::lock_guard lock(self->m_mutex);
             self->m_keeper.learn(std::move(last), calls.env().now());
         } else if (is_granted) {
