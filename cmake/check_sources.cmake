@@ -1,6 +1,7 @@
 # Checks of the sources that need no compiler. Run as
 #   cmake -DCHECK=order -P cmake/check_sources.cmake    a room includes only rooms above it
 #   cmake -DCHECK=heavy -P cmake/check_sources.cmake    public headers leave heavy headers out
+#   cmake -DCHECK=loops -P cmake/check_sources.cmake    no loop runs over a member of a temporary pointer
 cmake_policy(SET CMP0057 NEW)  # if(... IN_LIST ...)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 set(include_dir ${top}/include)
@@ -64,8 +65,17 @@ elseif(CHECK STREQUAL "heavy")
       endif()
     endforeach()
   endforeach()
+elseif(CHECK STREQUAL "loops")
+  # Before C++23, `for (x : f()->items)` destroys the pointer that f returns before the first iteration.
+  foreach(file IN LISTS files)
+    file(STRINGS ${include_dir}/${file} loops REGEX "for \\([^;]* : [^ ]*\\)->")
+    list(FILTER loops EXCLUDE REGEX "(begin|find)\\([^ ]*\\)->")  # iterators own nothing
+    foreach(loop IN LISTS loops)
+      list(APPEND faults "${file}: store the pointer in a variable before this loop: ${loop}")
+    endforeach()
+  endforeach()
 else()
-  message(FATAL_ERROR "CHECK must be order or heavy")
+  message(FATAL_ERROR "CHECK must be order, heavy or loops")
 endif()
 
 if(NOT files)

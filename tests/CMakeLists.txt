@@ -216,7 +216,7 @@ if(COVEY_SANITIZE STREQUAL "none")
 endif()
 
 # What can be said about the sources without compiling them.
-foreach(check order heavy)
+foreach(check order heavy loops)
   add_test(NAME sources.${check}
     COMMAND ${CMAKE_COMMAND} -DCHECK=${check} -P ${PROJECT_SOURCE_DIR}/cmake/check_sources.cmake)
   set_tests_properties(sources.${check} PROPERTIES LABELS unit TIMEOUT 60)

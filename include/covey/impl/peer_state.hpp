@@ -287,7 +287,8 @@ struct peer::state final : net::link_events {
 
     /// The same where a member should listen and could not be reached.
     void knock_at(const endpoint& where) {
-        for (const member& m : membership->members()->members) {
+        const std::shared_ptr<const mesh::view> view = membership->members();
+        for (const member& m : view->members) {
             if (m.address() == where) return knock(m.id(), where);
         }
     }
@@ -312,7 +313,8 @@ struct peer::state final : net::link_events {
             // that is dead, and be lost.
             for (const std::shared_ptr<net::link>& l : links->links())
                 l->abort(errc::link_lost, "this peer was declared dead and is rejoining");
-            for (const member& other : membership->members()->members) links->heard_of(other.address());
+            const std::shared_ptr<const mesh::view> view = membership->members();
+            for (const member& other : view->members) links->heard_of(other.address());
         } else if (event.kind == what::joined || event.kind == what::rejoined || event.kind == what::alive_again) {
             links->heard_of(m.address());
         }

@@ -106,7 +106,8 @@ COVEY_INLINE peer_id call_service::choose_for(const function_entry* function, st
 
 COVEY_INLINE std::vector<peer_id> call_service::in_reach() const {
     std::vector<peer_id> ids;
-    for (const member& m : m_state->view()->members) {
+    const std::shared_ptr<const mesh::view> view = m_state->view();
+    for (const member& m : view->members) {
         if (is_in_reach(m, {})) ids.push_back(m.id());
     }
     return ids;
@@ -114,7 +115,8 @@ COVEY_INLINE std::vector<peer_id> call_service::in_reach() const {
 
 COVEY_INLINE std::vector<peer_id> call_service::for_everything() const {
     std::vector<peer_id> ids;
-    for (const member& m : m_state->view()->members) {
+    const std::shared_ptr<const mesh::view> view = m_state->view();
+    for (const member& m : view->members) {
         if (is_in_reach(m, {}) && m.threads() != 0) ids.push_back(m.id());
     }
     return ids.empty() ? in_reach() : ids;
@@ -146,7 +148,8 @@ COVEY_INLINE std::size_t call_service::places_for(const call_options& options) c
 
 COVEY_INLINE std::size_t call_service::places_for(const detail::resource_request& what) const {
     std::size_t places = 0;
-    for (const member& m : m_state->view()->members) {
+    const std::shared_ptr<const mesh::view> view = m_state->view();
+    for (const member& m : view->members) {
         if (is_in_reach(m, what.among) && what.suits(m)) places += what.needs.times_in(detail::quantities::of_member(m));
     }
     return std::clamp<std::size_t>(places, 1, 4096);
@@ -154,7 +157,8 @@ COVEY_INLINE std::size_t call_service::places_for(const detail::resource_request
 
 COVEY_INLINE std::size_t call_service::threads_in_reach(std::span<const peer_id> among) const {
     std::size_t threads = 0;
-    for (const member& m : m_state->view()->members) {
+    const std::shared_ptr<const mesh::view> view = m_state->view();
+    for (const member& m : view->members) {
         if (is_in_reach(m, among)) threads += m.threads();
     }
     return std::max<std::size_t>(threads, 1);
