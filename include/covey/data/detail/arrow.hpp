@@ -1,0 +1,59 @@
+// Helpers for code that calls Arrow.
+#pragma once
+
+#include <covey/core/config.hpp>
+#include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/error.hpp>
+
+#include <arrow/array.h>
+#include <arrow/record_batch.h>
+#include <arrow/result.h>
+#include <arrow/type.h>
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace covey::data::detail {
+
+using array_ptr = std::shared_ptr<arrow::Array>;
+using type_ptr = std::shared_ptr<arrow::DataType>;
+
+/// Throws data_error, with `doing` before Arrow's message, unless the status is OK. @{
+void check(const arrow::Status& status, std::string_view doing = {});
+template <class T>
+T value_of(arrow::Result<T> result, std::string_view doing = {}) {
+    check(result.status(), doing);
+    return std::move(result).ValueUnsafe();
+}
+/// @}
+
+/// Registers Arrow's compute kernels. Idempotent and thread-safe.
+void initialize_arrow();
+
+/// Returns the index of the column with this name, or else of the only one that differs in ASCII letter case, or else -1.
+int find_column(const arrow::Schema& schema, std::string_view name);
+/// The same, but throws data_error, which lists the columns.
+int column_index(const arrow::Schema& schema, std::string_view name);
+/// Returns "a: int64, b: string".
+std::string describe(const arrow::Schema& schema);
+
+/// Returns the type that the engine uses in place of `type`: without dictionaries, views and extension types, at any depth.
+type_ptr plain_type(const type_ptr& type);
+/// Returns the schema with plain types, nullable columns and no metadata.
+schema_ptr plain_schema(const arrow::Schema& schema);
+/// Converts a batch to its plain schema.
+batch plain_batch(const batch& rows);
+/// Casts a column if that changes no value. Otherwise throws data_error, which names the column.
+array_ptr cast_column(const array_ptr& values, const type_ptr& type, std::string_view name);
+
+/// Returns the bytes that these rows occupy, not counting the rest of a sliced buffer.
+std::int64_t bytes_of(const arrow::RecordBatch& rows);
+
+/// Converts a schema to and from Arrow's IPC form. An empty string stands for null. @{
+std::string save_schema(const schema_ptr& schema);
+schema_ptr load_schema(const std::string& saved);
+/// @}
+
+}  // namespace covey::data::detail

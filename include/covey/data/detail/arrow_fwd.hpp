@@ -1,0 +1,26 @@
+// Names of Arrow's types, for headers that do not need their definitions.
+#pragma once
+
+#include <memory>
+
+namespace arrow {
+class RecordBatch;
+class Schema;
+namespace compute {
+class Expression;
+}
+namespace fs {
+class FileSystem;
+}
+}  // namespace arrow
+
+namespace covey::data {
+
+/// Rows in Arrow's columnar form. Include <arrow/api.h> to look inside.
+using batch = std::shared_ptr<arrow::RecordBatch>;
+
+namespace detail {
+using schema_ptr = std::shared_ptr<arrow::Schema>;
+}
+
+}  // namespace covey::data

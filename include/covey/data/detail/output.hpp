@@ -1,0 +1,72 @@
+// Writing files, and publishing them atomically. These functions block, use only the calling thread and throw data_error.
+#pragma once
+
+#include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/file_options.hpp>
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+namespace covey::data::detail {
+
+/// How to encode a file. Serializable.
+struct output_format {
+    file_format format = file_format::parquet;
+    std::string compression{};  ///< an Arrow codec name; empty: snappy for Parquet, and none otherwise
+    csv_write_options csv{};
+};
+
+/// Writes one file. Destroying it before `finish` has returned removes the file.
+class batch_writer {
+public:
+    virtual ~batch_writer() = default;
+    /// The batch has the writer's schema.
+    virtual void write(const batch& rows) = 0;
+    /// Completes the file and makes it durable.
+    virtual void finish() = 0;
+};
+
+/// Creates a file. The writer buffers about `buffer_bytes` at most.
+std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::string& path, const schema_ptr& schema,
+                                          std::int64_t buffer_bytes);
+
+/// What to write, and where.
+struct output_request {
+    std::string path{};  ///< one file if it ends in the format's extension, otherwise a folder
+    output_format how{};
+    bool overwrite = false;     ///< replace existing output at the commit, instead of refusing it
+    bool resume = false;        ///< keep the finished partitions of an earlier run, and of this one if it fails
+    std::string fingerprint{};  ///< of the plan; a resumed run must have the same
+    std::string layout{};       ///< a short text that the first run stores for those that resume it
+};
+
+/// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
+class output_transaction {
+public:
+    virtual ~output_transaction() = default;
+
+    /// Returns true if the output is one file, which is partition 0.
+    virtual bool is_single_file() const = 0;
+    /// Returns the layout of the run that began this output.
+    virtual std::string layout() const = 0;
+    /// Returns true if an earlier run has committed this same output, so that nothing is left to do.
+    virtual bool is_committed() const = 0;
+    /// Records the fingerprint of the input files. Throws if an earlier run had another.
+    virtual void set_inputs(const std::string& fingerprint) = 0;
+    /// Returns the row count of each partition that an earlier run has finished.
+    virtual std::map<std::size_t, std::int64_t> finished() const = 0;
+    /// Returns a new absolute path for one attempt to write a partition.
+    virtual std::string stage(std::size_t partition) = 0;
+    /// Durably accepts an attempt as the partition's file. An empty `staged` means that the partition has no file.
+    virtual void accept(std::size_t partition, const std::string& staged, std::int64_t rows) = 0;
+    /// Publishes the accepted files, and removes all other attempts. Files without rows are left out, unless none has any.
+    virtual void commit() = 0;
+    /// Removes the staged files, except the accepted ones of a resumable write.
+    virtual void abort() noexcept = 0;
+};
+
+/// Begins or resumes a write. Throws if the output exists and may not be replaced, or the options are invalid.
+std::unique_ptr<output_transaction> begin_output(const output_request& request);
+
+}  // namespace covey::data::detail

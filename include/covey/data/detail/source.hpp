@@ -1,0 +1,91 @@
+// Reading files: listing, inspection and splits. These functions block, use only the calling thread and throw data_error.
+// The structs are serializable, because the steps run on different peers.
+#pragma once
+
+#include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/error.hpp>
+#include <covey/data/file_options.hpp>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace covey::data::detail {
+
+/// What the user asked to read. It owns the strings of read_options.
+struct source {
+    file_format format = file_format::automatic;
+    std::vector<std::string> paths{};  ///< files, folders or globs; local or s3://
+    bad_input on_bad_input = bad_input::fail;
+    std::string column_types{};
+    std::string path_column{};
+    bool hive_partitions = true;
+    csv_read_options csv{};
+    /// The saved schema of the row type, or empty. The source then has exactly these columns and types, and a null in a column that is
+    /// not nullable is bad input.
+    std::string row_schema{};
+};
+
+struct input_file {
+    std::string path{};  ///< absolute, or a URI
+    std::int64_t size = 0;
+    std::int64_t modified = 0;  ///< in nanoseconds
+    std::vector<std::pair<std::string, std::optional<std::string>>> partition_values{};
+};
+
+struct listing {
+    file_format format = file_format::automatic;  ///< of the files; never `automatic` or `delta`
+    std::vector<input_file> files{};              ///< in a stable order
+    std::string schema{};                         ///< saved; set if the table declares it
+};
+
+/// A part of one file that can be read independently.
+struct split {
+    input_file file{};
+    std::int64_t begin = 0;      ///< in the format's unit: bytes, row groups or record batches
+    std::int64_t end = 0;        ///< one past the last
+    std::int64_t first_row = 0;  ///< rows or lines before it, for error messages
+    std::int64_t rows = -1;      ///< negative if unknown
+    std::int64_t bytes = 0;      ///< an estimate of its size in memory
+    std::string details{};       ///< private to the format
+};
+
+/// What reading the metadata of some files has found.
+struct inspection {
+    std::vector<std::pair<std::string, std::string>> schemas{};  ///< each distinct saved schema, after the first file that has it
+    std::vector<split> splits{};                                 ///< in order
+    std::vector<bad_record> skipped{};
+};
+
+/// Yields batches, and then null.
+class batch_reader {
+public:
+    virtual ~batch_reader() = default;
+    virtual batch next() = 0;
+};
+
+/// What to read of a split.
+struct scan_request {
+    schema_ptr schema{};           ///< of the whole source, from `source_schema`
+    std::vector<int> columns{};    ///< indices into the schema. Batches have exactly these, and only a length if there are none
+    std::int64_t batch_bytes = 0;  ///< the approximate max size of a batch, unless one row is larger
+    std::vector<bad_record>* skipped = nullptr;  ///< receives the omissions; must outlive the reader
+};
+
+/// Resolves the paths. Throws if one of them matches nothing.
+listing list_files(const source& from);
+
+/// Cuts files into splits of about `split_bytes` each, where the format allows it. If there is a `filter`, which is not bound and may
+/// name columns that a file lacks, splits whose statistics or partition values show that no row passes it are left out.
+inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes, const arrow::compute::Expression* filter);
+
+/// Returns the plain schema of the source: that of the row type, or else the union of the files' columns, the partition columns and the
+/// path column. `schemas` is the concatenation of all inspections' `schemas`.
+schema_ptr source_schema(const source& from, const listing& files, const std::vector<std::pair<std::string, std::string>>& schemas);
+
+/// Opens a split. Reading it twice yields the same rows in the same order.
+std::unique_ptr<batch_reader> open_split(const source& from, file_format format, const split& part, const scan_request& request);
+
+}  // namespace covey::data::detail

@@ -1,0 +1,121 @@
+#pragma once
+
+#include <covey/data/detail/arrow.hpp>
+
+#include <arrow/buffer.h>
+#include <arrow/compute/cast.h>
+#include <arrow/compute/initialize.h>
+#include <arrow/extension_type.h>
+#include <arrow/io/memory.h>
+#include <arrow/ipc/dictionary.h>
+#include <arrow/ipc/reader.h>
+#include <arrow/ipc/writer.h>
+#include <arrow/util/byte_size.h>
+#include <arrow/util/string.h>
+
+template struct covey::expose_exception<covey::data::data_error>;
+
+namespace covey::data::detail {
+
+COVEY_INLINE void check(const arrow::Status& status, std::string_view doing) {
+    if (status.ok()) return;
+    const std::string cause = status.message() + (status.detail() != nullptr ? ": " + status.detail()->ToString() : "");
+    throw data_error(doing.empty() ? cause : std::string(doing) + ": " + cause);
+}
+
+COVEY_INLINE void initialize_arrow() {
+    static const arrow::Status status = arrow::compute::Initialize();
+    check(status, "cannot initialize Arrow");
+}
+
+COVEY_INLINE int find_column(const arrow::Schema& schema, std::string_view name) {
+    int similar = -1;
+    int similar_count = 0;
+    for (int i = 0; i < schema.num_fields(); ++i) {
+        const std::string& each = schema.field(i)->name();
+        if (each == name) return i;
+        if (!arrow::internal::AsciiEqualsCaseInsensitive(each, name)) continue;
+        similar = i;
+        ++similar_count;
+    }
+    return similar_count == 1 ? similar : -1;
+}
+
+COVEY_INLINE int column_index(const arrow::Schema& schema, std::string_view name) {
+    const int index = find_column(schema, name);
+    if (index < 0) throw data_error("there is no column \"" + std::string(name) + "\"; the columns are " + describe(schema));
+    return index;
+}
+
+COVEY_INLINE std::string describe(const arrow::Schema& schema) {
+    constexpr std::size_t length_max = 2000;
+    std::string text;
+    for (const auto& field : schema.fields()) {
+        if (text.size() > length_max) return text + ", ...";
+        text += (text.empty() ? "" : ", ") + field->name() + ": " + field->type()->ToString();
+    }
+    return text.empty() ? "none" : text;
+}
+
+COVEY_INLINE type_ptr plain_type(const type_ptr& type) {
+    const auto child = [&type](int i) { return type->field(i)->WithType(plain_type(type->field(i)->type()))->RemoveMetadata(); };
+    switch (type->id()) {
+        case arrow::Type::DICTIONARY: return plain_type(static_cast<const arrow::DictionaryType&>(*type).value_type());
+        case arrow::Type::EXTENSION: return plain_type(static_cast<const arrow::ExtensionType&>(*type).storage_type());
+        case arrow::Type::STRING_VIEW: return arrow::utf8();
+        case arrow::Type::BINARY_VIEW: return arrow::binary();
+        case arrow::Type::LIST: return arrow::list(child(0));
+        case arrow::Type::LARGE_LIST: return arrow::large_list(child(0));
+        case arrow::Type::FIXED_SIZE_LIST:
+            return arrow::fixed_size_list(child(0), static_cast<const arrow::FixedSizeListType&>(*type).list_size());
+        case arrow::Type::MAP: return value_of(arrow::MapType::Make(child(0), static_cast<const arrow::MapType&>(*type).keys_sorted()));
+        case arrow::Type::STRUCT: {
+            arrow::FieldVector fields;
+            for (int i = 0; i < type->num_fields(); ++i) fields.push_back(child(i));
+            return arrow::struct_(fields);
+        }
+        default: return type;
+    }
+}
+
+COVEY_INLINE schema_ptr plain_schema(const arrow::Schema& schema) {
+    arrow::FieldVector fields;
+    for (const auto& field : schema.fields()) fields.push_back(arrow::field(field->name(), plain_type(field->type())));
+    return arrow::schema(std::move(fields));
+}
+
+COVEY_INLINE batch plain_batch(const batch& rows) {
+    schema_ptr schema = plain_schema(*rows->schema());
+    arrow::ArrayVector columns;
+    for (int i = 0; i < rows->num_columns(); ++i) {
+        columns.push_back(cast_column(rows->column(i), schema->field(i)->type(), schema->field(i)->name()));
+    }
+    return arrow::RecordBatch::Make(std::move(schema), rows->num_rows(), std::move(columns));
+}
+
+COVEY_INLINE array_ptr cast_column(const array_ptr& values, const type_ptr& type, std::string_view name) {
+    if (values->type()->Equals(*type)) return values;
+    initialize_arrow();
+    arrow::Result<array_ptr> cast = arrow::compute::Cast(*values, type, arrow::compute::CastOptions::Safe());
+    if (cast.ok()) return *std::move(cast);
+    throw data_error("column \"" + std::string(name) + "\" has the type " + values->type()->ToString() + " and cannot be read as " +
+                     type->ToString() + ": " + cast.status().message());
+}
+
+COVEY_INLINE std::int64_t bytes_of(const arrow::RecordBatch& rows) {
+    const arrow::Result<std::int64_t> referenced = arrow::util::ReferencedBufferSize(rows);
+    return referenced.ok() ? *referenced : arrow::util::TotalBufferSize(rows);
+}
+
+COVEY_INLINE std::string save_schema(const schema_ptr& schema) {
+    return schema == nullptr ? std::string() : value_of(arrow::ipc::SerializeSchema(*schema))->ToString();
+}
+
+COVEY_INLINE schema_ptr load_schema(const std::string& saved) {
+    if (saved.empty()) return nullptr;
+    arrow::io::BufferReader input(arrow::Buffer::FromString(saved));
+    arrow::ipc::DictionaryMemo dictionaries;
+    return value_of(arrow::ipc::ReadSchema(&input, &dictionaries));
+}
+
+}  // namespace covey::data::detail
