@@ -18,7 +18,7 @@ std::shared_ptr<arrow::io::InputStream> open_stream(const input_file& file);
 bool is_compressed(const input_file& file);
 /// @}
 
-/// Returns the types that the user has fixed, through `column_types` or the row type. Match the names with find_column.
+/// Returns the types that the user has fixed, through the row type or else `column_types`; never null. Match the names with find_column.
 schema_ptr declared_types(const source& from);
 
 /// One file's own columns and its splits.

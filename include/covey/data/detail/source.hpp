@@ -29,16 +29,19 @@ struct source {
 };
 
 struct input_file {
-    std::string path{};  ///< absolute, or a URI
+    std::string path{};  ///< absolute, or a URI without credentials and options
     std::int64_t size = 0;
     std::int64_t modified = 0;  ///< in nanoseconds
     std::vector<std::pair<std::string, std::optional<std::string>>> partition_values{};
+    std::string credentials{};  ///< the "key:secret" of an S3 URI; never print it
+    std::string options{};      ///< the query of an S3 URI
 };
 
 struct listing {
     file_format format = file_format::automatic;  ///< of the files; never `automatic` or `delta`
     std::vector<input_file> files{};              ///< in a stable order
     std::string schema{};                         ///< saved; set if the table declares it
+    std::string partition_schema{};               ///< saved; keep it in a listing that has only some of the files
 };
 
 /// A part of one file that can be read independently.
@@ -79,6 +82,7 @@ listing list_files(const source& from);
 
 /// Cuts files into splits of about `split_bytes` each, where the format allows it. If there is a `filter`, which is not bound and may
 /// name columns that a file lacks, splits whose statistics or partition values show that no row passes it are left out.
+/// Files that their partition values exclude add no schema, unless no other file has one.
 inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes, const arrow::compute::Expression* filter);
 
 /// Returns the plain schema of the source: that of the row type, or else the union of the files' columns, the partition columns and the

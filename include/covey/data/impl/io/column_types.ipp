@@ -1,0 +1,97 @@
+// The column types that the user declares.
+#pragma once
+
+#include <covey/data/detail/format.hpp>
+
+#include <arrow/util/string.h>
+
+#include <charconv>
+#include <map>
+
+namespace covey::data::detail::io {
+
+/// Parses "decimal(precision,scale)". Returns null for any other text.
+inline type_ptr parse_decimal_type(std::string_view text) {
+    const std::size_t open = text.find('(');
+    const std::size_t comma = text.find(',');
+    if (!text.starts_with("decimal") || !text.ends_with(')') || comma == std::string_view::npos || open > comma) return nullptr;
+    const auto number = [text](std::size_t begin, std::size_t end) {
+        int value = -1;
+        return std::from_chars(text.data() + begin, text.data() + end, value).ptr == text.data() + end ? value : -1;
+    };
+    const int precision = number(open + 1, comma);
+    const int scale = number(comma + 1, text.size() - 1);
+    return precision < 1 || precision > 38 || scale < 0 || scale > precision ? nullptr : arrow::decimal128(precision, scale);
+}
+
+/// Returns the type of a name in `column_types`, or null.
+inline type_ptr parse_type(std::string_view text) {
+    static const std::map<std::string, type_ptr> types = [] {
+        std::map<std::string, type_ptr> names{{"boolean", arrow::boolean()},
+                                              {"int", arrow::int64()},
+                                              {"float32", arrow::float32()},
+                                              {"float64", arrow::float64()},
+                                              {"utf8", arrow::utf8()},
+                                              {"date", arrow::date32()},
+                                              {"date32", arrow::date32()},
+                                              {"time", arrow::time64(arrow::TimeUnit::MICRO)},
+                                              {"timestamp", arrow::timestamp(arrow::TimeUnit::MICRO)}};
+        arrow::DataTypeVector spelled_as_in_arrow = arrow::NumericTypes();
+        spelled_as_in_arrow.insert(spelled_as_in_arrow.end(), {arrow::boolean(), arrow::utf8(), arrow::large_utf8(), arrow::binary()});
+        for (const arrow::TimeUnit::type unit : arrow::TimeUnit::values()) {
+            spelled_as_in_arrow.push_back(arrow::timestamp(unit));
+            std::string name = arrow::timestamp(unit)->ToString();
+            names.emplace(name.insert(name.size() - 1, ",tz=utc"), arrow::timestamp(unit, "UTC"));
+        }
+        for (const type_ptr& type : spelled_as_in_arrow) names.emplace(type->ToString(), type);
+        return names;
+    }();
+    std::string name = arrow::internal::AsciiToLower(text);
+    std::erase(name, ' ');
+    const auto found = types.find(name);
+    return found != types.end() ? found->second : parse_decimal_type(name);
+}
+
+inline arrow::FieldVector parse_column_types(std::string_view text) {
+    arrow::FieldVector fields;
+    while (text.find_first_not_of(" ,") != std::string_view::npos) {
+        const std::size_t equals = text.find('=');
+        if (equals == std::string_view::npos) {
+            throw data_error("column_types: \"" + std::string(text) + "\" has no type; write it as in \"zip=string,price=double\"");
+        }
+        std::size_t end = equals;
+        for (int depth = 0; end < text.size() && (text[end] != ',' || depth > 0); ++end) {
+            if (text[end] == '(' || text[end] == '[') ++depth;
+            if (text[end] == ')' || text[end] == ']') --depth;
+        }
+        const std::string name = arrow::internal::TrimString(std::string(text.substr(0, equals)));
+        const std::string_view type_name = text.substr(equals + 1, end - equals - 1);
+        type_ptr type = parse_type(type_name);
+        if (type == nullptr) {
+            throw data_error("column_types: column \"" + name + "\" has the unknown type \"" + std::string(type_name) +
+                             "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, date, time, "
+                             "timestamp, timestamp[ms] or timestamp[ms,tz=UTC]");
+        }
+        for (const auto& field : fields) {
+            if (field->name() == name) throw data_error("column_types: column \"" + name + "\" is named twice; remove one");
+        }
+        fields.push_back(arrow::field(name, std::move(type)));
+        text.remove_prefix(std::min(end + 1, text.size()));
+    }
+    return fields;
+}
+
+}  // namespace covey::data::detail::io
+
+namespace covey::data::detail {
+
+COVEY_INLINE schema_ptr declared_types(const source& from) {
+    const schema_ptr row = from.row_schema.empty() ? arrow::schema(arrow::FieldVector{}) : plain_schema(*load_schema(from.row_schema));
+    arrow::FieldVector fields = row->fields();
+    for (auto& field : io::parse_column_types(from.column_types)) {
+        if (find_column(*row, field->name()) < 0) fields.push_back(std::move(field));
+    }
+    return arrow::schema(std::move(fields));
+}
+
+}  // namespace covey::data::detail
