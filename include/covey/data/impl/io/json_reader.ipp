@@ -1,0 +1,134 @@
+// Reading JSON Lines.
+#pragma once
+
+#include <covey/data/impl/io/json_schema.ipp>
+
+#include <arrow/json/reader.h>
+
+namespace covey::data::detail::io {
+
+/// Returns the type in which Arrow parses a value that is then cast to `wanted`. `sampled` is what the file's sample has, or null.
+inline type_ptr json_parse_type(const type_ptr& wanted, const type_ptr& sampled) {
+    const arrow::Type::type id = wanted->id();
+    const arrow::Type::type seen = sampled == nullptr ? arrow::Type::NA : sampled->id();
+    if (id == arrow::Type::STRUCT) {
+        arrow::FieldVector fields;
+        for (const auto& field : wanted->fields()) {
+            const auto member = seen == id ? static_cast<const arrow::StructType&>(*sampled).GetFieldByName(field->name()) : nullptr;
+            fields.push_back(arrow::field(field->name(), json_parse_type(field->type(), member == nullptr ? nullptr : member->type())));
+        }
+        return arrow::struct_(fields);
+    }
+    if (arrow::is_list_like(id)) {
+        return arrow::list(json_parse_type(wanted->field(0)->type(), seen == arrow::Type::LIST ? sampled->field(0)->type() : nullptr));
+    }
+    if (arrow::is_decimal(id) || id == arrow::Type::NA) return wanted;
+    if (seen == arrow::Type::STRING) return arrow::is_base_binary_like(id) ? wanted : sampled;
+    if (arrow::is_temporal(id))
+        return arrow::is_integer(seen) ? (wanted->bit_width() == 32 ? arrow::int32() : arrow::int64()) : arrow::utf8();
+    if (arrow::is_string(id) && (arrow::is_integer(seen) || arrow::is_decimal(seen))) return sampled;
+    if (arrow::is_integer(id) && seen == arrow::Type::DOUBLE) return arrow::decimal256(76, 30);  // 3.0 is a whole number
+    return id == arrow::Type::HALF_FLOAT ? arrow::float32() : wanted;
+}
+
+class json_reader final : public line_format_reader {
+public:
+    /// Without a row type, every column of the source is parsed, so that a field that is not among them is noticed.
+    json_reader(const split& part, const file_request& request, const arrow::Schema& all_columns, bool has_row_type)
+        : line_format_reader(part, request) {
+        const schema_ptr sampled = load_schema(part.details.substr(1));
+        arrow::FieldVector fields;
+        for (const auto& field : has_row_type ? request.columns->fields() : all_columns.fields()) {
+            const int index = has_row_type ? find_column(*sampled, field->name()) : sampled->GetFieldIndex(field->name());
+            const auto own = index < 0 ? field : sampled->field(index);
+            const bool is_taken = own->name() != field->name() && all_columns.GetFieldIndex(own->name()) >= 0;
+            if (!is_taken) fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : own->type())));
+        }
+        m_options.explicit_schema = arrow::schema(std::move(fields));
+        m_options.unexpected_field_behavior =
+            has_row_type ? arrow::json::UnexpectedFieldBehavior::Ignore : arrow::json::UnexpectedFieldBehavior::Error;
+    }
+
+private:
+    batch decode(const std::vector<text_line>& lines) override {
+        const std::vector<text_line> records = json_records(lines);
+        arrow::RecordBatchVector parsed;
+        auto run = records.begin();
+        for (auto record = run; record != records.end(); ++record) {
+            const bool is_text = arrow::util::ValidateUTF8(record->text);
+            if (is_text && is_one_object(record->text)) continue;
+            parse({run, record}, parsed);
+            run = record + 1;
+            reject(*record, is_text ? not_an_object(record->text) : std::string(not_utf8));
+        }
+        parse({run, records.end()}, parsed);
+        if (parsed.empty()) return nullptr;
+        return parsed.size() == 1 ? parsed.front() : value_of(arrow::ConcatenateRecordBatches(parsed));
+    }
+
+    /// Finds bad records by bisection.
+    void parse(std::span<const text_line> records, arrow::RecordBatchVector& parsed) {
+        if (records.empty()) return;
+        const arrow::Result<batch> rows = arrow::json::ParseOne(m_options, json_text(records));
+        const arrow::Status status = rows.ok() ? (*rows)->ValidateFull() : rows.status();
+        if (status.IsOutOfMemory()) check(status);
+        if (status.ok()) {
+            parsed.push_back(*rows);
+            for (const text_line& record : records) keep(record);
+        } else if (records.size() == 1) {
+            reject(records.front(), explain(records, status));
+        } else {
+            parse(records.first(records.size() / 2), parsed);
+            parse(records.subspan(records.size() / 2), parsed);
+        }
+    }
+
+    static std::string not_an_object(std::string_view line) {
+        if (line.starts_with('['))
+            return "the line starts a JSON array, but JSON Lines has one object per line; convert it with `jq -c '.[]'`";
+        if (line == "{") return "the object spans several lines, but JSON Lines has one object per line; convert it with `jq -c .`";
+        return "the line is not one complete JSON object of at most 100 levels; correct or remove it";
+    }
+
+    /// Returns the path of a field of `found` that `known` lacks, or an empty string.
+    static std::string unknown_field(const arrow::DataType& found, const arrow::DataType& known) {
+        if (found.id() != known.id()) return {};
+        if (found.id() == arrow::Type::LIST) return unknown_field(*found.field(0)->type(), *known.field(0)->type());
+        for (const auto& field : found.fields()) {
+            const auto match = static_cast<const arrow::StructType&>(known).GetFieldByName(field->name());
+            if (match == nullptr) return field->name();
+            if (const std::string inner = unknown_field(*field->type(), *match->type()); !inner.empty()) return field->name() + "." + inner;
+        }
+        return {};
+    }
+
+    std::string explain(std::span<const text_line> record, const arrow::Status& status) const {
+        std::string message = status.message();
+        if (message.starts_with("JSON parse error: ")) message.erase(0, message.find(':') + 2);
+        if (const std::size_t row = message.rfind(" in row "); row != std::string::npos) message.resize(row);
+        const schema_ptr found = json_columns(record);
+        if (found == nullptr) return "the line is not valid JSON (" + message + "); correct or remove it";
+        if (message.find("unexpected field") != std::string::npos) {
+            const std::string name =
+                unknown_field(arrow::StructType(found->fields()), arrow::StructType(m_options.explicit_schema->fields()));
+            return "the field " + in_quotes(name) + " is not in the first MiB of the file, from which the columns are inferred; " +
+                   (name.find('.') == std::string::npos ? "declare it in column_types, as in " + in_quotes(name + "=string") + ", or "
+                                                        : "") +
+                   "read with a row type";
+        }
+        for (const auto& field : m_options.explicit_schema->fields()) {
+            arrow::json::ParseOptions one = m_options;
+            one.explicit_schema = arrow::schema({field});
+            one.unexpected_field_behavior = arrow::json::UnexpectedFieldBehavior::Ignore;
+            const auto own = found->GetFieldByName(field->name());
+            if (own == nullptr || arrow::json::ParseOne(one, json_text(record)).ok()) continue;
+            return "column " + in_quotes(field->name()) + " has the type " + field->type()->ToString() + ", but this value is " +
+                   own->type()->ToString() + " (" + message + "); correct the value, or declare the type in column_types or the row type";
+        }
+        return "the line cannot be read (" + message + "); correct or remove it";
+    }
+
+    arrow::json::ParseOptions m_options;
+};
+
+}  // namespace covey::data::detail::io

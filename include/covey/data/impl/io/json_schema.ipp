@@ -1,0 +1,152 @@
+// Inferring the columns of JSON Lines from the start of a file.
+#pragma once
+
+#include <covey/data/impl/io/text_reader.ipp>
+
+#include <arrow/json/parser.h>
+
+#include <charconv>
+#include <span>
+
+namespace covey::data::detail::io {
+
+inline constexpr std::int64_t json_sample_bytes = 1 << 20;
+
+/// Returns the lines that are not blank, without surrounding space and the byte order marks of concatenated files.
+inline std::vector<text_line> json_records(const std::vector<text_line>& lines) {
+    std::vector<text_line> records;
+    records.reserve(lines.size());
+    for (text_line line : lines) {
+        if (line.text.starts_with(utf8_mark)) line.text.remove_prefix(utf8_mark.size());
+        const std::size_t first = line.text.find_first_not_of(" \t\r");
+        if (first == std::string_view::npos) continue;
+        line.text = line.text.substr(first, line.text.find_last_not_of(" \t\r") + 1 - first);
+        records.push_back(line);
+    }
+    return records;
+}
+
+/// Returns true if a line opens an object and closes it at its end, and not before. Arrow's parser checks the rest; it would accept
+/// several values in a line, and it does not survive a top-level null or unlimited nesting.
+inline bool is_one_object(std::string_view line) {
+    constexpr int depth_max = 100;
+    if (!line.starts_with('{')) return false;
+    int depth = 0;
+    for (std::size_t i = 0; i < line.size(); ++i) {
+        const char c = line[i];
+        if (c == '"') {
+            for (++i; i < line.size() && line[i] != '"'; ++i) i += line[i] == '\\' ? 1U : 0U;
+        } else if (c == '{' || c == '[') {
+            if (++depth > depth_max) return false;
+        } else if ((c == '}' || c == ']') && --depth == 0) {
+            return i + 1 == line.size();
+        }
+    }
+    return false;
+}
+
+/// Returns the records as one text for Arrow's parser.
+inline std::shared_ptr<arrow::Buffer> json_text(std::span<const text_line> records) {
+    std::string text;
+    text.reserve(static_cast<std::size_t>(records.back().text.end() - records.front().text.begin()) + 1);
+    for (const text_line& record : records) text.append(record.text) += '\n';
+    return arrow::Buffer::FromString(std::move(text));
+}
+
+/// Returns the first type that holds all of these numbers: int64, uint64, decimal or double.
+inline type_ptr json_number_type(const arrow::DictionaryArray& numbers) {
+    const auto& texts = static_cast<const arrow::StringArray&>(*numbers.dictionary());
+    bool fits_signed = true;
+    bool fits_unsigned = true;
+    for (std::int64_t i = 0; i < numbers.length(); ++i) {
+        if (numbers.IsNull(i)) continue;
+        const std::string_view text = texts.GetView(numbers.GetValueIndex(i));
+        if (text.size() > 38 || text.find_first_not_of("-0123456789") != std::string_view::npos) return arrow::float64();
+        const auto fits = [text](auto value) { return std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc(); };
+        fits_signed = fits_signed && fits(std::int64_t{});
+        fits_unsigned = fits_unsigned && fits(std::uint64_t{});
+    }
+    return fits_signed ? arrow::int64() : fits_unsigned ? arrow::uint64() : arrow::decimal128(38, 0);
+}
+
+/// Returns the type of values that Arrow has parsed but not converted. Arrow's own inference would turn strings into timestamps and
+/// round large integers.
+inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed) {
+    switch (parsed.type_id()) {
+        case arrow::Type::DICTIONARY:
+            if (arrow::json::Kind::FromTag(field.metadata()) == arrow::json::Kind::kString) return arrow::utf8();
+            return json_number_type(static_cast<const arrow::DictionaryArray&>(parsed));
+        case arrow::Type::LIST:
+            return arrow::list(json_type(*parsed.type()->field(0), *static_cast<const arrow::ListArray&>(parsed).values()));
+        case arrow::Type::STRUCT: {
+            arrow::FieldVector fields;
+            for (int i = 0; i < parsed.num_fields(); ++i) {
+                const arrow::Field& member = *parsed.type()->field(i);
+                fields.push_back(arrow::field(
+                    member.name(), json_type(member, *arrow::MakeArray(parsed.data()->child_data[static_cast<std::size_t>(i)]))));
+            }
+            return arrow::struct_(fields);
+        }
+        default: return parsed.type();
+    }
+}
+
+/// Returns the columns of the records, or null if one is malformed or two disagree.
+inline schema_ptr json_columns(std::span<const text_line> records) {
+    if (records.empty()) return arrow::schema(arrow::FieldVector{});
+    std::unique_ptr<arrow::json::BlockParser> parser;
+    check(arrow::json::BlockParser::Make(arrow::json::ParseOptions::Defaults(), &parser));
+    array_ptr parsed;
+    if (!parser->Parse(json_text(records)).ok() || !parser->Finish(&parsed).ok()) return nullptr;
+    return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed)->fields());
+}
+
+/// Adds the columns of the records to `columns`. Records that are malformed, or disagree with earlier ones, are left to the reader.
+inline void infer_json(std::span<const text_line> records, schema_ptr& columns) {
+    if (const schema_ptr found = json_columns(records)) {
+        arrow::FieldVector fields = columns->fields();
+        for (const auto& field : found->fields()) {
+            const int index = columns->GetFieldIndex(field->name());
+            if (index < 0) {
+                fields.push_back(field);
+            } else if (auto merged = columns->field(index)->MergeWith(field, arrow::Field::MergeOptions::Permissive()); merged.ok()) {
+                fields[static_cast<std::size_t>(index)] = *std::move(merged);
+            }
+        }
+        columns = arrow::schema(std::move(fields));
+    } else if (records.size() > 1) {
+        infer_json(records.first(records.size() / 2), columns);
+        infer_json(records.subspan(records.size() / 2), columns);
+    }
+}
+
+/// The details of each split are the line terminator and the saved schema of the sample.
+inline file_layout inspect_json(const source& from, const input_file& file, std::int64_t split_bytes) {
+    file_layout layout{.splits = split_lines(file, split_bytes)};
+    if (layout.splits.empty()) return layout;
+    split whole = layout.splits.front();
+    whole.end = layout.splits.back().end;
+    line_reader reader(whole);
+    schema_ptr sampled = arrow::schema(arrow::FieldVector{});
+    for (std::int64_t left = json_sample_bytes; left > 0;) {
+        const std::vector<text_line> lines = reader.next(left);
+        if (lines.empty()) break;
+        std::vector<text_line> records = json_records(lines);
+        std::erase_if(records, [](const text_line& line) { return !is_one_object(line.text) || !arrow::util::ValidateUTF8(line.text); });
+        infer_json(records, sampled);
+        if (sampled->num_fields() > 0) left -= lines.back().text.end() - lines.front().text.begin() + 1;
+    }
+    const std::string saved = save_schema(sampled);
+    for (split& part : layout.splits) part.details += saved;
+    // A declared column may first appear after the sample.
+    arrow::FieldVector fields = sampled->fields();
+    const schema_ptr declared = declared_types(from);
+    for (const auto& field : declared->fields()) {
+        const bool is_path = arrow::internal::AsciiEqualsCaseInsensitive(field->name(), from.path_column);
+        if (find_column(*sampled, field->name()) < 0 && !is_path) fields.push_back(field);
+    }
+    layout.schema = arrow::schema(std::move(fields));
+    return layout;
+}
+
+}  // namespace covey::data::detail::io

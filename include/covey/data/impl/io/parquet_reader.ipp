@@ -1,0 +1,218 @@
+// Reading Parquet. A split is a range of row groups.
+#pragma once
+
+#include <covey/data/impl/io/bad_input.ipp>
+#include <covey/data/impl/io/pruning.ipp>
+
+#include <parquet/arrow/reader.h>
+#include <parquet/exception.h>
+#include <parquet/size_statistics.h>
+
+#include <deque>
+#include <mutex>
+
+namespace covey::data::detail::io {
+
+/// Keeps the last few large footers, so that a file with many splits is not parsed once for each.
+class footer_cache {
+public:
+    static footer_cache& instance() {
+        static footer_cache cache;
+        return cache;
+    }
+
+    std::shared_ptr<parquet::FileMetaData> find(const input_file& file) {
+        const std::lock_guard lock(m_mutex);
+        for (const auto& [known, footer] : m_entries) {
+            if (known.path == file.path && known.size == file.size && known.modified == file.modified && known.options == file.options) {
+                return footer;
+            }
+        }
+        return nullptr;
+    }
+
+    void add(const input_file& file, const std::shared_ptr<parquet::FileMetaData>& footer) {
+        if (footer->size() < (32 << 10) || footer->size() > (8 << 20)) return;
+        const std::lock_guard lock(m_mutex);
+        m_entries.emplace_front(file, footer);
+        if (m_entries.size() > 4) m_entries.pop_back();
+    }
+
+private:
+    std::mutex m_mutex;
+    std::deque<std::pair<input_file, std::shared_ptr<parquet::FileMetaData>>> m_entries;
+};
+
+/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given.
+inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, std::int64_t buffer_bytes = 64 << 10,
+                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr) {
+    parquet::ReaderProperties properties;
+    properties.enable_buffered_stream();
+    properties.set_buffer_size(buffer_bytes);
+    properties.set_page_checksum_verification(true);
+    parquet::ArrowReaderProperties arrow_properties(false);
+    arrow_properties.set_pre_buffer(false);
+    // Nanoseconds would overflow silently for dates such as 9999-12-31.
+    arrow_properties.set_coerce_int96_timestamp_unit(arrow::TimeUnit::MICRO);
+    parquet::arrow::FileReaderBuilder builder;
+    const arrow::Status opened = builder.Open(open_file(file), properties, std::move(footer));
+    if (!opened.ok()) {
+        fail(file.path, "cannot read the file as Parquet (" + opened.message() + "); replace it, or select the files with a glob");
+    }
+    return value_of(builder.properties(arrow_properties)->Build(), "cannot read the Parquet schema");
+}
+
+/// Estimates the size in memory of a column of a row group.
+inline std::int64_t decoded_bytes(const parquet::RowGroupMetaData& group, int leaf) {
+    const std::unique_ptr<parquet::ColumnChunkMetaData> chunk = group.ColumnChunk(leaf);
+    const std::int64_t values = chunk->num_values();
+    switch (chunk->type()) {
+        case parquet::Type::BOOLEAN: return values / 8 + 1;
+        case parquet::Type::INT32:
+        case parquet::Type::FLOAT: return values * 4;
+        case parquet::Type::FIXED_LEN_BYTE_ARRAY: return values * std::max(group.schema()->Column(leaf)->type_length(), 16);
+        case parquet::Type::BYTE_ARRAY: {
+            const std::shared_ptr<parquet::SizeStatistics> sizes = chunk->size_statistics();
+            if (sizes != nullptr && sizes->unencoded_byte_array_data_bytes) return values * 4 + *sizes->unencoded_byte_array_data_bytes;
+            return std::max(chunk->total_uncompressed_size(), values * 16);
+        }
+        default: return values * 8;
+    }
+}
+
+inline file_layout inspect_parquet(const input_file& file, std::int64_t split_bytes, const std::vector<arrow_expression>& conjuncts,
+                                   const arrow::Schema& fixed) {
+    const auto reader = open_parquet_file(file);
+    const std::shared_ptr<parquet::FileMetaData> footer = reader->parquet_reader()->metadata();
+    footer_cache::instance().add(file, footer);
+    file_layout layout;
+    check(reader->GetSchema(&layout.schema), "cannot read the Parquet schema");
+    const row_group_pruner pruner(conjuncts, reader->manifest(), file, fixed);
+    std::int64_t next_row = 0;
+    for (int index = 0; index < footer->num_row_groups(); ++index) {
+        const std::unique_ptr<parquet::RowGroupMetaData> group = footer->RowGroup(index);
+        const std::int64_t first_row = std::exchange(next_row, next_row + group->num_rows());
+        if (group->num_rows() <= 0 || !pruner.keeps(*group)) continue;
+        std::int64_t bytes = 0;
+        for (int leaf = 0; leaf < group->num_columns(); ++leaf) bytes += decoded_bytes(*group, leaf);
+        if (layout.splits.empty() || layout.splits.back().end != index || layout.splits.back().bytes + bytes > split_bytes) {
+            layout.splits.push_back({.file = file, .begin = index, .first_row = first_row, .rows = 0});
+        }
+        split& last = layout.splits.back();
+        last.end = index + 1;
+        last.rows += group->num_rows();
+        last.bytes += bytes;
+    }
+    return layout;
+}
+
+class parquet_reader final : public file_reader {
+public:
+    parquet_reader(const split& part, file_request request)
+        : m_part(part), m_request(std::move(request)), m_next_group(part.begin), m_next_row(part.first_row), m_run_end(part.first_row) {
+        const int columns = m_request.columns->num_fields();
+        if (columns == 0) {
+            open_file(part.file);  // throws if the file has changed
+            return;
+        }
+        const bool is_remote = location_of(part.file).is_remote();
+        const std::int64_t buffer = is_remote ? std::clamp<std::int64_t>(m_request.batch_bytes / columns, 256 << 10, 8 << 20) : 64 << 10;
+        const std::shared_ptr<parquet::FileMetaData> cached = footer_cache::instance().find(part.file);
+        m_file = open_parquet_file(part.file, buffer, cached);
+        m_footer = m_file->parquet_reader()->metadata();
+        if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
+        arrow::FieldVector fields;
+        for (const parquet::arrow::SchemaField& column : m_file->manifest().schema_fields) fields.push_back(column.field);
+        const arrow::Schema own(std::move(fields));
+        std::set<int> wanted;
+        for (const auto& field : m_request.columns->fields()) wanted.insert(find_column(own, field->name()));
+        for (const int index : wanted) {
+            if (index >= 0) add_leaves(m_file->manifest().schema_fields[static_cast<std::size_t>(index)]);
+        }
+    }
+
+    batch next() override {
+        if (m_leaves.empty()) {
+            const std::int64_t count = std::min(m_part.first_row + m_part.rows - m_next_row, batch_rows_max);
+            return count > 0 ? advance(rows_without_columns(count)) : nullptr;
+        }
+        while (m_next_row < m_run_end || m_next_group < m_part.end) {
+            try {
+                if (m_next_row >= m_run_end) start_run();
+                const batch rows = value_of(m_batches->Next());
+                if (rows == nullptr) throw data_error("the data ends before the row count in the footer");
+                if (m_has_variable_size) resize_batches(*rows);
+                return advance(rows);
+            } catch (const std::exception& error) {
+                bad_record record = blame_contents(m_part.file, error);
+                if (m_next_row >= m_run_end) throw data_error(std::move(record));
+                record.position = "rows " + std::to_string(m_next_row + 1) + " to " + std::to_string(m_run_end);
+                record.cause = "the Parquet data is damaged (" + record.cause + "); replace the file";
+                report(m_request.skipped, std::move(record));
+                m_next_row = m_run_end;
+            }
+        }
+        return nullptr;
+    }
+
+    std::string position(std::int64_t row) const override { return "row " + std::to_string(m_batch_row + row + 1); }
+
+private:
+    void add_leaves(const parquet::arrow::SchemaField& column) {
+        if (column.is_leaf()) m_leaves.push_back(column.column_index);
+        if (!arrow::is_primitive(column.field->type()->id())) m_has_variable_size = true;
+        for (const parquet::arrow::SchemaField& child : column.children) add_leaves(child);
+    }
+
+    batch advance(batch rows) {
+        m_batch_row = std::exchange(m_next_row, m_next_row + rows->num_rows());
+        return rows;
+    }
+
+    /// Starts to read the next row groups: small ones together, unless each must be skipped by itself.
+    void start_run() {
+        std::vector<int> groups;
+        double row_bytes = 1;
+        m_run_end = m_next_row;
+        do {
+            groups.push_back(static_cast<int>(m_next_group++));
+            const std::unique_ptr<parquet::RowGroupMetaData> group = m_footer->RowGroup(groups.back());
+            m_run_end += group->num_rows();
+            std::int64_t bytes = 0;
+            for (const int leaf : m_leaves) bytes += decoded_bytes(*group, leaf);
+            row_bytes = std::max(row_bytes, static_cast<double>(bytes) / static_cast<double>(std::max<std::int64_t>(group->num_rows(), 1)));
+        } while (m_request.skipped == nullptr && m_next_group < m_part.end && m_run_end - m_next_row < batch_rows_max);
+        m_estimated_rows = rows_that_fit(row_bytes);
+        // The footer may not tell how long dictionary-encoded strings are, so a small first batch measures them.
+        const bool must_measure = std::ranges::any_of(m_leaves, [&](int leaf) {
+            const auto chunk = m_footer->RowGroup(groups.front())->ColumnChunk(leaf);
+            return chunk->type() == parquet::Type::BYTE_ARRAY && chunk->size_statistics() == nullptr;
+        });
+        m_file->set_batch_size(must_measure ? std::min<std::int64_t>(m_estimated_rows, 128) : m_estimated_rows);
+        m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
+    }
+
+    std::int64_t rows_that_fit(double row_bytes) const {
+        return static_cast<std::int64_t>(std::clamp(static_cast<double>(m_request.batch_bytes) / row_bytes, 1.0, double{batch_rows_max}));
+    }
+
+    void resize_batches(const arrow::RecordBatch& last) {
+        const double row_bytes = static_cast<double>(bytes_of(last) + 1) / static_cast<double>(std::max<std::int64_t>(last.num_rows(), 1));
+        m_file->set_batch_size(std::min(m_estimated_rows, rows_that_fit(row_bytes)));
+    }
+
+    split m_part;
+    file_request m_request;
+    std::unique_ptr<parquet::arrow::FileReader> m_file;
+    std::shared_ptr<parquet::FileMetaData> m_footer;
+    std::unique_ptr<arrow::RecordBatchReader> m_batches;
+    std::vector<int> m_leaves;
+    bool m_has_variable_size = false;
+    std::int64_t m_next_group;
+    std::int64_t m_next_row;
+    std::int64_t m_run_end;  // the row after the row groups that m_batches reads
+    std::int64_t m_batch_row = 0;
+    std::int64_t m_estimated_rows = 1;
+};
+
+}  // namespace covey::data::detail::io

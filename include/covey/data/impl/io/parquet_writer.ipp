@@ -1,0 +1,86 @@
+// Encoding batches as Parquet.
+#pragma once
+
+#include <covey/data/impl/io/location.ipp>
+
+#include <arrow/compute/api_vector.h>
+#include <parquet/arrow/writer.h>
+#include <parquet/exception.h>
+
+namespace covey::data::detail::io {
+
+inline arrow::Compression::type parquet_codec(const std::string& compression) {
+    std::string name = compression.empty() ? "snappy" : arrow::internal::AsciiToLower(compression);
+    if (name == "none") name = "uncompressed";
+    if (name == "lz4") name = "lz4_raw";
+    const arrow::Result<arrow::Compression::type> type = arrow::util::Codec::GetCompressionType(name);
+    if (type.ok() && parquet::IsCodecSupported(*type) && arrow::util::Codec::IsAvailable(*type)) return *type;
+    throw data_error("the compression " + in_quotes(name) + " is not available for Parquet; use snappy, zstd, gzip, lz4, brotli or none");
+}
+
+/// Returns true if a column's first values repeat often enough to pay for building a dictionary.
+inline bool suits_dictionary(const array_ptr& values) {
+    const bool is_text = arrow::is_base_binary_like(values->type_id());
+    if (!is_text && (!arrow::is_primitive(values->type_id()) || values->type_id() == arrow::Type::BOOL)) return false;
+    const array_ptr sample = values->Slice(0, 4096);
+    if (sample->length() < 64) return is_text;
+    const arrow::Result<array_ptr> distinct = arrow::compute::Unique(sample);
+    return distinct.ok() && (*distinct)->length() * (is_text ? 2 : 4) <= sample->length();
+}
+
+/// Ends a row group at 2^20 rows, or when its rows took `buffer_bytes` in memory.
+class parquet_writer final : public batch_writer {
+public:
+    parquet_writer(stream_ptr to, schema_ptr schema, arrow::Compression::type codec, std::int64_t buffer_bytes)
+        : m_to(std::move(to)), m_schema(std::move(schema)), m_codec(codec), m_group_bytes_max(std::max<std::int64_t>(buffer_bytes, 4096)) {
+        if (m_schema->num_fields() == 0) throw data_error("Parquet cannot store rows without columns; select at least one column");
+    }
+
+    void write(const batch& rows) override {
+        if (rows->num_rows() == 0) return;
+        if (m_writer == nullptr) open(rows->columns());
+        const std::int64_t row_bytes = std::max<std::int64_t>(bytes_of(*rows) / rows->num_rows(), 1);
+        for (std::int64_t done = 0; done < rows->num_rows();) {
+            if (m_group_bytes >= m_group_bytes_max || m_group_rows == group_rows_max) {
+                check(m_writer->NewBufferedRowGroup());
+                m_group_bytes = 0;
+                m_group_rows = 0;
+            }
+            const std::int64_t fitting = (m_group_bytes_max - m_group_bytes + row_bytes - 1) / row_bytes;
+            const std::int64_t count = std::min({rows->num_rows() - done, fitting, group_rows_max - m_group_rows});
+            check(m_writer->WriteRecordBatch(count == rows->num_rows() ? *rows : *rows->Slice(done, count)));
+            done += count;
+            m_group_rows += count;
+            m_group_bytes += count * row_bytes;
+        }
+    }
+
+    void finish() override {
+        if (m_writer == nullptr) open({});
+        check(m_writer->Close());
+    }
+
+private:
+    static constexpr std::int64_t group_rows_max = 1 << 20;
+
+    void open(const arrow::ArrayVector& first) {
+        parquet::WriterProperties::Builder properties;
+        properties.compression(m_codec)->disable_dictionary()->enable_page_checksum()->max_row_group_length(group_rows_max);
+        for (std::size_t i = 0; i < first.size(); ++i) {
+            if (suits_dictionary(first[i])) properties.enable_dictionary(m_schema->fields()[i]->name());
+        }
+        const auto arrow_properties = parquet::ArrowWriterProperties::Builder().store_schema()->set_use_threads(false)->build();
+        m_writer =
+            value_of(parquet::arrow::FileWriter::Open(*m_schema, arrow::default_memory_pool(), m_to, properties.build(), arrow_properties));
+    }
+
+    stream_ptr m_to;
+    schema_ptr m_schema;
+    arrow::Compression::type m_codec;
+    std::int64_t m_group_bytes_max;
+    std::int64_t m_group_bytes = 0;
+    std::int64_t m_group_rows = 0;
+    std::unique_ptr<parquet::arrow::FileWriter> m_writer;
+};
+
+}  // namespace covey::data::detail::io

@@ -1,0 +1,142 @@
+// The stored formats of output: the manifest of a committed folder, and the records of a write in progress.
+#pragma once
+
+#include <covey/data/impl/io/location.ipp>
+
+#include <nlohmann/json.hpp>
+
+#include <optional>
+
+namespace covey::data::detail::io {
+
+inline constexpr int record_version = 1;
+inline constexpr std::string_view manifest_name = "_covey_manifest.json";
+inline constexpr std::string_view staging_name = "_covey_staging";
+inline constexpr std::string_view write_record_name = "_write.json";
+
+/// Identifies a write across the runs that resume it.
+struct write_identity {
+    std::string id{};
+    std::string extension{};  ///< of its files
+    std::string fingerprint{};
+    std::string layout{};
+    std::optional<std::string> inputs{};
+};
+
+/// The file of one partition.
+struct partition_file {
+    std::size_t partition = 0;
+    std::string name{};  ///< empty if the partition has no file
+    std::int64_t rows = 0;
+    std::int64_t bytes = 0;
+};
+
+/// The files of a committed folder.
+struct manifest {
+    write_identity write{};
+    std::vector<partition_file> files{};
+};
+
+/// The state of a write that is not committed, or not cleaned up.
+struct write_record {
+    write_identity write{};
+    std::string run{};                      ///< the run that owns the staging folder
+    std::vector<std::string> publishing{};  ///< on S3: files to remove if the manifest was not written
+    std::vector<std::string> replaced{};    ///< on S3: files to remove if it was
+};
+
+// The caller's texts are percent-encoded, because JSON cannot hold arbitrary bytes.
+inline nlohmann::json encode(const write_identity& write) {
+    nlohmann::json json{{"id", write.id},
+                        {"extension", write.extension},
+                        {"fingerprint", arrow::util::UriEscape(write.fingerprint)},
+                        {"layout", arrow::util::UriEscape(write.layout)}};
+    if (write.inputs) json["inputs"] = arrow::util::UriEscape(*write.inputs);
+    return json;
+}
+
+inline nlohmann::json encode(const partition_file& file) {
+    return {{"partition", file.partition}, {"name", file.name}, {"rows", file.rows}, {"bytes", file.bytes}};
+}
+
+inline nlohmann::json encode(const manifest& committed) {
+    nlohmann::json json = encode(committed.write);
+    json["files"] = nlohmann::json::array();
+    for (const partition_file& file : committed.files) json["files"].push_back(encode(file));
+    return json;
+}
+
+inline nlohmann::json encode(const write_record& record) {
+    nlohmann::json json = encode(record.write);
+    json["run"] = record.run;
+    json["publishing"] = record.publishing;
+    json["replaced"] = record.replaced;
+    return json;
+}
+
+/// Files that a record names may be removed, so they must be in the record's own folder.
+inline std::string decode_name(const nlohmann::json& json) {
+    std::string name = json.get<std::string>();
+    if (name.find('/') != std::string::npos || name == "." || name == "..") throw std::invalid_argument(name + " is not a file name");
+    return name;
+}
+
+inline void decode(const nlohmann::json& json, write_identity& write) {
+    write.id = decode_name(json.at("id"));
+    write.extension = json.at("extension").get<std::string>();
+    write.fingerprint = arrow::util::UriUnescape(json.at("fingerprint").get<std::string>());
+    write.layout = arrow::util::UriUnescape(json.at("layout").get<std::string>());
+    if (json.contains("inputs")) write.inputs = arrow::util::UriUnescape(json.at("inputs").get<std::string>());
+}
+
+inline void decode(const nlohmann::json& json, partition_file& file) {
+    file = {json.at("partition").get<std::size_t>(), decode_name(json.at("name")), json.at("rows").get<std::int64_t>(),
+            json.at("bytes").get<std::int64_t>()};
+}
+
+inline void decode(const nlohmann::json& json, manifest& committed) {
+    decode(json, committed.write);
+    for (const nlohmann::json& file : json.at("files")) decode(file, committed.files.emplace_back());
+}
+
+inline void decode(const nlohmann::json& json, write_record& record) {
+    decode(json, record.write);
+    record.run = json.at("run").get<std::string>();
+    for (const nlohmann::json& name : json.at("publishing")) record.publishing.push_back(decode_name(name));
+    for (const nlohmann::json& name : json.at("replaced")) record.replaced.push_back(decode_name(name));
+}
+
+template <class Record>
+std::string record_text(const Record& record) {
+    nlohmann::json json = encode(record);
+    json["version"] = record_version;
+    return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
+}
+
+/// Throws if the file is damaged or has a newer version.
+template <class Record>
+Record read_record(const location& file) {
+    const std::string text = file.read();
+    Record record;
+    std::int64_t version = 0;
+    try {
+        const nlohmann::json json = nlohmann::json::parse(text);
+        version = json.at("version").get<std::int64_t>();
+        if (version <= record_version) decode(json, record);
+    } catch (const std::exception& error) {
+        fail(file.path, std::string("the file is damaged (") + error.what() + "); remove its folder and write the output again");
+    }
+    if (version > record_version) {
+        fail(file.path, "the file has format version " + std::to_string(version) + ", and this build reads up to version " +
+                            std::to_string(record_version) + "; use a newer version of covey");
+    }
+    return record;
+}
+
+template <class Record>
+std::optional<Record> find_record(const location& file) {
+    if (!file.info().IsFile()) return std::nullopt;
+    return read_record<Record>(file);
+}
+
+}  // namespace covey::data::detail::io

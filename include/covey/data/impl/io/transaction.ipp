@@ -1,0 +1,250 @@
+// The transaction of a write. Its staging folder holds:
+//   _write.json         the write_record
+//   _attempt-RUN-P-N.*  attempt N to write partition P
+//   _data-RUN-P-N.*     the same file once it is accepted (locally)
+//   _accepted-P.json    the partition_file of partition P, if the write is resumable
+#pragma once
+
+#include <covey/data/impl/io/destination.ipp>
+#include <covey/data/impl/io/writer.ipp>
+
+#include <atomic>
+#include <mutex>
+#include <random>
+
+namespace covey::data::detail::io {
+
+inline std::string random_id() {
+    std::random_device random;
+    std::string id;
+    for (int i = 0; i < 16; ++i) id += "0123456789abcdef"[random() % 16];
+    return id;
+}
+
+class staged_output final : public output_transaction {
+public:
+    staged_output(const output_request& request, location target, bool single_file, std::string extension)
+        : m_destination(std::move(target), single_file, request.overwrite),
+          m_single_file(single_file),
+          m_resume(request.resume),
+          m_record{.write = {random_id(), std::move(extension), request.fingerprint, request.layout}, .run = random_id()} {
+        std::optional<write_record> earlier = find_record<write_record>(m_destination.record_file());
+        if (earlier && m_destination.settle(*earlier)) {
+            m_destination.clear_staging();
+            earlier.reset();
+        }
+        if (m_resume && adopt_committed(request.overwrite)) return;
+        m_destination.check_replaceable();
+        if (m_resume && earlier) {
+            if (!is_same_plan(earlier->write)) {
+                fail(path(),
+                     "cannot resume, because the unfinished write has a different plan or format; run the original plan to finish "
+                     "it, or write without `resume` to discard it");
+            }
+            m_record.write = earlier->write;
+            load_accepted();
+        } else {
+            m_destination.clear_staging();
+            create_folder(staging());
+        }
+        try {
+            store(m_destination.record_file(), record_text(m_record));
+        } catch (const data_error&) {
+            if (m_accepted.empty()) m_destination.clear_staging();
+            throw;
+        }
+        remove_unaccepted();
+        m_open = true;
+    }
+
+    ~staged_output() override { abort(); }
+
+    bool is_single_file() const override { return m_single_file; }
+    std::string layout() const override { return m_record.write.layout; }
+    bool is_committed() const override { return m_was_committed; }
+
+    void set_inputs(const std::string& fingerprint) override {
+        const std::lock_guard lock(m_mutex);
+        if (m_record.write.inputs && *m_record.write.inputs != fingerprint) {
+            fail(path(), std::string("cannot resume, because the input files have changed since the earlier run; restore them, or write "
+                                     "without `resume`") +
+                             (m_was_committed ? " and with `overwrite`" : "") + " to start again");
+        }
+        if (m_was_committed || m_record.write.inputs) return;
+        check_open();
+        m_record.write.inputs = fingerprint;
+        if (!m_resume) return;
+        check_owner();
+        store(m_destination.record_file(), record_text(m_record));
+    }
+
+    std::map<std::size_t, std::int64_t> finished() const override { return m_finished; }
+
+    std::string stage(std::size_t partition) override {
+        return (staging() / (attempt_prefix(partition) + std::to_string(m_attempts++) + m_record.write.extension)).uri();
+    }
+
+    void accept(std::size_t partition, const std::string& staged, std::int64_t rows) override {
+        const std::lock_guard lock(m_mutex);
+        check_open();
+        if (m_single_file && partition != 0) fail(path(), "a single file has only partition 0; write to a folder");
+        if (m_resume) check_owner();
+        partition_file file{.partition = partition, .rows = rows};
+        if (!staged.empty()) {
+            const location attempt = locate(staged);
+            file.name = base_name(attempt.path);
+            if (!file.name.starts_with(attempt_prefix(partition))) {
+                fail(attempt.path, "the file was not staged for partition " + std::to_string(partition) + " of this run");
+            }
+            const arrow::fs::FileInfo info = attempt.info();
+            if (!info.IsFile()) {
+                check_owner();
+                fail(attempt.path,
+                     "a task wrote this file, but this host cannot see it; the output folder must be shared by all hosts, "
+                     "or be on S3");
+            }
+            file.bytes = info.size();
+            if (!attempt.is_remote()) {
+                // A repeated task cannot reach the file under its new name.
+                file.name.replace(0, file.name.find('-'), "_data");
+                rename_path(attempt, staging() / file.name);
+            }
+        }
+        if (m_resume) store(staging() / accepted_name(partition), record_text(file));
+        m_accepted[partition] = std::move(file);
+    }
+
+    void commit() override {
+        const std::lock_guard lock(m_mutex);
+        if (m_was_committed) return;
+        check_open();
+        check_owner();
+        std::vector<partition_file> files;
+        for (const auto& [partition, file] : m_accepted) {
+            if (!file.name.empty()) files.push_back(file);
+        }
+        const auto has_rows = [](const partition_file& file) { return file.rows != 0; };
+        if (std::ranges::any_of(files, has_rows)) {
+            std::erase_if(files, std::not_fn(has_rows));
+        } else if (!files.empty()) {
+            files.resize(1);
+        }
+        if (m_single_file && files.empty()) fail(path(), "cannot commit, because no file was written");
+        m_destination.publish(m_record, files);
+        m_open = false;
+        try {
+            m_destination.settle(m_record);
+            m_destination.clear_staging();
+        } catch (const data_error&) {
+            // The output is complete, and the next write to this path removes what is left.
+        }
+    }
+
+    void abort() noexcept override {
+        const std::lock_guard lock(m_mutex);
+        if (!std::exchange(m_open, false)) return;
+        try {
+            check_owner();
+            if (m_destination.settle(m_record) || !m_resume || m_accepted.empty()) {
+                m_destination.clear_staging();
+            } else {
+                remove_unaccepted();
+            }
+        } catch (const std::exception&) {
+            // The next write to this path removes what is left.
+        }
+    }
+
+private:
+    const std::string& path() const { return m_destination.target().path; }
+    const location& staging() const { return m_destination.staging(); }
+    std::string attempt_prefix(std::size_t partition) const { return "_attempt-" + m_record.run + "-" + std::to_string(partition) + "-"; }
+    static std::string accepted_name(std::size_t partition) { return "_accepted-" + std::to_string(partition) + ".json"; }
+
+    bool is_same_plan(const write_identity& other) const {
+        return other.fingerprint == m_record.write.fingerprint && other.extension == m_record.write.extension;
+    }
+
+    void check_open() const {
+        if (!m_open) fail(path(), "the write has already been committed or aborted");
+    }
+
+    void check_owner() const {
+        const std::optional<write_record> stored = find_record<write_record>(m_destination.record_file());
+        if (!stored || stored->run != m_record.run) {
+            fail(path(), "another write to this path has started, or the staging folder was removed; run one write at a time");
+        }
+    }
+
+    /// Returns true if the committed output is that of this plan.
+    bool adopt_committed(bool overwrite) {
+        const std::optional<manifest> committed = m_destination.committed();
+        if (!committed) return false;
+        if (!is_same_plan(committed->write)) {
+            if (overwrite) return false;
+            fail(path(),
+                 "the output already exists and has a different plan or format; set `overwrite` to replace it, or choose another path");
+        }
+        m_record.write = committed->write;
+        for (const partition_file& file : committed->files) m_finished[file.partition] = file.rows;
+        m_was_committed = true;
+        return true;
+    }
+
+    /// A partition whose file is missing or has another size is written again.
+    void load_accepted() {
+        std::map<std::string, std::int64_t> sizes;
+        for (const arrow::fs::FileInfo& entry : staging().entries()) sizes[entry.base_name()] = entry.size();
+        for (const auto& [name, size] : sizes) {
+            if (!name.starts_with("_accepted-") || !name.ends_with(".json")) continue;
+            const auto file = read_record<partition_file>(staging() / name);
+            const auto found = sizes.find(file.name);
+            if (!file.name.empty() && (found == sizes.end() || found->second != file.bytes)) continue;
+            m_accepted[file.partition] = file;
+            m_finished[file.partition] = file.rows;
+        }
+    }
+
+    void remove_unaccepted() const {
+        std::set<std::string> kept{std::string(write_record_name)};
+        for (const auto& [partition, file] : m_accepted) kept.insert({file.name, accepted_name(partition)});
+        for (const arrow::fs::FileInfo& entry : staging().entries()) {
+            if (!kept.contains(entry.base_name())) remove_path(staging() / entry.base_name());
+        }
+    }
+
+    const destination m_destination;
+    const bool m_single_file;
+    const bool m_resume;
+    bool m_was_committed = false;
+    std::map<std::size_t, std::int64_t> m_finished;
+    std::atomic<std::uint64_t> m_attempts{0};
+
+    std::mutex m_mutex;  // guards the members below, except the fields of the record that only the constructor sets
+    write_record m_record;
+    std::map<std::size_t, partition_file> m_accepted;
+    bool m_open = false;
+};
+
+}  // namespace covey::data::detail::io
+
+namespace covey::data::detail {
+
+COVEY_INLINE std::unique_ptr<output_transaction> begin_output(const output_request& request) {
+    io::location target = io::locate(request.path);
+    std::string extension = io::format_extension(request.how.format);
+    const bool is_bucket = target.is_remote() && target.native().find('/') == std::string::npos;
+    const bool single_file = !is_bucket && !request.path.ends_with('/') && io::format_of(target.path) == request.how.format;
+    if (request.how.format == file_format::parquet) {
+        io::parquet_codec(request.how.compression);
+    } else if (const io::stream_codec* codec = io::output_codec(request.how, single_file ? target.path : "")) {
+        extension += codec->extension;
+    }
+    if (single_file && io::codec_of(target.path) != io::codec_of(extension)) {
+        io::fail(target.path, "the name does not match the compression; end it in " + extension);
+    }
+    if (single_file && request.resume) io::fail(target.path, "a single file cannot be resumed; write to a folder, or leave out `resume`");
+    return std::make_unique<io::staged_output>(request, std::move(target), single_file, std::move(extension));
+}
+
+}  // namespace covey::data::detail
