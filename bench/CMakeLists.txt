@@ -90,7 +90,7 @@ foreach(source IN LISTS sources)
     endif()
   endif()
   target_compile_options(${name} PRIVATE ${fast})
-  target_precompile_headers(${name} REUSE_FROM covey_benchmarks)
+  covey_precompile_headers(${name} REUSE_FROM covey_benchmarks)
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
     # Asio 1.22 looks for the coroutines of the Technical Specification and so misses Clang's; newer ones keep these.
     target_compile_definitions(${name} PRIVATE ASIO_HAS_CO_AWAIT=1 ASIO_HAS_STD_COROUTINE=1)

@@ -51,9 +51,7 @@ function(covey_add_test name label)
     # GCC takes what a test file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(${name} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
   else()
-    target_precompile_headers(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:<support/pch.hpp$<ANGLE-R>>")
-    # A precompiled header with timestamps would never be found in the cache.
-    target_compile_options(${name} PRIVATE "$<$<COMPILE_LANG_AND_ID:CXX,Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+    covey_precompile_headers(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:<support/pch.hpp$<ANGLE-R>>")
   endif()
 
   # The share of a core that a case takes, in quarters, unless a tag says otherwise (support/register_cases.cmake).
@@ -74,7 +72,7 @@ covey_register_cases(${name} \"$<TARGET_FILE:${name}>\" ${label} ${quarters} ${c
 endfunction()
 
 file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
-list(REMOVE_ITEM covey_rooms support compat compile consume gpu nccl fabric transfer http)
+list(REMOVE_ITEM covey_rooms support compat compile consume gpu nccl fabric transfer http data)
 foreach(room IN LISTS covey_rooms)
   file(GLOB sources CONFIGURE_DEPENDS ${room}/*.cpp)
   if(NOT sources)
@@ -168,7 +166,7 @@ endif()
 file(GLOB_RECURSE covey_headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/covey/*.hpp)
 list(FILTER covey_headers EXCLUDE REGEX "/impl/|^covey/src\\.hpp$")
 list(FILTER covey_headers EXCLUDE REGEX "^covey/wire/(eigen|protobuf|json|detail/json_layout)\\.hpp$")  # see wire/libraries
-list(FILTER covey_headers EXCLUDE REGEX "^covey/http[/.]")  # see http/ and consume/
+list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|data)[/.]")  # see http/, data/ and consume/
 if(NOT COVEY_HWLOC_INCLUDE_DIR)
   list(FILTER covey_headers EXCLUDE REGEX "sched/topology\\.hpp$")
 endif()
