@@ -12,7 +12,6 @@
 #include <string_view>
 #include <tuple>
 #include <type_traits>
-#include <typeinfo>
 #include <utility>
 
 namespace covey::serve::detail {
@@ -94,40 +93,11 @@ struct model_of final : model {
     T object;
 };
 
-/// Registers a constructor by name during static initialization.
-class model_factory {
-public:
-    using function = std::unique_ptr<model> (*)(const packed& arguments);
-    model_factory(const char* name, function make) noexcept : m_name(name), m_make(make), m_next(std::exchange(first, this)) {
-        for (const model_factory* each = m_next; each != nullptr; each = each->m_next) m_namesakes += each->m_name == m_name ? 1 : 0;
-    }
-
-    /// Classes in the unnamed namespaces of two files can share a type name, so such names are numbered.
-    std::string name() const { return std::string(m_name) + "#" + std::to_string(m_namesakes); }
-    static std::unique_ptr<model> construct(const version& from) {
-        for (const model_factory* each = first; each != nullptr; each = each->m_next) {
-            if (each->name() == from.factory) return each->m_make(from.arguments);
-        }
-        throw error(errc::build_mismatch, "this program lacks the deployment's constructor; run the same build on every peer");
-    }
-
-private:
-    static inline constinit const model_factory* first = nullptr;
-    std::string_view m_name;
-    function m_make;
-    const model_factory* m_next;
-    int m_namesakes = 0;
-};
-
 template <class T, class... Args>
-struct factory_of {
-    static std::unique_ptr<model> make(const packed& arguments) {
-        auto values = arguments.unpack<std::tuple<Args...>>();
-        return std::apply([](Args&... each) { return std::make_unique<model_of<T>>(std::in_place, std::move(each)...); }, values);
-    }
-    static const char* type_name() noexcept { return typeid(factory_of).name(); }
-    static inline const model_factory entry{type_name(), &make};
-};
+std::unique_ptr<model> make_model(const packed& arguments) {
+    auto values = arguments.unpack<std::tuple<Args...>>();
+    return std::apply([](Args&... each) { return std::make_unique<model_of<T>>(std::in_place, std::move(each)...); }, values);
+}
 
 /// How a constructor argument is stored.
 template <class Arg>
@@ -138,7 +108,7 @@ template <class T, class... Args>
 version version_of(Args&&... args) {
     static_assert(covey::detail::are_not_braced<Args...>());
     const std::tuple<stored<Args>...> values(std::forward<Args>(args)...);
-    return {1, factory_of<T, stored<Args>...>::entry.name(), packed::from(values)};
+    return {1, model_factory::of<&make_model<T, stored<Args>...>>(), packed::from(values)};
 }
 
 }  // namespace covey::serve::detail

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/captured_error.hpp>
+#include <covey/call/portable_function.hpp>
 #include <covey/core/error.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/serve/options.hpp>
@@ -25,10 +26,13 @@ struct deployment_ref {
     bool is_idempotent = false;
 };
 
+class model;
+using model_factory = portable_function<std::unique_ptr<model>(const packed& arguments)>;
+
 /// How to construct the user's class.
 struct version {
     std::uint64_t number = 0;
-    std::string factory;  // see model_factory
+    model_factory factory;
     packed arguments;
 };
 

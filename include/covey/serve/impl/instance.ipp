@@ -17,7 +17,7 @@ COVEY_INLINE instance::instance(service_host& host, settings config, const versi
     : m_host(&host),
       m_settings(std::move(config)),
       m_resources(about.self(), about.self(), host.calls().root_context()),
-      m_model(model_factory::construct(from)),
+      m_model(from.factory(from.arguments)),
       m_slots(m_settings->max_concurrency) {
     m_resources.use(about.place());
 }
