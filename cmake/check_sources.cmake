@@ -7,9 +7,9 @@ cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 set(include_dir ${top}/include)
 
 # The one-way order. `sim` may include any room and no room includes it.
-set(rooms core task sched wire net mesh call group object fabric actor place gpu nccl flow http serve sim)
+set(rooms core task sched wire net mesh call group object fabric actor place gpu nccl flow http serve data sim)
 # These include no private header of another module.
-set(libraries flow serve)
+set(libraries flow serve data)
 
 file(GLOB_RECURSE files RELATIVE ${include_dir} ${include_dir}/covey/*.hpp ${include_dir}/covey/*.ipp)
 list(SORT files)
@@ -60,7 +60,7 @@ elseif(CHECK STREQUAL "heavy")
     endif()
     read_includes(${file})
     foreach(included IN LISTS includes)
-      if(included MATCHES "^(iostream|functional|ranges|regex|format)$" OR included MATCHES "^(asio|boost)(\\.hpp$|/)")
+      if(included MATCHES "^(iostream|functional|ranges|regex|format)$" OR included MATCHES "^(asio|boost|arrow|parquet)(\\.hpp$|/)")
         list(APPEND faults "${file}: includes <${included}>, which is too heavy for a public header")
       endif()
     endforeach()
