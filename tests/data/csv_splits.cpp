@@ -107,6 +107,16 @@ TEST_CASE("damaged CSV files read the same in any splits", "[data][csv][fuzz]") 
     }
 }
 
+#ifdef COVEY_CORPUS_DIR
+TEST_CASE("the CSV fuzz corpus", "[data][csv][fuzz]") {
+    for (const auto& entry : std::filesystem::directory_iterator(std::filesystem::path(COVEY_CORPUS_DIR) / "csv")) {
+        INFO(entry.path());
+        const std::string bytes = covey_test::read_file(entry.path());
+        REQUIRE_NOTHROW(covey_fuzz::csv(covey::as_bytes_view(bytes)));
+    }
+}
+#endif
+
 TEST_CASE("csv-spectrum, split at every byte", "[data][csv]") {
     const char* const folder = std::getenv("COVEY_TEST_DATA");
     if (folder == nullptr || !std::filesystem::is_directory(std::filesystem::path(folder) / "csv")) {

@@ -63,7 +63,8 @@ inline std::size_t next_line(std::string_view text, std::size_t at) {
 }
 
 inline std::int64_t count_line_ends(std::string_view text) {
-    std::int64_t count = std::count(text.begin(), text.end(), '\n');
+    std::int64_t count = 0;
+    for (std::size_t at = text.find('\n'); at != npos; at = text.find('\n', at + 1)) ++count;
     for (std::size_t at = text.find('\r'); at != npos; at = text.find('\r', at + 1)) {
         if (at + 1 == text.size() || text[at + 1] != '\n') ++count;
     }

@@ -34,8 +34,6 @@ public:
         ++m_values;
         if (const std::optional<number> found = scan_number(ungrouped(text, thousands_separator, m_scratch))) {
             add_number(*found);
-        } else if (is_nan_or_infinity(text)) {
-            ++m_other_numbers;
         } else if (parse_boolean(text)) {
             ++m_booleans;
         } else if (const std::optional<timestamp> micros = parse_timestamp(text, arrow::TimeUnit::MICRO)) {
@@ -43,8 +41,8 @@ public:
         } else if (const std::optional<timestamp> nanos = parse_timestamp(text, arrow::TimeUnit::NANO)) {
             ++(nanos->has_zone ? m_zoned_times : m_local_times);
             m_unit = arrow::TimeUnit::NANO;
-        } else if (possible_thousands_separator(text) != 0) {
-            // Counted as a number, so that reading it fails and names the option to set.
+        } else if (is_nan_or_infinity(text) || possible_thousands_separator(text) != 0) {
+            // 1,234.5 counts as a number, so that reading it fails and names the option to set.
             ++m_other_numbers;
         } else if (field.quoted && !m_has_paragraph) {
             m_has_paragraph = text.find('\n') != npos;

@@ -53,7 +53,8 @@ struct number {
     template <class Integer>
     std::optional<Integer> whole_as() const {
         Integer value{};
-        if (std::from_chars(without_plus(text).data(), whole.data() + whole.size(), value).ec != std::errc{}) return std::nullopt;
+        const char* const begin = whole.data() - (text[0] == '-' ? 1 : 0);
+        if (std::from_chars(begin, whole.data() + whole.size(), value).ec != std::errc{}) return std::nullopt;
         return value;
     }
     /// Returns true for an integer beyond the range in which a double holds every integer.
