@@ -235,8 +235,8 @@ struct delta_log {
     /// Returns the value of a number with this many digits, or -1.
     static std::int64_t number(std::string_view text, std::size_t digits) {
         std::int64_t value = -1;
-        const char* end = text.data() + text.size();
-        return text.size() == digits && std::from_chars(text.data(), end, value).ptr == end ? value : -1;
+        const char* end = std::to_address(text.end());
+        return text.size() == digits && std::from_chars(std::to_address(text.begin()), end, value).ptr == end ? value : -1;
     }
 };
 

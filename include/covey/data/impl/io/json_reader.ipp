@@ -31,6 +31,14 @@ inline type_ptr json_parse_type(const type_ptr& wanted, const type_ptr& sampled)
     return id == arrow::Type::HALF_FLOAT ? arrow::float32() : wanted;
 }
 
+/// Arrow's parser miscounts the elements of a list that has only nulls.
+inline void correct_null_lists(arrow::ArrayData& values) {
+    if (values.type->id() == arrow::Type::LIST && values.length > 0 && values.child_data[0]->type->id() == arrow::Type::NA) {
+        values.child_data[0] = arrow::NullArray(values.GetValues<std::int32_t>(1)[values.length]).data();
+    }
+    for (const auto& child : values.child_data) correct_null_lists(*child);
+}
+
 class json_reader final : public line_format_reader {
 public:
     /// Without a row type, every column of the source is parsed, so that a field that is not among them is noticed.
@@ -70,6 +78,7 @@ private:
     void parse(std::span<const text_line> records, arrow::RecordBatchVector& parsed) {
         if (records.empty()) return;
         const arrow::Result<batch> rows = arrow::json::ParseOne(m_options, json_text(records));
+        for (int i = 0; rows.ok() && i < (*rows)->num_columns(); ++i) correct_null_lists(*(*rows)->column_data(i));
         const arrow::Status status = rows.ok() ? (*rows)->ValidateFull() : rows.status();
         if (status.IsOutOfMemory()) check(status);
         if (status.ok()) {

@@ -62,7 +62,9 @@ inline type_ptr json_number_type(const arrow::DictionaryArray& numbers) {
         if (numbers.IsNull(i)) continue;
         const std::string_view text = texts.GetView(numbers.GetValueIndex(i));
         if (text.size() > 38 || text.find_first_not_of("-0123456789") != std::string_view::npos) return arrow::float64();
-        const auto fits = [text](auto value) { return std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc(); };
+        const auto fits = [text](auto value) {
+            return std::from_chars(std::to_address(text.begin()), std::to_address(text.end()), value).ec == std::errc();
+        };
         fits_signed = fits_signed && fits(std::int64_t{});
         fits_unsigned = fits_unsigned && fits(std::uint64_t{});
     }

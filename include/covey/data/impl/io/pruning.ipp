@@ -82,6 +82,14 @@ inline bool only_compares(const arrow_expression& condition) {
     return functions.contains(call->function_name) && std::ranges::all_of(call->arguments, only_compares);
 }
 
+/// Returns true if a bound condition looks up floating-point values in a set. That tells 0 from -0, which statistics do not.
+inline bool looks_up_floats(const arrow_expression& condition) {
+    const arrow_expression::Call* call = condition.call();
+    if (call == nullptr) return false;
+    if (call->function_name == "is_in" && arrow::is_floating(call->arguments.front().type()->id())) return true;
+    return std::ranges::any_of(call->arguments, looks_up_floats);
+}
+
 /// Prunes the row groups of one Parquet file.
 class row_group_pruner {
 public:
@@ -106,7 +114,7 @@ public:
         m_schema = arrow::schema(std::move(fields));
         for (const arrow_expression& conjunct : conjuncts) {
             arrow::Result<arrow_expression> bound = conjunct.Bind(*m_schema);
-            if (bound.ok() && only_compares(conjunct)) m_conditions.push_back(*std::move(bound));
+            if (bound.ok() && only_compares(conjunct) && !looks_up_floats(*bound)) m_conditions.push_back(*std::move(bound));
         }
     }
 

@@ -29,7 +29,7 @@ public:
           m_resume(request.resume),
           m_record{.write = {random_id(), std::move(extension), request.fingerprint, request.layout}, .run = random_id()} {
         std::optional<write_record> earlier = find_record<write_record>(m_destination.record_file());
-        if (earlier && m_destination.settle(*earlier)) {
+        if (!earlier || m_destination.settle(*earlier)) {
             m_destination.clear_staging();
             earlier.reset();
         }
@@ -44,7 +44,7 @@ public:
             m_record.write = earlier->write;
             load_accepted();
         } else {
-            m_destination.clear_staging();
+            if (earlier) m_destination.clear_staging();
             create_folder(staging());
         }
         try {
