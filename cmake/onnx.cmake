@@ -1,6 +1,6 @@
 # Defines covey_deps::onnx if `tools/deps onnx` has run. Its users get the trained model's folder as MAGIKA_FOLDER.
 include(optional_dependency)
-covey_optional_dependency(onnx FOR "the serve_onnx example" LIBRARIES onnxruntime
+covey_optional_dependency(onnx FOR "the ONNX model of the examples" LIBRARIES onnxruntime
   INCLUDES include/onnxruntime include/onnxruntime/core/session)
 if(TARGET covey_deps::onnx)
   file(GLOB_RECURSE covey_models ${PROJECT_SOURCE_DIR}/build/tools/magika/*/model.onnx)

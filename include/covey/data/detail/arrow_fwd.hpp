@@ -3,6 +3,8 @@
 
 #include <memory>
 
+// NOLINTBEGIN(readability-identifier-naming)
+/// @cond
 namespace arrow {
 class RecordBatch;
 class Schema;
@@ -13,6 +15,8 @@ namespace fs {
 class FileSystem;
 }
 }  // namespace arrow
+/// @endcond
+// NOLINTEND(readability-identifier-naming)
 
 namespace covey::data {
 

@@ -1,0 +1,247 @@
+// dataset<T>: a lazy plan that produces an ordered sequence of rows.
+#pragma once
+
+#include <covey/data/detail/actions.hpp>
+#include <covey/data/detail/functions.hpp>
+#include <covey/data/expression.hpp>
+#include <covey/data/options.hpp>
+#include <covey/data/shard.hpp>
+#include <covey/wire/demangle.hpp>
+
+#include <concepts>
+#include <cstdint>
+#include <iterator>
+#include <string>
+#include <string_view>
+#include <typeinfo>
+#include <utility>
+#include <vector>
+
+namespace covey::data {
+
+class grouped;
+
+/// Describes rows and how to compute them. Nothing runs until an operation that returns a task or stream is awaited on a peer, and each
+/// such operation runs the plan again. Immutable, cheap to copy and thread-safe; not serializable.
+///
+/// Functions are lambdas, with the captures that `remote` allows, or `covey::fn<f>`. Further arguments are sent along and passed after
+/// the row. Functions run on any peer, possibly several times for the same input, and must give the same rows each time.
+template <row_or_batch T = batch>
+class dataset {
+    template <class F, class... Args>
+    using bound = detail::bound_function<std::decay_t<F>, detail::stored<const Args&>...>;
+
+public:
+    /// For the library.
+    explicit dataset(detail::plan what) noexcept : m_plan(std::move(what)) {}
+
+    /// Keeps the rows for which the condition is true. Parquet row groups and Hive partitions that cannot match are not read.
+    dataset filter(const expression& condition) const { return then<T>(detail::filter_step{condition}); }
+    /// Keeps the rows for which `f(row, args...)` is true.
+    template <class F, class... Args>
+        requires row<T> && detail::function_of<F, T, const Args&...>
+    dataset filter(const F& f, const Args&... args) const {
+        using adapter = detail::row_filter<T, bound<F, Args...>>;
+        return then<T>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...), true), "filter");
+    }
+
+    /// Replaces each row with `f(row, args...)`.
+    template <class F, class... Args>
+        requires row<T> && detail::function_of<F, T, const Args&...>
+    auto map(const F& f, const Args&... args) const {
+        using output = detail::result_of<F, T, const Args&...>;
+        using adapter = detail::row_mapper<T, output, false, bound<F, Args...>>;
+        return then<output>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...)), "map");
+    }
+
+    /// Replaces each row with the elements of the range `f(row, args...)`.
+    template <class F, class... Args>
+        requires row<T> && detail::function_of<F, T, const Args&...>
+    auto flat_map(const F& f, const Args&... args) const {
+        using output = detail::element<detail::result_of<F, T, const Args&...>>;
+        using adapter = detail::row_mapper<T, output, true, bound<F, Args...>>;
+        return then<output>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...)), "flat_map");
+    }
+
+    /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
+    /// any length. @{
+    template <class F, class... Args>
+        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
+    auto map_batches(batch_options options, const F& f, const Args&... args) const {
+        using output = detail::element<detail::result_of<F, detail::batch_input<T>, const Args&...>>;
+        using adapter = detail::batch_mapper<T, output, bound<F, Args...>>;
+        detail::check_function_options(options);
+        const std::pair<packed, std::int64_t> state(bound<F, Args...>::pack(f, args...), options.batch_size);
+        return then<output>(detail::function_step_of<adapter, T>(packed::from(state)), "map_batches");
+    }
+    template <class F, class... Args>
+        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
+    auto map_batches(const F& f, const Args&... args) const {
+        return map_batches(batch_options{}, f, args...);
+    }
+    /// @}
+
+    /// Runs a method on a pool of instances, each constructed from `args`. The class is written as for `serve::deploy`: the method takes
+    /// a `std::span<const X>` or a record batch, perhaps after a `covey::context&`, and may be a coroutine. `on_start` and `on_stop` are
+    /// called. Given a class, it runs the one method in `batched`, or else the call operator. @{
+    template <auto Method, class... Args>
+        requires std::is_member_function_pointer_v<decltype(Method)>
+    auto map_batches(batch_options options = {}, const Args&... args) const {
+        return on_pool<typename detail::shape<Method>::object, Method>(options, args...);
+    }
+    template <class Class, class... Args>
+        requires std::constructible_from<Class, detail::stored<const Args&>...>
+    auto map_batches(batch_options options = {}, const Args&... args) const {
+        return on_pool<Class, detail::batch_method<Class>()>(options, args...);
+    }
+    /// @}
+
+    /// Keeps these columns, in this order. @{
+    dataset<> select(std::vector<std::string> columns) const { return then<batch>(detail::select_step{std::move(columns)}); }
+    template <detail::name_like... Names>
+    dataset<> select(const Names&... columns) const {
+        return select(std::vector<std::string>{std::string(columns)...});
+    }
+    /// @}
+    /// Adds a column, or replaces the one of that name.
+    dataset<> with_column(std::string_view name, const expression& value) const {
+        return then<batch>(detail::column_step{std::string(name), value});
+    }
+    /// Reads the rows as another type, matching columns to fields by name; see `to_rows`.
+    template <row_or_batch U>
+    dataset<U> as() const {
+        if constexpr (row<U>) {
+            return then<U>(detail::conform_step{detail::row_type<U>()});
+        } else {
+            return dataset<U>(m_plan);
+        }
+    }
+
+    /// Groups the rows that are equal in these columns. Null is a key like any other.
+    template <detail::name_like... Names>
+    grouped group_by(const Names&... columns) const;
+    /// Computes one row from all rows.
+    template <std::same_as<aggregation>... Results>
+    dataset<> aggregate(const Results&... results) const {
+        return then<batch>(detail::aggregate_step{{}, {results...}});
+    }
+    /// Sorts by these columns. Equal rows keep their order. NaN and then null come last in both directions.
+    template <std::convertible_to<sort_key>... Keys>
+    dataset sort(const Keys&... keys) const {
+        return then<T>(detail::sort_step{{sort_key(keys)...}});
+    }
+    /// Joins on equal keys. The result has this dataset's columns, then those of `right` without its keys. A name that both have gets the
+    /// suffix `_right`. The rows are in no particular order. @{
+    template <class U, std::convertible_to<join_key>... Keys>
+    dataset<> join(const dataset<U>& right, join_kind kind, const Keys&... keys) const {
+        detail::step::operation how = detail::join_step{kind, {join_key(keys).left...}, {join_key(keys).right...}};
+        return dataset<>(detail::make_plan(std::move(how), {m_plan, right.m_plan}));
+    }
+    template <class U, std::convertible_to<join_key>... Keys>
+    dataset<> join(const dataset<U>& right, const Keys&... keys) const {
+        return join(right, join_kind::inner, keys...);
+    }
+    /// @}
+    /// Puts all rows in a random order, which is the same for the same seed, input, budget and number of workers.
+    dataset random_shuffle(std::uint64_t seed) const { return then<T>(detail::permute_step{seed}); }
+    /// Divides the rows evenly into this many partitions, in order. A partition is one task, and one file of the output.
+    dataset repartition(std::int64_t partitions) const {
+        return dataset(detail::make_plan(detail::repartition_node{partitions}, {m_plan}));
+    }
+    /// Appends the rows of a dataset with the same columns.
+    dataset union_with(const dataset& other) const { return dataset(detail::make_plan(detail::union_node{}, {m_plan, other.m_plan})); }
+    /// Keeps the first rows, and computes little more than those.
+    dataset limit(std::int64_t rows) const { return dataset(detail::make_plan(detail::limit_node{rows}, {m_plan})); }
+
+    /// Returns the stages that would run, with what is fused and pushed down. Reads no input.
+    std::string explain() const { return detail::explain_plan(m_plan); }
+
+    /// Yields the rows in order, `batch_size` at a time except for the last batch, or in the sizes at hand if that is 0. Peers compute
+    /// ahead within the memory budget. Destroying the stream ends the run.
+    stream<rows_of<T>> batches(std::size_t batch_size = 0, run_options options = {}) const {
+        return detail::convert_batches<T>(detail::rebatch(detail::stream_rows(m_plan, options), batch_size));
+    }
+    /// Returns all rows, which must fit in this peer's memory.
+    task<rows_of<T>> collect(run_options options = {}) const { return convert(detail::collect_rows(m_plan, options)); }
+    /// Returns the number of rows.
+    task<std::int64_t> count(run_options options = {}) const { return detail::count_rows(m_plan, options); }
+    /// Runs the plan and keeps its rows on the peers, in memory or on disk, for as long as the result or a plan made from it exists.
+    task<dataset> materialize(run_options options = {}) const { return wrap(detail::materialize_rows(m_plan, options)); }
+    /// Materializes the rows and divides them into consecutive shards. With `is_equal` all have the same size, so that training ranks take
+    /// the same number of steps, and fewer than `parts` rows at the end are left out.
+    task<std::vector<shard<T>>> split(std::size_t parts, bool is_equal = true, run_options options = {}) const {
+        return wrap(detail::split_rows(m_plan, parts, is_equal, options));
+    }
+
+    /// Writes the rows, and publishes them only when all are written. A path with the format's extension becomes one file, which this peer
+    /// writes. Any other becomes a folder with a file for each partition, and must be shared by all hosts. @{
+    task<void> write_parquet(std::string_view path, write_options options = {}) const {
+        return detail::write_rows(m_plan, file_format::parquet, path, options);
+    }
+    task<void> write_csv(std::string_view path, write_options options = {}) const {
+        return detail::write_rows(m_plan, file_format::csv, path, options);
+    }
+    task<void> write_json_lines(std::string_view path, write_options options = {}) const {
+        return detail::write_rows(m_plan, file_format::json_lines, path, options);
+    }
+    /// @}
+
+private:
+    template <row_or_batch>
+    friend class dataset;
+
+    template <class U>
+    dataset<U> then(detail::step::operation what, std::string name = {}) const {
+        return dataset<U>(detail::make_plan(std::move(what), {m_plan}, std::move(name)));
+    }
+    template <class Class, auto Method, class... Args>
+    auto on_pool(const batch_options& options, const Args&... args) const {
+        return dataset<typename detail::shape<Method>::output>(detail::make_plan(detail::pool_node_of<Class, Method>(options, args...),
+                                                                                 {m_plan}, covey::detail::demangle(typeid(Class).name())));
+    }
+
+    static task<rows_of<T>> convert(task<batch> running) {
+        const batch rows = co_await std::move(running);
+        if constexpr (row<T>) {
+            if (detail::row_count(rows) == 0) co_return std::vector<T>();
+        }
+        co_return to_rows<T>(rows);
+    }
+    static task<dataset> wrap(task<detail::plan> running) {
+        detail::plan stored = co_await std::move(running);
+        co_return dataset(std::move(stored));
+    }
+    static task<std::vector<shard<T>>> wrap(task<std::vector<detail::shard_ref>> running) {
+        const std::vector<detail::shard_ref> parts = co_await std::move(running);
+        co_return std::vector<shard<T>>(parts.begin(), parts.end());
+    }
+
+    detail::plan m_plan;
+};
+
+/// The result of `dataset::group_by`.
+class grouped {
+public:
+    /// For the library.
+    grouped(detail::plan input, std::vector<std::string> keys) noexcept : m_input(std::move(input)), m_keys(std::move(keys)) {}
+
+    /// Computes a row for each group, in no particular order: its keys, then the results. Without results it gives the distinct keys.
+    template <std::same_as<aggregation>... Results>
+    dataset<> aggregate(const Results&... results) const {
+        return dataset<>(detail::make_plan(detail::step::operation(detail::aggregate_step{m_keys, {results...}}), {m_input}));
+    }
+
+private:
+    detail::plan m_input;
+    std::vector<std::string> m_keys;
+};
+
+/// @cond
+template <row_or_batch T>
+template <detail::name_like... Names>
+grouped dataset<T>::group_by(const Names&... columns) const {
+    return grouped(m_plan, {std::string(columns)...});
+}
+/// @endcond
+
+}  // namespace covey::data

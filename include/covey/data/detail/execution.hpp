@@ -1,0 +1,207 @@
+// Runs a physical plan. The caller's peer coordinates as control work, so that its own tasks do not keep other peers waiting.
+#pragma once
+
+#include <covey/actor/pool.hpp>
+#include <covey/core/function.hpp>
+#include <covey/data/detail/partitioning.hpp>
+#include <covey/data/detail/stages.hpp>
+#include <covey/task/async_mutex.hpp>
+
+#include <chrono>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+namespace covey::data::detail {
+
+/// What decides how the rows are partitioned. A resumed write uses that of the first run.
+struct run_layout {
+    std::int64_t workers = 1;
+    size_limits sizes{};
+};
+
+/// Runs `work(index)` for each index from `begin` up to `end`, starting them in order, with at most `lanes` at a time.
+task<void> for_each_index(std::size_t begin, std::size_t end, std::size_t lanes, function_ref<task<void>(std::size_t)> work);
+
+template <class T>
+task<T> as_control(task<T> work) {
+    const task_context& here = co_await get_context();
+    co_return co_await starts_on(*service_host::of(here).control_context().scheduler, std::move(work));
+}
+
+/// The instances of one `map_batches` class.
+struct running_pool {
+    actor_pool<model_instance> instances;
+    std::uint32_t max_instances = 0;
+};
+
+/// The pools of a plan. Thread-safe.
+class pool_set {
+public:
+    /// Throws data_error if the members cannot hold the min instances of all pools at once.
+    pool_set(const physical_plan& what, const std::vector<member>& members);
+
+    /// Starts the min instances of every pool before any can grow, and keeps them until `stop`.
+    task<void> start();
+    task<void> stop();
+    /// Starts the pool again if it has stopped, for as long as the result exists.
+    task<std::shared_ptr<running_pool>> get(std::uint32_t id);
+
+private:
+    struct entry {
+        const pool_node* what = nullptr;
+        std::uint32_t max_instances = 0;
+        std::weak_ptr<running_pool> running{};
+    };
+
+    async_mutex m_mutex;
+    std::map<std::uint32_t, entry> m_pools;
+    std::vector<std::shared_ptr<running_pool>> m_kept;
+};
+
+/// The result of running one partition through a stage.
+struct partition_result {
+    std::int64_t rows = 0;
+    std::vector<block> blocks{};  ///< if the sink stores them
+    std::string path{};           ///< if it has written a file
+    std::vector<operator_counts> counts{};
+    std::vector<bad_record> skipped{};
+};
+
+/// What all stages of a run share. Thread-safe.
+class execution {
+public:
+    /// Derives the limits from the peers that are there now.
+    execution(const task_context& here, physical_plan what, const run_options& options);
+
+    const physical_plan what;
+    const std::vector<member> members;
+    const bool shows_progress;
+    std::int64_t workers = 0;
+    std::int64_t budget = 0;  ///< bytes on each peer
+    run_layout layout;
+    std::map<const scan_plan*, listing> listings;
+    pool_set pools;
+
+    /// Counts a partition's work. Throws data_error if too much input was skipped.
+    void record(environment& env, const partition_result& result);
+    void update(function_ref<void(run_statistics&)> change);
+    /// Gives the statistics to the caller, once.
+    void report();
+
+private:
+    std::mutex m_mutex;
+    run_statistics m_statistics;
+    run_statistics* m_report_to;
+    std::size_t m_skipped_count = 0;
+    std::chrono::steady_clock::time_point m_start = std::chrono::steady_clock::now();
+};
+
+class block_set;
+
+struct stored_rows {
+    std::shared_ptr<block_set> set{};
+    row_ranges ranges{};
+};
+
+struct partition_input {
+    std::optional<scan_input> scan{};
+    std::optional<range_input> range{};
+    std::vector<stored_rows> stored{};
+    std::optional<step::operation> first_step{};  ///< replaces that of the branch
+};
+
+/// A branch whose input is known.
+struct bound_branch {
+    const branch* what = nullptr;
+    std::size_t partitions = 0;
+    mutable unique_function<partition_input(std::size_t)> input_of{};
+    std::vector<std::shared_ptr<block_set>> shuffled{};  ///< the inputs that only this branch reads
+};
+
+/// Takes the output of a partition whose sink streams it or writes a file.
+class partition_consumer {
+public:
+    virtual ~partition_consumer() = default;
+    /// Returns the path for a new attempt.
+    virtual std::string new_path(std::size_t /*partition*/) { return {}; }
+    /// Takes each row once, in order. The partition pauses until this returns.
+    virtual task<void> take(std::size_t /*partition*/, std::vector<batch> /*rows*/, std::int64_t /*bytes*/) { co_return; }
+};
+
+/// A stage whose partitions can be run, any number of times. Thread-safe.
+class stage {
+public:
+    stage(std::shared_ptr<execution> run, std::size_t number, std::vector<bound_branch> branches, std::uint64_t set_id);
+
+    execution& run() const noexcept { return *m_run; }
+    const sink& output() const noexcept { return m_output; }
+    std::size_t partitions() const noexcept;
+    /// Returns the columns that its partitions have reported, or an empty string.
+    std::string schema() const;
+    /// Throws data_error unless they are the same as before.
+    void report_schema(const std::string& saved);
+
+    /// Frees the blocks of the earlier stages that it reads.
+    void release_inputs();
+
+    /// Runs a partition. If a peer is lost, it recomputes the lost input and starts again.
+    task<partition_result> run_partition(std::size_t index, partition_consumer* to);
+    /// Calls `work(index)` for the partitions from `begin` up to `end`, as many at a time as keep the workers busy, and shows the progress.
+    task<void> for_partitions(std::size_t begin, std::size_t end, function_ref<task<void>(std::size_t)> work);
+
+private:
+    const std::shared_ptr<execution> m_run;
+    const std::size_t m_number;
+    const std::vector<bound_branch> m_branches;
+    sink m_output;
+    mutable std::mutex m_mutex;
+    std::string m_schema;
+};
+
+/// The stored output of a stage, which recomputes the blocks that are lost. Thread-safe.
+class block_set {
+public:
+    /// `from` is null for rows that cannot be lost, because they are the caller's own.
+    block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions);
+
+    const std::string& schema() const noexcept { return m_schema; }
+    /// Returns the sizes and indices of all blocks in order, without their data.
+    const block_list& blocks() const noexcept { return m_list; }
+    /// Returns the rows of each partition that has some.
+    std::vector<row_ranges> partitions() const;
+
+    /// Returns a slice for each range. It first recomputes the blocks that were released, and those of `stale` that `lost_owner` had.
+    /// `stale` is empty, or an earlier result for the same ranges.
+    task<slice_group> locate(const row_ranges* ranges, std::vector<slice> stale = {}, peer_id lost_owner = {});
+    /// Frees the blocks, which are recomputed if they are needed again.
+    void release();
+
+private:
+    std::vector<slice> slices_of(const row_ranges& ranges) const;
+    task<void> recompute(std::size_t number, byte_object stale);
+
+    const std::shared_ptr<stage> m_from;
+    const std::string m_schema;
+    std::vector<block> m_layout;
+    block_list m_list;
+    std::vector<std::size_t> m_ends;        // of each partition's blocks
+    std::deque<async_mutex> m_recomputing;  // for each partition
+    mutable std::mutex m_mutex;
+    std::vector<block> m_current;  // without their indices
+};
+
+/// Lists the files of every source, and returns a fingerprint of all input.
+task<std::string> list_inputs(execution* run);
+/// Starts the pools, runs all stages but the last, and returns that one.
+task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
+/// Runs a stage whose sink stores its rows.
+task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from);
+
+[[noreturn]] void throw_not_deterministic();
+
+}  // namespace covey::data::detail

@@ -1,0 +1,45 @@
+// What the operators share.
+#pragma once
+
+#include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/operators.hpp>
+
+#include <arrow/array/array_primitive.h>
+#include <arrow/buffer.h>
+#include <arrow/compute/api_vector.h>
+#include <arrow/compute/exec.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <vector>
+
+namespace covey::data::detail {
+
+constexpr std::int64_t batch_rows_max = 64 << 10;
+
+/// Returns how many of these rows make a batch of about `bytes`.
+inline std::int64_t rows_in(std::int64_t bytes, const arrow::RecordBatch& rows) {
+    const std::int64_t row_bytes = bytes_of(rows) / std::max<std::int64_t>(rows.num_rows(), 1) + 1;
+    return std::clamp<std::int64_t>(bytes / row_bytes, 1, batch_rows_max);
+}
+
+inline array_ptr make_indices(std::vector<std::uint32_t> positions) {
+    const std::int64_t length = std::ssize(positions);
+    return std::make_shared<arrow::UInt32Array>(length, arrow::Buffer::FromVector(std::move(positions)));
+}
+
+/// The indices are within the batch, or null for a row of nulls.
+inline batch take_rows(const batch& rows, const array_ptr& indices) {
+    if (rows->num_columns() == 0) return arrow::RecordBatch::Make(rows->schema(), indices->length(), arrow::ArrayVector{});
+    return value_of(arrow::compute::Take(rows, indices, arrow::compute::TakeOptions::NoBoundsCheck())).record_batch();
+}
+
+/// Returns the stable order of the rows, as 64-bit indices.
+array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
+
+std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_joiner(const join_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes);
+
+}  // namespace covey::data::detail

@@ -1,0 +1,40 @@
+// Runs steps on batches, through Arrow's compute kernels. Nothing here does I/O or uses another thread.
+#pragma once
+
+#include <covey/data/detail/source.hpp>
+#include <covey/data/detail/step.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+
+namespace covey::data::detail {
+
+/// Approximate sizes in bytes, which follow from the memory budget.
+struct size_limits {
+    std::int64_t block = 0;
+
+    std::int64_t batch_bytes() const noexcept { return block / 8 + 1; }
+    /// What one task sorts, hashes or aggregates at a time.
+    std::int64_t partition() const noexcept { return 2 * block; }
+};
+
+/// The caller pushes a batch and pulls until it gets null, any number of times. Then it calls `finish` and pulls the rest.
+/// Batches without rows carry the columns through a pipeline that has no data.
+class batch_operator {
+public:
+    virtual ~batch_operator() = default;
+    virtual void push(batch rows) = 0;
+    virtual void finish() {}
+    virtual batch pull() = 0;
+};
+
+std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes);
+
+/// Returns true if partial results of these aggregates can be merged.
+bool is_decomposable(const std::vector<aggregation>& results);
+
+/// As inspect_files, with one of our expressions.
+inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter);
+
+}  // namespace covey::data::detail

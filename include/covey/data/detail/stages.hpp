@@ -1,0 +1,63 @@
+// The physical plan: stages of fused steps, with columns and predicates pushed down. No I/O.
+#pragma once
+
+#include <covey/data/detail/worker.hpp>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+namespace covey::data::detail {
+
+/// The columns that later operators read.
+struct column_demand {
+    bool wants_all = true;
+    std::vector<std::string> wanted{};    ///< unless it wants all; some may not exist
+    std::vector<std::string> required{};  ///< must exist
+};
+
+struct scan_plan {
+    source from{};
+    column_demand columns{};
+    std::optional<expression> filter{};  ///< only skips input; a later step applies it to the rows
+};
+
+/// Reads the blocks of earlier stages. If they are ordered, the first step combines them.
+struct exchange {
+    std::vector<std::size_t> stages{};
+    std::int64_t partitions = 0;  ///< divides the rows evenly; 0: as the order or the earlier stage's partitions suggest
+};
+
+/// Steps that run in one task, after the pool if there is one.
+struct segment {
+    std::optional<pool_node> pool{};
+    std::uint32_t pool_id = 0;
+    std::vector<step> steps{};
+};
+
+struct branch {
+    std::variant<scan_plan, range_node, memory_node, stored_node, exchange> input{};
+    std::uint32_t input_id = 0;
+    std::vector<segment> segments = std::vector<segment>(1);  ///< all but the first have a pool
+};
+
+/// A union has several branches, whose partitions follow each other.
+struct stage_plan {
+    std::vector<branch> branches{};
+    sink output{};
+};
+
+struct physical_plan {
+    std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result
+    std::vector<operator_statistics> operators{};  ///< by id, with their names and stages
+};
+
+physical_plan optimize(const plan& what, const sink& output, std::string output_name);
+std::string explain(const physical_plan& what);
+
+/// Returns true if the list has this name, in any letter case.
+bool mentions(const std::vector<std::string>& names, std::string_view name);
+
+}  // namespace covey::data::detail

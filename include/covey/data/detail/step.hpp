@@ -1,0 +1,94 @@
+// Steps: the operators that a task runs on its rows, in serializable form.
+#pragma once
+
+#include <covey/call/portable_function.hpp>
+#include <covey/data/detail/columns.hpp>
+#include <covey/data/expression.hpp>
+#include <covey/object/packed.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <variant>
+#include <vector>
+
+namespace covey::data::detail {
+
+/// A user's function without its type.
+class batch_function {
+public:
+    virtual ~batch_function() = default;
+    /// Processes rows from `offset` on, which it advances, until the result has about `bytes_max`. Returns null for no result. For a batch
+    /// without rows it returns an empty batch of the result's type, if that is known.
+    virtual batch apply(const batch& rows, std::int64_t& offset, std::int64_t bytes_max) = 0;
+};
+
+struct function_step {
+    portable_function<std::unique_ptr<batch_function>(const packed& state)> make{};
+    packed state{};
+    bool is_filter = false;
+    column_type input{};  ///< without children if the function takes record batches
+};
+
+struct filter_step {
+    expression condition{};
+};
+
+struct column_step {
+    std::string name{};
+    expression value{};
+};
+
+struct select_step {
+    std::vector<std::string> columns{};
+    bool is_lenient = false;  ///< keeps those that exist, in the batch's order
+};
+
+struct conform_step {
+    column_type type{};
+};
+
+struct aggregate_step {
+    /// `partial` turns rows into states and `merge` turns states into results. `complete` does both.
+    enum class phase : std::uint8_t { partial, merge, complete };
+
+    std::vector<std::string> keys{};
+    std::vector<aggregation> results{};
+    phase part = phase::complete;
+};
+
+/// Sorts all input, and keeps the rows from `first` up to but not including `last`. Both are positions in the input, or negative for
+/// no limit.
+struct sort_step {
+    std::vector<sort_key> keys{};
+    std::int64_t first = -1;
+    std::int64_t last = -1;
+};
+
+struct permute_step {
+    std::uint64_t seed = 0;
+};
+
+/// The first `build_rows` rows of the input are one side, and the rest is the other.
+struct join_step {
+    join_kind kind = join_kind::inner;
+    std::vector<std::string> left_keys{};
+    std::vector<std::string> right_keys{};
+    std::string left_schema{};  ///< saved; empty if unknown, because that side produced no batch
+    std::string right_schema{};
+    bool builds_left = false;
+    std::int64_t build_rows = 0;
+
+    /// Returns true if the build side's unmatched rows are part of the result, so that one task must see the whole probe side.
+    bool keeps_build_rows() const noexcept { return kind == join_kind::full || kind == (builds_left ? join_kind::left : join_kind::right); }
+};
+
+struct step {
+    using operation = std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step,
+                                   permute_step, join_step>;
+
+    operation what{};
+    std::uint32_t id = 0;  ///< its index in run_statistics::operators
+};
+
+}  // namespace covey::data::detail

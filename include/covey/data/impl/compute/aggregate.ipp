@@ -1,0 +1,191 @@
+#pragma once
+
+#include <covey/data/detail/kernels.hpp>
+
+#include <arrow/array/util.h>
+#include <arrow/compute/api_aggregate.h>
+#include <arrow/compute/api_scalar.h>
+#include <arrow/compute/cast.h>
+#include <arrow/compute/function.h>
+#include <arrow/compute/kernel.h>
+#include <arrow/compute/registry.h>
+#include <arrow/compute/row/grouper.h>
+#include <arrow/scalar.h>
+#include <arrow/type_traits.h>
+
+#include <algorithm>
+#include <utility>
+
+namespace covey::data::detail {
+
+COVEY_INLINE bool is_decomposable(const std::vector<aggregation>& results) {
+    return std::none_of(results.begin(), results.end(), [](const aggregation& each) {
+        using enum aggregation::kind;
+        return each.function() == count_distinct || each.function() == stddev || each.function() == variance;
+    });
+}
+
+/// One of Arrow's grouped aggregate kernels, with its state.
+class accumulator {
+public:
+    /// `column` is negative for a function without input. `type` is what the column is cast to.
+    accumulator(const std::string& function, int column, type_ptr type, const std::string& name)
+        : m_column(column), m_type(std::move(type)), m_context(arrow::compute::default_exec_context()) {
+        const std::string doing = "cannot compute " + name;
+        std::vector<arrow::TypeHolder> types{arrow::uint32()};
+        if (column >= 0) types.insert(types.begin(), m_type);
+        const auto found = value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function));
+        m_kernel = static_cast<const arrow::compute::HashAggregateKernel*>(value_of(found->DispatchExact(types), doing));
+        static const arrow::compute::VarianceOptions of_sample(1);
+        const bool is_spread = function == "hash_stddev" || function == "hash_variance";
+        m_state = value_of(m_kernel->init(&m_context, {m_kernel, types, is_spread ? &of_sample : found->default_options()}), doing);
+        m_context.SetState(m_state.get());
+    }
+
+    void resize(std::int64_t groups) { check(m_kernel->resize(&m_context, groups)); }
+    void consume(const arrow::RecordBatch& rows, const arrow::Datum& group_ids) {
+        std::vector<arrow::Datum> inputs{group_ids};
+        if (m_column >= 0) {
+            const arrow::Datum values = rows.column_data(m_column);
+            const bool fits = values.type()->Equals(*m_type);
+            inputs.insert(inputs.begin(),
+                          fits ? values : value_of(arrow::compute::Cast(values, arrow::compute::CastOptions::Unsafe(m_type))));
+        }
+        const arrow::compute::ExecBatch all(std::move(inputs), rows.num_rows());
+        check(m_kernel->consume(&m_context, arrow::compute::ExecSpan(all)));
+    }
+    array_ptr finalize() {
+        arrow::Datum values;
+        check(m_kernel->finalize(&m_context, &values));
+        return values.make_array();
+    }
+
+private:
+    int m_column;
+    type_ptr m_type;
+    const arrow::compute::HashAggregateKernel* m_kernel = nullptr;
+    arrow::compute::KernelContext m_context;
+    std::unique_ptr<arrow::compute::KernelState> m_state;
+};
+
+/// States are the keys followed by a column for each accumulator. A mean has two: the sum and the count.
+class aggregator final : public batch_operator {
+    using phase = aggregate_step::phase;
+
+public:
+    aggregator(aggregate_step how, size_limits sizes) : m_how(std::move(how)), m_sizes(sizes) {}
+
+    void push(batch rows) override {
+        if (m_schema == nullptr) start(rows->schema());
+        if (!m_schema->Equals(*rows->schema())) {
+            throw data_error("the input of an aggregate changes its columns from " + describe(*m_schema) + " to " +
+                             describe(*rows->schema()));
+        }
+        if (rows->num_rows() == 0) return;
+        const batch keys = value_of(rows->SelectColumns(m_keys));
+        const arrow::compute::ExecBatch key_columns(*keys);
+        const arrow::Datum ids = m_grouper != nullptr ? value_of(m_grouper->Consume(arrow::compute::ExecSpan(key_columns)))
+                                                      : value_of(arrow::MakeArrayFromScalar(arrow::UInt32Scalar(0), rows->num_rows()));
+        for (const auto& each : m_accumulators) {
+            each->resize(groups());
+            each->consume(*rows, ids);
+        }
+        constexpr std::int64_t table_bytes = 32;
+        constexpr std::int64_t state_bytes = 24;
+        const std::int64_t group_bytes = 2 * bytes_of(*keys) / rows->num_rows() + table_bytes + state_bytes * std::ssize(m_accumulators);
+        if (m_how.part == phase::partial && groups() * group_bytes > 2 * m_sizes.partition()) finish();
+    }
+
+    void finish() override {
+        if (m_schema == nullptr) return;
+        arrow::ArrayVector columns;
+        std::vector<std::string> names = m_how.keys;
+        if (m_grouper != nullptr) {
+            for (const arrow::Datum& key : value_of(m_grouper->GetUniques()).values) columns.push_back(key.make_array());
+        }
+        auto state = m_accumulators.begin();
+        for (const aggregation& result : m_how.results) {
+            columns.push_back((*state++)->finalize());
+            names.push_back(result.name());
+            if (result.function() != aggregation::kind::mean) continue;
+            const array_ptr counts = (*state++)->finalize();
+            if (m_how.part == phase::partial) {
+                columns.push_back(counts);
+                names.push_back(result.name() + " count");
+            } else {
+                columns.back() = value_of(arrow::compute::Divide(columns.back(), counts)).make_array();  // the sum of no values is null
+            }
+        }
+        arrow::FieldVector fields;
+        for (std::size_t i = 0; i < columns.size(); ++i) fields.push_back(arrow::field(names[i], columns[i]->type()));
+        m_output = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), groups(), std::move(columns));
+        m_offset = 0;
+        m_step = rows_in(m_sizes.batch_bytes(), *m_output);
+        m_schema = nullptr;
+        m_grouper = nullptr;
+        m_accumulators.clear();
+    }
+
+    batch pull() override {
+        if (m_output == nullptr) return nullptr;
+        batch some = m_output->Slice(m_offset, m_step);
+        m_offset += m_step;
+        if (m_offset >= m_output->num_rows()) m_output = nullptr;
+        return some;
+    }
+
+private:
+    std::int64_t groups() const { return m_grouper != nullptr ? m_grouper->num_groups() : 1; }
+
+    void start(const schema_ptr& schema) {
+        m_schema = schema;
+        m_keys.clear();
+        std::vector<arrow::TypeHolder> types;
+        for (const std::string& key : m_how.keys) {
+            m_keys.push_back(m_how.part == phase::merge ? static_cast<int>(m_keys.size()) : column_index(*schema, key));
+            types.emplace_back(schema->field(m_keys.back())->type());
+        }
+        if (!types.empty()) m_grouper = value_of(arrow::compute::Grouper::Make(types), "cannot group by these columns");
+        for (const aggregation& result : m_how.results) add_accumulators(result);
+        for (const auto& each : m_accumulators) each->resize(groups());
+    }
+
+    void add_accumulators(const aggregation& result) {
+        using kind = aggregation::kind;
+        const bool merges = m_how.part == phase::merge;
+        const auto add = [&](const char* function, const char* merge_function, bool as_double = false) {
+            int column = static_cast<int>(m_keys.size() + m_accumulators.size());
+            if (!merges) column = result.function() == kind::count_rows ? -1 : column_index(*m_schema, result.column());
+            type_ptr type = column >= 0 ? m_schema->field(column)->type() : nullptr;
+            if (as_double && (arrow::is_numeric(type->id()) || arrow::is_decimal(type->id()))) type = arrow::float64();
+            m_accumulators.push_back(std::make_unique<accumulator>(merges ? merge_function : function, column, type, result.name()));
+        };
+        switch (result.function()) {
+            case kind::count_rows: return add("hash_count_all", "hash_sum");
+            case kind::count: return add("hash_count", "hash_sum");
+            case kind::sum: return add("hash_sum", "hash_sum");
+            case kind::min: return add("hash_min", "hash_min");
+            case kind::max: return add("hash_max", "hash_max");
+            case kind::count_distinct: return add("hash_count_distinct", "");
+            case kind::stddev: return add("hash_stddev", "", true);
+            case kind::variance: return add("hash_variance", "", true);
+            case kind::mean: add("hash_sum", "hash_sum", true); return add("hash_count", "hash_sum");
+        }
+    }
+
+    aggregate_step m_how;
+    size_limits m_sizes;
+    schema_ptr m_schema;  // null: nothing is accumulated
+    std::vector<int> m_keys;
+    std::unique_ptr<arrow::compute::Grouper> m_grouper;  // null without keys
+    std::vector<std::unique_ptr<accumulator>> m_accumulators;
+    batch m_output;
+    std::int64_t m_offset = 0;
+    std::int64_t m_step = 0;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes) {
+    return std::make_unique<aggregator>(how, sizes);
+}
+
+}  // namespace covey::data::detail

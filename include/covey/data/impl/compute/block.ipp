@@ -1,0 +1,208 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/core/random.hpp>
+#include <covey/data/detail/block.hpp>
+#include <covey/data/detail/kernels.hpp>
+
+#include <arrow/array/array_binary.h>
+#include <arrow/io/memory.h>
+#include <arrow/ipc/dictionary.h>
+#include <arrow/ipc/message.h>
+#include <arrow/ipc/reader.h>
+#include <arrow/ipc/writer.h>
+#include <arrow/type_traits.h>
+
+#include <algorithm>
+#include <cstring>
+#include <numeric>
+#include <utility>
+
+namespace covey::data::detail {
+
+// ---- hashing, which must agree between peers and between the key types that a join accepts
+
+inline std::uint64_t hash_bytes(std::string_view bytes) noexcept {
+    std::uint64_t hash = bytes.size();
+    for (std::size_t i = 0; i < bytes.size(); i += sizeof hash) {
+        std::uint64_t word = 0;
+        std::memcpy(&word, bytes.data() + i, std::min(sizeof word, bytes.size() - i));
+        hash = mix64(hash ^ word);
+    }
+    return hash;
+}
+
+inline void hash_column(const arrow::Array& column, std::vector<std::uint64_t>& hashes) {
+    const auto mix = [&](auto value_at) {
+        const bool has_nulls = column.null_count() != 0;
+        for (std::int64_t i = 0; i < column.length(); ++i) {
+            std::uint64_t& hash = hashes[static_cast<std::size_t>(i)];
+            hash = mix64(hash ^ (has_nulls && column.IsNull(i) ? ~std::uint64_t{0} : static_cast<std::uint64_t>(value_at(i))));
+        }
+    };
+    const auto mix_integers = [&]<class T>(T) { mix([values = column.data()->GetValues<T>(1)](std::int64_t i) { return values[i]; }); };
+    const auto mix_views = [&](const auto& typed) { mix([&typed](std::int64_t i) { return hash_bytes(typed.GetView(i)); }); };
+
+    const arrow::Type::type id = column.type_id();
+    const int width = column.type()->byte_width();
+    const bool is_unsigned = arrow::is_unsigned_integer(id);
+    if (id == arrow::Type::NA) return mix([](std::int64_t) { return 0; });
+    if (id == arrow::Type::BOOL) return mix([&](std::int64_t i) { return static_cast<const arrow::BooleanArray&>(column).Value(i); });
+    if (arrow::is_binary_like(id)) return mix_views(static_cast<const arrow::BinaryArray&>(column));
+    if (arrow::is_large_binary_like(id)) return mix_views(static_cast<const arrow::LargeBinaryArray&>(column));
+    if (arrow::is_fixed_size_binary(id)) return mix_views(static_cast<const arrow::FixedSizeBinaryArray&>(column));
+    if (width == 1) return is_unsigned ? mix_integers(std::uint8_t{}) : mix_integers(std::int8_t{});
+    if (width == 2) return is_unsigned ? mix_integers(std::uint16_t{}) : mix_integers(std::int16_t{});
+    if (width == 4) return is_unsigned ? mix_integers(std::uint32_t{}) : mix_integers(std::int32_t{});
+    if (width == 8) return mix_integers(std::int64_t{});
+    throw data_error("a column of type " + column.type()->ToString() + " cannot be the key of a group or join");
+}
+
+/// Returns the rows in the order of their buckets, and fills in the index.
+inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering& order, std::uint64_t seed, block_index& index) {
+    std::vector<std::uint64_t> hashes(static_cast<std::size_t>(rows.num_rows()));
+    if (order.what == ordering::kind::random) {
+        random_source random(seed);
+        for (std::uint64_t& each : hashes) each = random.next();
+    }
+    for (const sort_key& key : order.keys) hash_column(*rows.column(column_index(*rows.schema(), key.column)), hashes);
+
+    std::vector<std::uint32_t>& ends = index.bucket_ends;
+    ends.resize(bucket_count);
+    for (const std::uint64_t hash : hashes) ++ends[hash % bucket_count];
+    std::exclusive_scan(ends.begin(), ends.end(), ends.begin(), 0U);
+    std::vector<std::uint32_t> positions(hashes.size());
+    for (std::uint32_t i = 0; i < hashes.size(); ++i) positions[ends[hashes[i] % bucket_count]++] = i;
+    return make_indices(std::move(positions));
+}
+
+// ---- samples
+
+inline array_ptr order_by_keys(const batch& rows, const ordering& order, block_index& index) {
+    constexpr std::int64_t samples_max = 1024;
+    constexpr std::int64_t sample_bytes_max = 256 << 10;
+    array_ptr positions = sort_indices(rows, order.keys);
+    std::vector<int> columns;
+    for (const sort_key& key : order.keys) {
+        const int column = column_index(*rows->schema(), key.column);
+        if (std::find(columns.begin(), columns.end(), column) == columns.end()) columns.push_back(column);
+    }
+    const batch keys = value_of(rows->SelectColumns(columns));
+    index.sample_step = std::max(rows->num_rows() / samples_max, bytes_of(*keys) / sample_bytes_max) + 1;
+    std::vector<std::uint32_t> sampled;
+    const auto* const sorted = positions->data()->GetValues<std::int64_t>(1);
+    for (std::int64_t i = 0; i < rows->num_rows(); i += index.sample_step) sampled.push_back(static_cast<std::uint32_t>(sorted[i]));
+
+    const auto output = value_of(arrow::io::BufferOutputStream::Create());
+    check(arrow::ipc::WriteRecordBatchStream({take_rows(keys, make_indices(std::move(sampled)))}, arrow::ipc::IpcWriteOptions::Defaults(),
+                                             output.get()));
+    index.samples = value_of(output->Finish())->ToString();
+    return positions;
+}
+
+COVEY_INLINE std::vector<std::uint32_t> merge_samples(const std::vector<const block*>& blocks, const std::vector<sort_key>& keys) {
+    initialize_arrow();
+    std::vector<batch> samples;
+    std::vector<std::uint32_t> origins;
+    for (const block* each : blocks) {
+        const auto input = std::make_shared<arrow::io::BufferReader>(arrow::Buffer::FromString(each->index.samples));
+        samples.push_back(value_of(value_of(arrow::ipc::RecordBatchStreamReader::Open(input))->Next()));
+        origins.insert(origins.end(), static_cast<std::size_t>(samples.back()->num_rows()), static_cast<std::uint32_t>(samples.size() - 1));
+    }
+    if (samples.empty()) return {};
+    const array_ptr order = sort_indices(concatenate(samples), keys);
+    const auto* const sorted = order->data()->GetValues<std::uint64_t>(1);
+    std::vector<std::uint32_t> merged(origins.size());
+    for (std::size_t i = 0; i < merged.size(); ++i) merged[i] = origins[sorted[i]];
+    return merged;
+}
+
+// ---- pages
+
+/// Combines small batches and cuts large ones.
+inline std::vector<batch> paginate(const std::vector<batch>& batches, std::int64_t page_bytes) {
+    std::vector<batch> pages;
+    std::vector<batch> small;
+    std::int64_t small_bytes = 0;
+    const auto flush = [&] {
+        if (!small.empty()) pages.push_back(concatenate(std::exchange(small, {})));
+        small_bytes = 0;
+    };
+    for (const batch& each : batches) {
+        const std::int64_t bytes = bytes_of(*each);
+        if (bytes < page_bytes / 16) {
+            small.push_back(each);
+            small_bytes += bytes;
+            if (small_bytes >= page_bytes / 2) flush();
+            continue;
+        }
+        flush();
+        const std::int64_t step = bytes > 2 * page_bytes ? rows_in(page_bytes, *each) : each->num_rows();
+        for (std::int64_t at = 0; at < each->num_rows(); at += step) pages.push_back(slice_rows(each, at, step));
+    }
+    flush();
+    return pages;
+}
+
+COVEY_INLINE encoded_block encode_block(std::vector<batch> batches, const ordering& order, std::uint64_t seed, std::int64_t page_bytes) {
+    initialize_arrow();
+    encoded_block encoded;
+    if (order.what != ordering::kind::none) {
+        const batch all = concatenate(batches);
+        batches.clear();
+        const bool sorts = order.what == ordering::kind::sort;
+        const array_ptr positions = sorts ? order_by_keys(all, order, encoded.index) : order_by_bucket(*all, order, seed, encoded.index);
+        const std::int64_t step = rows_in(8 * page_bytes, *all);
+        for (std::int64_t at = 0; at < all->num_rows(); at += step) batches.push_back(take_rows(all, positions->Slice(at, step)));
+    }
+
+    auto options = arrow::ipc::IpcWriteOptions::Defaults();
+    options.use_threads = false;
+    std::vector<arrow::ipc::IpcPayload> payloads;
+    page_end end;
+    for (const batch& page : paginate(batches, page_bytes)) {
+        check(arrow::ipc::GetRecordBatchPayload(*page, options, &payloads.emplace_back()));
+        end = {end.rows + page->num_rows(), end.bytes + arrow::ipc::GetPayloadSize(payloads.back(), options)};
+        encoded.pages.push_back(end);
+    }
+    encoded.memory = allocate<std::uint8_t>(static_cast<std::size_t>(end.bytes));
+    arrow::io::FixedSizeBufferWriter output(std::make_shared<arrow::MutableBuffer>(encoded.memory.data(), end.bytes));
+    for (const arrow::ipc::IpcPayload& payload : payloads) {
+        std::int32_t header_bytes = 0;
+        check(arrow::ipc::WriteIpcPayload(payload, options, &output, &header_bytes));
+    }
+    return encoded;
+}
+
+COVEY_INLINE slice block::slice_of(std::int64_t begin, std::int64_t end) const {
+    const auto first = std::partition_point(pages.begin(), pages.end(), [begin](const page_end& each) { return each.rows <= begin; });
+    const auto last = std::partition_point(first, pages.end(), [end](const page_end& each) { return each.rows < end; });
+    const page_end before = first == pages.begin() ? page_end{} : *std::prev(first);
+    return {data, is_spilled, before.bytes, last->bytes - before.bytes, begin - before.rows, end - begin};
+}
+
+class kept_buffer final : public arrow::Buffer {
+public:
+    kept_buffer(std::span<const std::uint8_t> bytes, std::shared_ptr<const void> keeper)
+        : Buffer(bytes.data(), std::ssize(bytes)), m_keeper(std::move(keeper)) {}
+
+private:
+    std::shared_ptr<const void> m_keeper;
+};
+
+COVEY_INLINE std::vector<batch> decode_slice(const slice& part, const schema_ptr& schema, std::span<const std::uint8_t> bytes,
+                                             std::shared_ptr<const void> keeper) {
+    arrow::io::BufferReader input(std::make_shared<kept_buffer>(bytes, std::move(keeper)));
+    auto options = arrow::ipc::IpcReadOptions::Defaults();
+    options.use_threads = false;
+    const arrow::ipc::DictionaryMemo no_dictionaries;
+    std::vector<batch> batches;
+    for (std::int64_t skipped = part.skipped_rows, left = part.rows; left > 0; skipped = 0) {
+        const batch page = value_of(arrow::ipc::ReadRecordBatch(schema, &no_dictionaries, options, &input), "cannot read a block");
+        batches.push_back(slice_rows(page, skipped, left));
+        left -= batches.back()->num_rows();
+    }
+    return batches;
+}
+
+}  // namespace covey::data::detail

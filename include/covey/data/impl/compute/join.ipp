@@ -1,0 +1,235 @@
+#pragma once
+
+#include <covey/data/detail/kernels.hpp>
+
+#include <arrow/array/util.h>
+#include <arrow/compute/row/grouper.h>
+#include <arrow/type_traits.h>
+#include <arrow/util/bit_util.h>
+
+#include <algorithm>
+#include <limits>
+#include <numeric>
+#include <utility>
+
+namespace covey::data::detail {
+
+/// Returns the type in which two keys are compared. The shuffle gives equal values of these types the same hash.
+inline type_ptr common_key_type(const arrow::Field& left, const arrow::Field& right) {
+    const arrow::Type::type a = left.type()->id();
+    const arrow::Type::type b = right.type()->id();
+    if (left.type()->Equals(*right.type()) || b == arrow::Type::NA) return left.type();
+    if (a == arrow::Type::NA) return right.type();
+    if (arrow::is_integer(a) && arrow::is_integer(b)) return arrow::int64();
+    if (arrow::is_string(a) && arrow::is_string(b)) return arrow::utf8();
+    throw data_error("cannot join " + left.ToString() + " with " + right.ToString() + "; give both keys the same type");
+}
+
+/// A hash join on Arrow's Grouper. Unlike Acero's, it accepts nested columns, and its output is produced only as it is pulled.
+class joiner final : public batch_operator {
+    static constexpr std::uint32_t none = std::numeric_limits<std::uint32_t>::max();
+
+    struct side {
+        schema_ptr schema;
+        std::vector<int> keys;
+    };
+
+public:
+    joiner(const join_step& how, size_limits sizes) : m_how(how), m_sizes(sizes), m_missing_rows(how.build_rows) {
+        m_left.schema = load_schema(how.left_schema);
+        m_right.schema = load_schema(how.right_schema);
+        if (m_left.schema == nullptr) m_left.schema = keys_without_type(how.left_keys);
+        if (m_right.schema == nullptr) m_right.schema = keys_without_type(how.right_keys);
+        for (std::size_t i = 0; i < how.left_keys.size(); ++i) {
+            m_left.keys.push_back(column_index(*m_left.schema, how.left_keys[i]));
+            m_right.keys.push_back(column_index(*m_right.schema, how.right_keys[i]));
+            m_key_types.emplace_back(common_key_type(*m_left.schema->field(m_left.keys[i]), *m_right.schema->field(m_right.keys[i])));
+        }
+        m_parts.push_back(value_of(arrow::RecordBatch::MakeEmpty(build_side().schema)));
+    }
+
+    void push(batch rows) override {
+        if (rows->num_rows() == 0) return;
+        if (m_missing_rows > 0) {
+            m_missing_rows -= rows->num_rows();
+            m_parts.push_back(std::move(rows));
+            return;
+        }
+        build();
+        m_probe = std::move(rows);
+        m_groups = look_up(*m_probe);
+        m_row = m_match = 0;
+        m_rows_max = std::min(m_build_rows_max, rows_in(m_sizes.batch_bytes(), *m_probe));
+    }
+
+    void finish() override {
+        build();
+        m_is_finishing = true;
+        m_row = 0;
+    }
+
+    batch pull() override {
+        if (m_is_finishing) return pull_unmatched();
+        if (m_probe == nullptr) return nullptr;
+        const bool has_pairs = m_how.kind != join_kind::semi && m_how.kind != join_kind::anti;
+        const bool keeps_probe_rows = m_how.kind == join_kind::full || m_how.kind == join_kind::anti ||
+                                      m_how.kind == (m_how.builds_left ? join_kind::right : join_kind::left);
+        const auto rows_max = static_cast<std::size_t>(m_rows_max);
+        std::vector<std::uint32_t> probe_rows;
+        std::vector<std::uint32_t> build_rows;
+        probe_rows.reserve(std::min(rows_max, m_groups.size()));
+        build_rows.reserve(probe_rows.capacity());
+        while (m_row < m_groups.size() && probe_rows.size() < rows_max) {
+            const std::uint32_t group = m_groups[m_row];
+            if (group != none && has_pairs) {
+                const std::uint32_t at = m_starts[group] + m_match;
+                probe_rows.push_back(m_row);
+                build_rows.push_back(m_order[at]);
+                if (!m_is_matched.empty()) m_is_matched[m_order[at]] = true;
+                m_match = at + 1 == m_starts[group + 1] ? 0 : m_match + 1;
+                if (m_match != 0) continue;
+            } else if (group == none ? keeps_probe_rows : m_how.kind == join_kind::semi) {
+                probe_rows.push_back(m_row);
+                build_rows.push_back(none);
+            }
+            ++m_row;
+        }
+        const batch probe = take_rows(m_probe, make_indices(std::move(probe_rows)));
+        if (m_row == m_groups.size()) m_probe = nullptr;
+        return has_pairs ? combine(probe, take_rows(m_build, with_nulls(std::move(build_rows))), false) : probe;
+    }
+
+private:
+    const side& build_side() const noexcept { return m_how.builds_left ? m_left : m_right; }
+    const side& probe_side() const noexcept { return m_how.builds_left ? m_right : m_left; }
+
+    static schema_ptr keys_without_type(const std::vector<std::string>& names) {
+        arrow::FieldVector fields;
+        for (const std::string& name : names) fields.push_back(arrow::field(name, arrow::null()));
+        return arrow::schema(std::move(fields));
+    }
+
+    static array_ptr with_nulls(std::vector<std::uint32_t> positions) {
+        if (std::find(positions.begin(), positions.end(), none) == positions.end()) return make_indices(std::move(positions));
+        const std::int64_t length = std::ssize(positions);
+        const std::shared_ptr<arrow::Buffer> validity = value_of(arrow::AllocateEmptyBitmap(length));
+        std::int64_t i = 0;
+        for (std::uint32_t& each : positions) {
+            arrow::bit_util::SetBitTo(validity->mutable_data(), i++, each != none);
+            if (each == none) each = 0;
+        }
+        return std::make_shared<arrow::UInt32Array>(length, arrow::Buffer::FromVector(std::move(positions)), validity);
+    }
+
+    array_ptr key_of(const arrow::RecordBatch& rows, const side& of, std::size_t key) const {
+        return cast_column(rows.column(of.keys[key]), m_key_types[key].GetSharedPtr(), rows.column_name(of.keys[key]));
+    }
+
+    arrow::compute::ExecBatch keys_of(const arrow::RecordBatch& rows, const side& of) const {
+        std::vector<arrow::Datum> columns;
+        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.emplace_back(key_of(rows, of, i));
+        return {std::move(columns), rows.num_rows()};
+    }
+
+    /// Orders the build rows by group: those of group g are at m_order[m_starts[g]] and up to m_starts[g + 1].
+    void build() {
+        if (m_build != nullptr) return;
+        m_build = concatenate(std::exchange(m_parts, {}));
+        m_build_rows_max = rows_in(m_sizes.batch_bytes(), *m_build);
+        m_grouper = value_of(arrow::compute::Grouper::Make(m_key_types), "cannot join on these columns");
+        const auto length = static_cast<std::size_t>(m_build->num_rows());
+        if (m_how.keeps_build_rows()) m_is_matched.resize(length);
+        if (length == 0) return;
+
+        const arrow::compute::ExecBatch keys = keys_of(*m_build, build_side());
+        const arrow::Datum ids = value_of(m_grouper->Consume(arrow::compute::ExecSpan(keys)));
+        const auto* const groups = ids.array()->GetValues<std::uint32_t>(1);
+        m_starts.resize(m_grouper->num_groups() + std::size_t{2});
+        for (std::size_t i = 0; i < length; ++i) ++m_starts[groups[i] + std::size_t{2}];
+        std::partial_sum(m_starts.begin(), m_starts.end(), m_starts.begin());
+        m_order.resize(length);
+        for (std::uint32_t i = 0; i < length; ++i) m_order[m_starts[groups[i] + std::size_t{1}]++] = i;
+    }
+
+    std::vector<std::uint32_t> look_up(const arrow::RecordBatch& rows) {
+        std::vector<std::uint32_t> groups(static_cast<std::size_t>(rows.num_rows()), none);
+        if (m_order.empty()) return groups;
+        const arrow::compute::ExecBatch keys = keys_of(rows, probe_side());
+        const arrow::Datum found = value_of(m_grouper->Lookup(arrow::compute::ExecSpan(keys)));
+        std::copy_n(found.array()->GetValues<std::uint32_t>(1), groups.size(), groups.begin());
+        const auto exclude_nulls = [&groups](const arrow::Datum& column) {
+            const array_ptr values = column.make_array();
+            if (values->null_count() == 0) return;
+            for (std::size_t i = 0; i < groups.size(); ++i) {
+                if (values->IsNull(static_cast<std::int64_t>(i))) groups[i] = none;
+            }
+        };
+        exclude_nulls(found);
+        for (const arrow::Datum& key : keys.values) exclude_nulls(key);
+        return groups;
+    }
+
+    /// Yields at least one batch, so that an empty result has columns.
+    batch pull_unmatched() {
+        std::vector<std::uint32_t> rows;
+        for (; m_row < m_is_matched.size() && std::ssize(rows) < m_build_rows_max; ++m_row) {
+            if (!m_is_matched[m_row]) rows.push_back(m_row);
+        }
+        m_is_finishing = m_row < m_is_matched.size();
+        const std::int64_t length = std::ssize(rows);
+        arrow::ArrayVector nulls;
+        for (const auto& field : probe_side().schema->fields()) nulls.push_back(value_of(arrow::MakeArrayOfNull(field->type(), length)));
+        const batch probe = arrow::RecordBatch::Make(probe_side().schema, length, std::move(nulls));
+        if (m_how.kind == join_kind::semi || m_how.kind == join_kind::anti) return probe;
+        return combine(probe, take_rows(m_build, make_indices(std::move(rows))), true);
+    }
+
+    batch combine(const batch& probe, const batch& built, bool has_build_keys) const {
+        const arrow::RecordBatch& left = m_how.builds_left ? *built : *probe;
+        const arrow::RecordBatch& right = m_how.builds_left ? *probe : *built;
+        arrow::ArrayVector columns = left.columns();
+        arrow::FieldVector fields = left.schema()->fields();
+        for (std::size_t i = 0; i < m_left.keys.size(); ++i) {
+            const auto at = static_cast<std::size_t>(m_left.keys[i]);
+            columns[at] = has_build_keys ? key_of(*built, build_side(), i) : key_of(*probe, probe_side(), i);
+            fields[at] = fields[at]->WithType(columns[at]->type());
+        }
+        for (int i = 0; i < right.num_columns(); ++i) {
+            if (std::find(m_right.keys.begin(), m_right.keys.end(), i) != m_right.keys.end()) continue;
+            std::string name = right.column_name(i);
+            const auto is_taken = [&name](const auto& field) { return field->name() == name; };
+            while (std::any_of(fields.begin(), fields.end(), is_taken)) name += "_right";
+            fields.push_back(right.schema()->field(i)->WithName(name));
+            columns.push_back(right.column(i));
+        }
+        return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), left.num_rows(), std::move(columns));
+    }
+
+    join_step m_how;
+    size_limits m_sizes;
+    side m_left;
+    side m_right;
+    std::vector<arrow::TypeHolder> m_key_types;
+
+    std::int64_t m_missing_rows;  // of the build side
+    std::vector<batch> m_parts;
+    batch m_build;
+    std::int64_t m_build_rows_max = 0;
+    std::unique_ptr<arrow::compute::Grouper> m_grouper;
+    std::vector<std::uint32_t> m_starts;
+    std::vector<std::uint32_t> m_order;
+    std::vector<bool> m_is_matched;  // empty unless unmatched build rows are kept
+
+    batch m_probe;
+    std::vector<std::uint32_t> m_groups;  // for each probe row
+    std::int64_t m_rows_max = 0;
+    std::uint32_t m_row = 0;
+    std::uint32_t m_match = 0;  // how many matches of m_row were produced
+    bool m_is_finishing = false;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_joiner(const join_step& how, size_limits sizes) {
+    return std::make_unique<joiner>(how, sizes);
+}
+
+}  // namespace covey::data::detail

@@ -1,0 +1,108 @@
+#pragma once
+
+#include <covey/data/detail/execution.hpp>
+#include <covey/mesh/view.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cinttypes>
+#include <cstdio>
+#include <utility>
+
+namespace covey::data {
+
+namespace detail {
+
+inline std::vector<member> members_of_program(const task_context& here) {
+    const std::shared_ptr<const mesh::view> view = service_host::of(here).calls().members();
+    std::vector<member> all;
+    std::copy_if(view->members.begin(), view->members.end(), std::back_inserter(all),
+                 [](const member& each) { return call_service::is_in_reach(each, {}); });
+    return all;
+}
+
+COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options)
+    : what(std::move(planned)),
+      members(members_of_program(here)),
+      shows_progress(options.show_progress),
+      pools(what, members),
+      m_statistics{.operators = what.operators},
+      m_report_to(options.statistics) {
+    constexpr std::int64_t mib = 1 << 20;
+    constexpr std::int64_t unknown_budget = 1024 * mib;
+    std::int64_t threads_max = 1;
+    for (const member& each : members) {
+        workers += each.threads();
+        threads_max = std::max<std::int64_t>(threads_max, each.threads());
+        const std::int64_t half = each.memory_mib() * mib / 2;
+        if (half != 0 && each.threads() != 0 && (budget == 0 || half < budget)) budget = half;
+    }
+    workers = std::max<std::int64_t>(workers, 1);
+    if (options.memory_mib != 0) budget = options.memory_mib * mib;
+    if (budget == 0) budget = unknown_budget;
+    const std::int64_t derived = std::clamp(budget / (16 * threads_max), mib / 16, 32 * mib);
+    layout = {workers, {options.block_kib != 0 ? std::min(std::int64_t{options.block_kib} << 10, 512 * mib) : derived}};
+}
+
+COVEY_INLINE void execution::record(environment& env, const partition_result& result) {
+    constexpr std::size_t skipped_max = 100'000;
+    const std::lock_guard lock(m_mutex);
+    for (const operator_counts& each : result.counts) {
+        if (each.id >= m_statistics.operators.size()) continue;
+        operator_statistics& total = m_statistics.operators[each.id];
+        ++total.partitions;
+        total.rows += each.rows;
+        total.bytes += each.bytes;
+        total.busy += each.busy;
+    }
+    for (const block& each : result.blocks) m_statistics.spilled_bytes += each.is_spilled ? each.bytes() : 0;
+    for (const bad_record& each : result.skipped) {
+        if (++m_skipped_count > skipped_max) {
+            throw data_error(bad_record{each.file, each.position, each.cause + "; the limit of 100,000 skipped records is reached"});
+        }
+        if (m_report_to == nullptr) env.log(log_level::warning, "skipped " + each.text());
+        m_statistics.skipped.push_back(each);
+    }
+}
+
+COVEY_INLINE void execution::update(function_ref<void(run_statistics&)> change) {
+    const std::lock_guard lock(m_mutex);
+    change(m_statistics);
+}
+
+COVEY_INLINE void execution::report() {
+    const std::lock_guard lock(m_mutex);
+    run_statistics* const to = std::exchange(m_report_to, nullptr);
+    if (to == nullptr) return;
+    *to = m_statistics;
+    to->elapsed = std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start);
+    to->operators.clear();
+    for (std::size_t number = 1; number <= what.stages.size(); ++number) {
+        const auto is_in_stage = [number](const operator_statistics& each) { return each.stage == number; };
+        std::copy_if(m_statistics.operators.begin(), m_statistics.operators.end(), std::back_inserter(to->operators), is_in_stage);
+    }
+    const auto place = [](const bad_record& each) {
+        return std::tuple(std::string_view(each.file), each.position.size(), std::string_view(each.position));
+    };
+    std::sort(to->skipped.begin(), to->skipped.end(), [&place](const auto& a, const auto& b) { return place(a) < place(b); });
+}
+
+}  // namespace detail
+
+COVEY_INLINE std::string run_statistics::text() const {
+    const auto seconds = [](duration time) { return std::chrono::duration<double>(time).count(); };
+    const auto mib = [](std::int64_t bytes) { return static_cast<double>(bytes) / (1 << 20); };
+    std::string table = "stage  partitions         rows        MiB   busy s  operator\n";
+    std::array<char, 200> line{};
+    for (const operator_statistics& each : operators) {
+        static_cast<void>(std::snprintf(line.data(), line.size(), "%5" PRIu32 " %11" PRId64 " %12" PRId64 " %10.1f %8.2f  ", each.stage,
+                                        each.partitions, each.rows, mib(each.bytes), seconds(each.busy)));
+        table += line.data() + each.name + "\n";
+    }
+    static_cast<void>(std::snprintf(
+        line.data(), line.size(), "%.2f s, %.1f MiB spilled, %" PRId64 " partitions restarted, %" PRId64 " resumed, %zu records skipped\n",
+        seconds(elapsed), mib(spilled_bytes), restarted_partitions, resumed_partitions, skipped.size()));
+    return table + line.data();
+}
+
+}  // namespace covey::data

@@ -1,0 +1,251 @@
+#pragma once
+
+#include <covey/call/remote.hpp>
+#include <covey/core/hash.hpp>
+#include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/execution.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <algorithm>
+#include <utility>
+
+// Finds the partitions of each stage from its input.
+namespace covey::data::detail {
+
+COVEY_INLINE task<std::string> list_inputs(execution* run) {
+    auto list = [run] {
+        std::uint64_t hash = 0;
+        const auto add = [&hash](auto value) { hash = hash_combine(hash, static_cast<std::uint64_t>(value)); };
+        for (const stage_plan& each_stage : run->what.stages) {
+            for (const branch& each : each_stage.branches) {
+                if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
+                    const listing& found = run->listings[scan] = list_files(scan->from);
+                    for (const input_file& file : found.files)
+                        add(hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^
+                            static_cast<std::uint64_t>(file.modified));
+                } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
+                    for (const batch& rows : memory->batches) add(rows->num_rows() + bytes_of(*rows));
+                } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
+                    for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
+                }
+            }
+        }
+        return std::to_string(hash);
+    };
+    co_return co_await blocking(list);
+}
+
+inline std::int64_t divide_up(std::int64_t a, std::int64_t b) noexcept { return a / b + (a % b != 0 ? 1 : 0); }
+
+/// Returns where part `index` of `count` even parts begins.
+inline std::int64_t even_border(std::int64_t total, std::size_t index, std::size_t count) noexcept {
+    const auto i = static_cast<std::int64_t>(index);
+    const auto n = static_cast<std::int64_t>(count);
+    return total / n * i + std::min(i, total % n);
+}
+
+/// Returns the number of partitions for rows that can be cut anywhere.
+inline std::size_t even_partitions(const run_layout& layout, std::int64_t rows, std::int64_t blocks) noexcept {
+    return static_cast<std::size_t>(std::max({std::min(rows, 4 * layout.workers), blocks, std::int64_t{1}}));
+}
+
+// ---- files
+
+inline task<std::vector<inspection>> inspect_listing(execution* run, const scan_plan* scan, const source* from) {
+    constexpr std::int64_t files_per_call_max = 256;
+    const listing& all = run->listings.at(scan);
+    const run_layout& layout = run->layout;
+    std::int64_t bytes = 0;
+    for (const input_file& file : all.files) bytes += file.size;
+    const std::int64_t split_bytes = std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
+    const std::int64_t files = std::ssize(all.files);
+    std::vector<inspection> found(even_partitions(layout, files, divide_up(files, files_per_call_max)));
+
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
+    const auto inspect = [&](std::size_t i) -> task<void> {
+        const auto first = all.files.begin();
+        const listing some{all.format,
+                           {first + even_border(files, i, found.size()), first + even_border(files, i + 1, found.size())},
+                           all.schema,
+                           all.partition_schema};
+        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, scan->filter);
+    };
+    co_await for_each_index(0, found.size(), static_cast<std::size_t>(2 * run->workers), inspect);
+    co_return found;
+}
+
+inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
+    scan_input shared{scan->from, run->listings.at(scan).format};
+    shared.from.paths.clear();
+    const std::vector<inspection> found = co_await inspect_listing(run, scan, &shared.from);
+    std::vector<std::pair<std::string, std::string>> schemas;
+    std::vector<split> splits;
+    partition_result skipped_files;
+    for (const inspection& each : found) {
+        schemas.insert(schemas.end(), each.schemas.begin(), each.schemas.end());
+        splits.insert(splits.end(), each.splits.begin(), each.splits.end());
+        skipped_files.skipped.insert(skipped_files.skipped.end(), each.skipped.begin(), each.skipped.end());
+    }
+    run->record(service_host::of(co_await get_context()).calls().env(), skipped_files);
+
+    auto unify = [&] { return source_schema(scan->from, run->listings.at(scan), schemas); };
+    const schema_ptr schema = co_await blocking(unify);
+    shared.schema = save_schema(schema);
+    for (const std::string& name : scan->columns.required) column_index(*schema, name);
+    for (int i = 0; i < schema->num_fields(); ++i) {
+        if (scan->columns.wants_all || mentions(scan->columns.wanted, schema->field(i)->name())) shared.columns.push_back(i);
+    }
+
+    constexpr std::int64_t cost_of_opening = 4 << 10;
+    std::vector<std::int64_t> sizes;
+    sizes.reserve(splits.size());
+    for (const split& each : splits) sizes.push_back(each.bytes + cost_of_opening);
+    std::vector<std::size_t> ends = plan_tasks(sizes, run->layout.workers, 4 * run->layout.sizes.block);
+    bound_branch bound{.partitions = ends.size()};
+    bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
+        partition_input input{shared};
+        for (std::size_t i = index == 0 ? 0 : ends[index - 1]; i < ends[index]; ++i) input.scan->splits.push_back(splits[i]);
+        return input;
+    };
+    co_return bound;
+}
+
+// ---- generated and stored rows
+
+inline bound_branch bind_range(const run_layout& layout, std::int64_t rows) {
+    const std::size_t count = even_partitions(layout, rows, divide_up(rows, layout.sizes.block / 8));
+    return {.partitions = count, .input_of = [rows, count](std::size_t i) {
+                return partition_input{.range = range_input{even_border(rows, i, count), even_border(rows, i + 1, count)}};
+            }};
+}
+
+inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size_t count) {
+    return {.partitions = count, .input_of = [set, count, all = all_rows(set->blocks()), rows = total_rows(set->blocks())](std::size_t i) {
+                return partition_input{.stored = {{set, subrange(all, even_border(rows, i, count), even_border(rows, i + 1, count))}}};
+            }};
+}
+
+/// Keeps the partitions that the set was made with. A negative `rows_max` is no limit.
+inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int64_t rows_max) {
+    std::vector<row_ranges> partitions;
+    for (const row_ranges& each : set->partitions()) {
+        if (rows_max == 0) break;
+        partitions.push_back(rows_max < 0 ? each : subrange(each, 0, rows_max));
+        if (rows_max > 0) rows_max -= total_rows(partitions.back());
+    }
+    if (partitions.empty()) partitions.emplace_back();
+    return {.partitions = partitions.size(),
+            .input_of = [set, partitions](std::size_t i) { return partition_input{.stored = {{set, partitions[i]}}}; }};
+}
+
+inline task<std::shared_ptr<block_set>> store_memory(const memory_node* rows, size_limits sizes) {
+    const schema_ptr schema = plain_schema(*rows->batches[0]->schema());
+    const ordering unordered;
+    std::vector<std::vector<block>> blocks(1);
+    for (const batch& given : rows->batches) {
+        check(given->Validate(), "from_batches was given an invalid batch");
+        const batch plain = plain_batch(given);
+        check_same_columns(*schema, *plain->schema());
+        const std::int64_t step = plain->num_rows() / (bytes_of(*plain) / sizes.block + 1) + 1;
+        for (std::int64_t at = 0; at < plain->num_rows(); at += step) {
+            std::vector<batch> some(1, slice_rows(plain, at, step));
+            block stored = co_await store_block(std::move(some), unordered, 0, sizes.batch_bytes());
+            blocks[0].push_back(std::move(stored));
+        }
+    }
+    co_return std::make_shared<block_set>(nullptr, save_schema(schema), std::move(blocks));
+}
+
+// ---- shuffles
+
+inline std::int64_t partition_target(const run_layout& layout, std::int64_t bytes) noexcept {
+    return std::clamp(bytes / (4 * layout.workers), layout.sizes.block / 32, layout.sizes.partition());
+}
+
+inline bound_branch bind_buckets(const run_layout& layout, const std::shared_ptr<block_set>& set, const step::operation& reducer) {
+    const std::vector<std::size_t> ends = plan_buckets(set->blocks(), partition_target(layout, total_bytes(set->blocks())));
+    return {.partitions = ends.size(), .input_of = [set, ends, &reducer](std::size_t i) {
+                partition_input input{.stored = {{set, bucket_rows(set->blocks(), i == 0 ? 0 : ends[i - 1], ends[i])}}};
+                if (const auto* const permute = std::get_if<permute_step>(&reducer))
+                    input.first_step = permute_step{hash_combine(permute->seed, i)};
+                return input;
+            }};
+}
+
+inline bound_branch bind_sort(const run_layout& layout, const std::shared_ptr<block_set>& set, const sort_step& how) {
+    const sort_plan cuts(set->blocks(), merge_samples(set->blocks(), how.keys), partition_target(layout, total_bytes(set->blocks())));
+    return {.partitions = cuts.partitions(), .input_of = [set, cuts, &how](std::size_t i) {
+                sort_step limited = how;
+                partition_input input{.stored = {{set, cuts.rows_of(i, limited)}}};
+                input.first_step = std::move(limited);
+                return input;
+            }};
+}
+
+inline bound_branch bind_join(const run_layout& layout, const std::shared_ptr<block_set>& left, const std::shared_ptr<block_set>& right,
+                              join_step how) {
+    const std::int64_t target = partition_target(layout, total_bytes(left->blocks()) + total_bytes(right->blocks()));
+    const std::vector<join_partition> partitions = plan_join(how.kind, left->blocks(), right->blocks(), target);
+    how.left_schema = left->schema();
+    how.right_schema = right->schema();
+    return {.partitions = partitions.size(), .input_of = [left, right, partitions, how](std::size_t i) {
+                const join_partition& part = partitions[i];
+                stored_rows build{part.builds_left ? left : right};
+                stored_rows probe{part.builds_left ? right : left};
+                build.ranges = bucket_rows(build.set->blocks(), part.first_bucket, part.last_bucket);
+                probe.ranges =
+                    subrange(bucket_rows(probe.set->blocks(), part.first_bucket, part.last_bucket), part.probe_begin, part.probe_end);
+                join_step one = how;
+                one.builds_left = part.builds_left;
+                one.build_rows = total_rows(build.ranges);
+                return partition_input{.stored = {build, probe}, .first_step = std::move(one)};
+            }};
+}
+
+inline bound_branch bind_exchange(const execution& run, const branch& what, const std::vector<std::shared_ptr<block_set>>& sets) {
+    const auto& from = std::get<exchange>(what.input);
+    const std::shared_ptr<block_set>& set = sets[from.stages[0]];
+    const sink& stored = run.what.stages[from.stages[0]].output;
+    if (from.partitions != 0) return bind_evenly(set, static_cast<std::size_t>(from.partitions));
+    if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max);
+    const step::operation& reducer = what.segments[0].steps[0].what;
+    if (const auto* const sort = std::get_if<sort_step>(&reducer)) return bind_sort(run.layout, set, *sort);
+    if (const auto* const join = std::get_if<join_step>(&reducer)) return bind_join(run.layout, set, sets[from.stages[1]], *join);
+    return bind_buckets(run.layout, set, reducer);
+}
+
+inline task<bound_branch> bind_branch(execution* run, const branch* what, const std::vector<std::shared_ptr<block_set>>* sets) {
+    if (const auto* const scan = std::get_if<scan_plan>(&what->input)) co_return co_await bind_scan(run, scan);
+    if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(run->layout, range->rows);
+    if (const auto* const stored = std::get_if<stored_node>(&what->input)) co_return bind_stored(stored->blocks, -1);
+    if (const auto* const memory = std::get_if<memory_node>(&what->input)) {
+        const std::shared_ptr<block_set> set = co_await on_workers(store_memory(memory, run->layout.sizes));
+        co_return bind_evenly(
+            set, even_partitions(run->layout, total_rows(set->blocks()), total_bytes(set->blocks()) / run->layout.sizes.block));
+    }
+    auto divide = [run, what, sets] { return bind_exchange(*run, *what, *sets); };
+    co_return co_await blocking(divide);
+}
+
+COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
+    environment& env = service_host::of(co_await get_context()).calls().env();
+    co_await run->pools.start();
+    std::vector<std::shared_ptr<block_set>> sets;
+    for (;;) {
+        std::vector<bound_branch> branches;
+        for (const branch& each : run->what.stages[sets.size()].branches) {
+            bound_branch bound = co_await bind_branch(run.get(), &each, &sets);
+            bound.what = &each;
+            if (const auto* const from = std::get_if<exchange>(&each.input)) {
+                for (const std::size_t number : from->stages) bound.shuffled.push_back(sets[number]);
+            }
+            branches.push_back(std::move(bound));
+        }
+        auto next = std::make_shared<stage>(run, sets.size(), std::move(branches), env.random());
+        if (sets.size() + 1 == run->what.stages.size()) co_return next;
+        std::shared_ptr<block_set> stored = co_await store_stage(std::move(next));
+        sets.push_back(std::move(stored));
+    }
+}
+
+}  // namespace covey::data::detail

@@ -1,0 +1,322 @@
+#pragma once
+
+#include <covey/data/detail/stages.hpp>
+
+#include <arrow/util/string.h>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+namespace covey::data::detail {
+
+// ---- building the logical plan
+
+inline void require(bool is_valid, const char* otherwise) {
+    if (!is_valid) throw data_error(otherwise);
+}
+
+inline void require_distinct(const std::vector<std::string>& names) {
+    std::set<std::string_view> seen;
+    for (const std::string& name : names) {
+        if (!seen.insert(name).second) throw data_error("the result would have two columns named \"" + name + "\"; rename or remove one");
+    }
+}
+
+inline void validate(const step::operation& what) {
+    if (const auto* const select = std::get_if<select_step>(&what)) require_distinct(select->columns);
+    if (const auto* const sort = std::get_if<sort_step>(&what)) require(!sort->keys.empty(), "sort needs at least one column");
+    if (const auto* const join = std::get_if<join_step>(&what)) require(!join->left_keys.empty(), "join needs at least one key");
+    if (const auto* const aggregate = std::get_if<aggregate_step>(&what)) {
+        std::vector<std::string> names = aggregate->keys;
+        for (const aggregation& each : aggregate->results) names.push_back(each.name());
+        require(!names.empty(), "aggregate needs at least one key or result");
+        require_distinct(names);
+    }
+}
+
+inline void validate(const batch_options& options) { require(options.batch_size > 0, "map_batches needs a batch_size of at least 1"); }
+
+COVEY_INLINE void check_function_options(const batch_options& options) {
+    validate(options);
+    require(options.gpus == 0 && options.cores == 0 && options.memory_mib == 0 && options.resources.empty() && options.where.empty() &&
+                options.min_instances == 1 && options.max_instances == 0,
+            "map_batches takes instances, resources and labels only with a class; put the function in a struct's call operator");
+}
+
+COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std::string name) {
+    constexpr std::int64_t partitions_max = 1'000'000;
+    if (const auto* const each = std::get_if<step::operation>(&what)) validate(*each);
+    if (const auto* const range = std::get_if<range_node>(&what)) require(range->rows >= 0, "range needs an end of at least 0");
+    if (const auto* const limit = std::get_if<limit_node>(&what)) require(limit->rows >= 0, "limit needs a number of at least 0");
+    if (const auto* const even = std::get_if<repartition_node>(&what)) {
+        require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
+    }
+    if (const auto* const memory = std::get_if<memory_node>(&what)) {
+        const std::vector<batch>& all = memory->batches;
+        require(!all.empty() && std::find(all.begin(), all.end(), nullptr) == all.end(),
+                "from_batches needs at least one batch, and no null");
+    }
+    if (const auto* const pool = std::get_if<pool_node>(&what)) {
+        validate(pool->options);
+        require(pool->options.min_instances > 0 &&
+                    (pool->options.max_instances == 0 || pool->options.max_instances >= pool->options.min_instances),
+                "map_batches needs 1 <= min_instances <= max_instances");
+    }
+    return std::make_shared<const node>(node{std::move(what), std::move(name), std::move(inputs)});
+}
+
+COVEY_INLINE plan read_plan(file_format format, std::vector<std::string> paths, const read_options& options, const column_type* row_type) {
+    require(!paths.empty(), "read needs at least one path");
+    const bool is_scalar = row_type != nullptr && row_type->is_scalar_row;
+    plan files = make_plan(source{.format = format,
+                                  .paths = std::move(paths),
+                                  .on_bad_input = options.on_bad_input,
+                                  .column_types = std::string(options.column_types),
+                                  .path_column = std::string(options.path_column),
+                                  .hive_partitions = options.hive_partitions && !is_scalar,
+                                  .csv = options.csv,
+                                  .row_schema = row_type != nullptr && !is_scalar ? saved_schema(*row_type, true) : std::string()});
+    return is_scalar ? make_plan(step::operation(conform_step{*row_type}), {files}) : files;
+}
+
+// ---- the optimizer
+
+COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_view name) {
+    return std::any_of(names.begin(), names.end(),
+                       [name](const std::string& each) { return arrow::internal::AsciiEqualsCaseInsensitive(each, name); });
+}
+
+inline std::string listed(const std::vector<std::string>& names) {
+    std::string text;
+    for (const std::string& name : names) text += (text.empty() ? "" : ", ") + name;
+    return text;
+}
+
+inline column_demand also(column_demand demand, const std::vector<std::string>& names) {
+    for (const std::string& name : names) {
+        if (!mentions(demand.wanted, name)) demand.wanted.push_back(name);
+        demand.required.push_back(name);
+    }
+    return demand;
+}
+
+inline column_demand only(const std::vector<std::string>& names) { return also({.wants_all = false}, names); }
+
+inline column_demand columns_of(const column_type& type) {
+    if (type.children.empty() || type.is_scalar_row) return {};
+    column_demand demand{.wants_all = false};
+    for (const column_type& each : type.children) {
+        demand.wanted.push_back(each.name);
+        if (!each.is_nullable) demand.required.push_back(each.name);
+    }
+    return demand;
+}
+
+inline ordering hash_order(const std::vector<std::string>& keys) { return {ordering::kind::hash, {keys.begin(), keys.end()}}; }
+
+/// Walks the tree from the result to the sources.
+class optimizer {
+    using branches = std::vector<branch>;
+    using filters = std::vector<expression>;
+
+public:
+    physical_plan run(const plan& what, const sink& output, std::string output_name) && {
+        end_stage(lower(what, output.what == sink::kind::count ? only({}) : column_demand{}, {}), output, std::move(output_name));
+        return std::move(m_plan);
+    }
+
+private:
+    /// What the operators above a node want of it.
+    struct request {
+        const node* at;
+        column_demand columns;
+        filters pruning;
+    };
+
+    branches lower(const plan& what, column_demand columns, filters pruning) {
+        const request asked{what.get(), std::move(columns), std::move(pruning)};
+        return std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
+    }
+    branches lower(const step::operation& what, const request& asked) {
+        return std::visit([&](const auto& each) { return lower(each, asked); }, what);
+    }
+
+    std::uint32_t add_operator(std::string name) {
+        m_plan.operators.push_back({.name = std::move(name)});
+        return static_cast<std::uint32_t>(m_plan.operators.size() - 1);
+    }
+    branches begin_branch(decltype(branch::input) input, std::string name) {
+        branches one(1);
+        one[0].input = std::move(input);
+        one[0].input_id = add_operator(std::move(name));
+        return one;
+    }
+    branches append(branches all, const step::operation& what, std::string name) {
+        const std::uint32_t id = add_operator(std::move(name));
+        for (branch& each : all) each.segments.back().steps.push_back({what, id});
+        return all;
+    }
+    /// Lowers an input, and drops the columns that nobody reads.
+    branches narrow(const plan& what, const column_demand& columns, filters pruning = {}) {
+        branches all = lower(what, columns, std::move(pruning));
+        if (columns.wants_all || std::holds_alternative<source>(what->what)) return all;
+        return append(std::move(all), select_step{columns.wanted, true},
+                      "keep " + (columns.wanted.empty() ? "no columns" : listed(columns.wanted)));
+    }
+
+    std::size_t end_stage(branches all, sink output, std::string name) {
+        output.id = add_operator(std::move(name));
+        const auto assign = [this](std::uint32_t id) { m_plan.operators[id].stage = static_cast<std::uint32_t>(m_plan.stages.size() + 1); };
+        assign(output.id);
+        for (const branch& each : all) {
+            assign(each.input_id);
+            for (const segment& part : each.segments) {
+                if (part.pool) assign(part.pool_id);
+                for (const step& one : part.steps) assign(one.id);
+            }
+        }
+        m_plan.stages.push_back({std::move(all), std::move(output)});
+        return m_plan.stages.size() - 1;
+    }
+    std::size_t store(branches all, ordering order, std::string name, std::int64_t rows_max = -1) {
+        return end_stage(std::move(all), {.what = sink::kind::store, .order = std::move(order), .rows_max = rows_max}, std::move(name));
+    }
+    branches read_stages(std::vector<std::size_t> stages, std::int64_t partitions = 0) {
+        std::string name = "read stage " + std::to_string(stages[0] + 1);
+        if (stages.size() == 2) name += " and stage " + std::to_string(stages[1] + 1);
+        if (partitions != 0) name += " in " + std::to_string(partitions) + " partitions";
+        return begin_branch(exchange{std::move(stages), partitions}, std::move(name));
+    }
+
+    branches lower(const source& from, const request& asked) {
+        constexpr std::size_t paths_shown = 3;
+        scan_plan scan{from, asked.columns};
+        for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;
+        std::vector<std::string> shown;
+        for (std::size_t i = 0; i < std::min(from.paths.size(), paths_shown); ++i) {
+            const std::string& path = from.paths[i];
+            const std::size_t secret_end = path.starts_with("s3://") ? path.rfind('@') : std::string::npos;
+            shown.push_back(secret_end == std::string::npos ? path : "s3://..." + path.substr(secret_end));
+        }
+        std::string name = "read " + listed(shown) + (from.paths.size() > paths_shown ? ", ..." : "");
+        if (!scan.columns.wants_all) name += scan.columns.wanted.empty() ? "; no columns" : "; columns " + listed(scan.columns.wanted);
+        if (scan.filter) name += "; skipping by " + scan.filter->text();
+        return begin_branch(std::move(scan), std::move(name));
+    }
+    branches lower(const range_node& range, const request&) { return begin_branch(range, "range " + std::to_string(range.rows)); }
+    branches lower(const memory_node& rows, const request&) { return begin_branch(rows, "rows in memory"); }
+    branches lower(const stored_node& rows, const request&) { return begin_branch(rows, "materialized rows"); }
+
+    branches lower(const filter_step& how, request asked) {
+        asked.pruning.push_back(how.condition);
+        return append(lower(asked.at->inputs[0], also(asked.columns, how.condition.columns()), asked.pruning), how,
+                      "filter " + how.condition.text());
+    }
+    branches lower(const column_step& how, request asked) {
+        std::erase_if(asked.columns.required, [&how](const std::string& name) { return mentions({how.name}, name); });
+        std::erase_if(asked.pruning, [&how](const expression& each) { return mentions(each.columns(), how.name); });
+        return append(lower(asked.at->inputs[0], also(asked.columns, how.value.columns()), asked.pruning), how,
+                      how.name + " = " + how.value.text());
+    }
+    branches lower(const select_step& how, const request& asked) {
+        return append(lower(asked.at->inputs[0], only(how.columns), asked.pruning), how, "select " + listed(how.columns));
+    }
+    branches lower(const conform_step& how, const request& asked) {
+        return append(lower(asked.at->inputs[0], columns_of(how.type), {}), how, "convert to the row type");
+    }
+    branches lower(const function_step& how, const request& asked) {
+        return append(lower(asked.at->inputs[0], columns_of(how.input), how.is_filter ? asked.pruning : filters{}), how, asked.at->name);
+    }
+    branches lower(const pool_node& pool, const request& asked) {
+        branches all = narrow(asked.at->inputs[0], columns_of(pool.input));
+        const std::uint32_t id = add_operator("map_batches on a pool of " + asked.at->name);
+        for (branch& each : all) each.segments.push_back({pool, id});
+        return all;
+    }
+
+    branches lower(aggregate_step how, const request& asked) {
+        std::vector<std::string> inputs = how.keys;
+        std::vector<std::string> results;
+        for (const aggregation& each : how.results) {
+            if (each.function() != aggregation::kind::count_rows) inputs.push_back(each.column());
+            results.push_back(each.name());
+        }
+        const std::string name =
+            "aggregate " + listed(results) + (how.keys.empty() ? "" : (results.empty() ? "by " : " by ") + listed(how.keys));
+        branches all;
+        if (is_decomposable(how.results)) {
+            how.part = aggregate_step::phase::partial;
+            all = append(lower(asked.at->inputs[0], only(inputs), {}), how, "partial " + name);
+            how.part = aggregate_step::phase::merge;
+        } else {
+            all = narrow(asked.at->inputs[0], only(inputs));
+        }
+        const std::string shuffle = how.keys.empty() ? "gather" : "shuffle by " + listed(how.keys);
+        return append(read_stages({store(std::move(all), hash_order(how.keys), shuffle)}), how, name);
+    }
+    branches lower(const sort_step& how, const request& asked) {
+        std::vector<std::string> keys;
+        std::vector<std::string> shown;
+        for (const sort_key& key : how.keys) {
+            keys.push_back(key.column);
+            shown.push_back(key.column + (key.is_descending ? " descending" : ""));
+        }
+        branches all = narrow(asked.at->inputs[0], also(asked.columns, keys), asked.pruning);
+        return append(read_stages({store(std::move(all), {ordering::kind::sort, how.keys}, "sort blocks")}), how,
+                      "sort by " + listed(shown));
+    }
+    branches lower(const permute_step& how, const request& asked) {
+        const std::size_t stage =
+            store(narrow(asked.at->inputs[0], asked.columns), {ordering::kind::random, {}, how.seed}, "shuffle at random");
+        return append(read_stages({stage}), how, "permute with seed " + std::to_string(how.seed));
+    }
+    branches lower(const join_step& how, request asked) {
+        constexpr std::string_view suffix = "_right";
+        constexpr std::array kinds{"inner", "left", "right", "full", "semi", "anti"};
+        asked.columns.required.clear();
+        for (std::size_t i = 0; i < asked.columns.wanted.size(); ++i) {
+            const std::string name = asked.columns.wanted[i];
+            if (name.ends_with(suffix)) asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
+        }
+        const bool filters_left = how.kind == join_kind::semi || how.kind == join_kind::anti;
+        const auto shuffle = [&](const plan& side, const column_demand& columns, const std::vector<std::string>& keys) {
+            return store(narrow(side, also(columns, keys)), hash_order(keys), "shuffle by " + listed(keys));
+        };
+        const std::size_t left = shuffle(asked.at->inputs[0], asked.columns, how.left_keys);
+        const std::size_t right = shuffle(asked.at->inputs[1], filters_left ? only({}) : asked.columns, how.right_keys);
+        return append(read_stages({left, right}), how,
+                      kinds.at(static_cast<std::size_t>(how.kind)) + (" join on " + listed(how.left_keys)));
+    }
+    branches lower(const repartition_node& how, const request& asked) {
+        return read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "store")}, how.partitions);
+    }
+    branches lower(const limit_node& how, const request& asked) {
+        return read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
+    }
+    branches lower(const union_node&, const request& asked) {
+        branches all = narrow(asked.at->inputs[0], asked.columns, asked.pruning);
+        for (branch& each : narrow(asked.at->inputs[1], asked.columns, asked.pruning)) all.push_back(std::move(each));
+        return all;
+    }
+
+    physical_plan m_plan;
+};
+
+COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, std::string output_name) {
+    return optimizer().run(what, output, std::move(output_name));
+}
+
+COVEY_INLINE std::string explain(const physical_plan& what) {
+    std::string text;
+    for (std::size_t number = 1; number <= what.stages.size(); ++number) {
+        const std::size_t branches = what.stages[number - 1].branches.size();
+        text += "stage " + std::to_string(number) + (branches > 1 ? ", the union of " + std::to_string(branches) + " inputs\n" : "\n");
+        for (const operator_statistics& each : what.operators) {
+            if (each.stage == number) text += "  " + each.name + "\n";
+        }
+    }
+    return text;
+}
+
+}  // namespace covey::data::detail

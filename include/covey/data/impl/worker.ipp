@@ -1,0 +1,354 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/worker.hpp>
+#include <covey/data/rows.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/task/semaphore.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <algorithm>
+#include <chrono>
+#include <deque>
+#include <mutex>
+#include <utility>
+
+namespace covey::data::detail {
+
+/// Bounds the memory of a peer's tasks.
+class task_service {
+public:
+    explicit task_service(service_host& host) : slots(std::max<std::size_t>(host.calls().members()->members.front().threads(), 1)) {}
+
+    /// Returns true, and counts the bytes, if the set may keep them in memory.
+    bool admit(std::uint64_t set, std::int64_t bytes, std::int64_t resident_max) {
+        constexpr std::size_t sets_max = 256;
+        const std::lock_guard lock(m_mutex);
+        auto at = std::find_if(m_resident.begin(), m_resident.end(), [set](const auto& each) { return each.first == set; });
+        if (at == m_resident.end()) {
+            if (m_resident.size() == sets_max) m_resident.pop_front();
+            at = m_resident.emplace(m_resident.end(), set, 0);
+        }
+        if (at->second + bytes > resident_max) return false;
+        at->second += bytes;
+        return true;
+    }
+
+    semaphore slots;  // a task that waits for its input holds no worker, but it does hold memory
+
+private:
+    std::mutex m_mutex;
+    std::deque<std::pair<std::uint64_t, std::int64_t>> m_resident;
+};
+
+/// Adds the time of its scope to an operator.
+class stopwatch {
+public:
+    explicit stopwatch(operator_counts& to) noexcept : m_to(to) {}
+    stopwatch(const stopwatch&) = delete;
+    stopwatch& operator=(const stopwatch&) = delete;
+    ~stopwatch() { m_to.busy += std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start); }
+
+private:
+    operator_counts& m_to;
+    std::chrono::steady_clock::time_point m_start = std::chrono::steady_clock::now();
+};
+
+inline batch counted(batch rows, operator_counts& counts) {
+    if (rows == nullptr) return nullptr;
+    counts.rows += rows->num_rows();
+    counts.bytes += bytes_of(*rows);
+    return rows;
+}
+
+/// A task's input. Each source begins with a batch without rows, which carries its columns.
+class task_input {
+public:
+    explicit task_input(const task_spec* spec) : m_spec(*spec), m_next_number(spec->range ? spec->range->begin : 0) {
+        if (m_spec.range) m_ready.push_back(row_writer<std::int64_t>().finish());
+        if (!m_spec.scan) return;
+        m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, m_spec.sizes.batch_bytes(), &skipped};
+        m_ready.push_back(value_of(value_of(arrow::RecordBatch::MakeEmpty(m_request.schema))->SelectColumns(m_request.columns)));
+    }
+
+    void add(task_feed feed) {
+        for (slice_group& group : feed.groups) {
+            const schema_ptr schema = load_schema(group.schema);
+            if (schema != nullptr) m_slices.emplace_back(schema, std::nullopt);
+            for (slice& each : group.slices) m_slices.emplace_back(schema, std::move(each));
+        }
+        m_is_closed = m_is_closed || feed.is_last;
+    }
+
+    /// Returns null if it has no batch at hand.
+    batch next() {
+        if (!m_ready.empty()) {
+            batch rows = std::move(m_ready.front());
+            m_ready.pop_front();
+            return rows;
+        }
+        if (m_spec.range && m_next_number < m_spec.range->end) return next_numbers();
+        while (m_spec.scan) {
+            if (m_reader != nullptr) {
+                if (batch rows = m_reader->next()) return rows;
+                m_reader = nullptr;
+            }
+            if (m_next_split == m_spec.scan->splits.size()) break;
+            m_reader = open_split(m_spec.scan->from, m_spec.scan->format, m_spec.scan->splits[m_next_split++], m_request);
+        }
+        return nullptr;
+    }
+
+    bool can_fetch() const noexcept { return !m_slices.empty(); }
+    bool is_at_end() const noexcept { return m_is_closed && m_slices.empty(); }
+
+    /// Fetches up to a block's worth of slices at once.
+    task<void> fetch() {
+        constexpr std::size_t fetches_max = 64;
+        std::vector<task<std::vector<batch>>> fetches;
+        for (std::int64_t bytes = 0; can_fetch() && bytes < m_spec.sizes.block && fetches.size() < fetches_max; m_slices.pop_front()) {
+            if (m_slices.front().second) bytes += m_slices.front().second->size;
+            fetches.push_back(fetch_one(m_slices.front().first, std::move(m_slices.front().second)));
+        }
+        const std::vector<std::vector<batch>> all = co_await when_all(std::move(fetches));
+        for (const std::vector<batch>& each : all) m_ready.insert(m_ready.end(), each.begin(), each.end());
+    }
+
+    peer_id lost_owner() const noexcept { return {m_lost_owner.load()}; }
+
+    std::vector<bad_record> skipped;
+
+private:
+    task<std::vector<batch>> fetch_one(schema_ptr schema, std::optional<slice> part) {
+        if (!part) co_return std::vector<batch>(1, value_of(arrow::RecordBatch::MakeEmpty(schema)));
+        try {
+            co_return co_await fetch_slice(*part, schema, false);
+        } catch (const error& e) {
+            if (e.code() == errc::object_lost) m_lost_owner = part->data.owner().value;
+            throw;
+        }
+    }
+
+    batch next_numbers() {
+        constexpr std::int64_t rows_max = 64 << 10;
+        row_writer<std::int64_t> writer;
+        const std::int64_t end =
+            m_next_number + std::min({m_spec.range->end - m_next_number, m_spec.sizes.batch_bytes() / 8 + 1, rows_max});
+        for (; m_next_number < end; ++m_next_number) writer.append(m_next_number);
+        return std::move(writer).finish();
+    }
+
+    const task_spec& m_spec;
+    std::deque<batch> m_ready;
+    std::int64_t m_next_number;
+    scan_request m_request;
+    std::size_t m_next_split = 0;
+    std::unique_ptr<batch_reader> m_reader;
+    std::deque<std::pair<schema_ptr, std::optional<slice>>> m_slices;
+    bool m_is_closed = false;
+    std::atomic<std::uint64_t> m_lost_owner{0};
+};
+
+/// Pulls batches through the steps of one task, and into its sink.
+class task_runner {
+public:
+    explicit task_runner(task_spec spec) : m_spec(std::move(spec)), m_input(&m_spec) {
+        m_counts.push_back({m_spec.input_id});
+        for (const step& each : m_spec.steps) {
+            m_operators.push_back(make_operator(each.what, m_spec.sizes));
+            m_counts.push_back({each.id});
+        }
+        m_counts.push_back({m_spec.output.id});
+    }
+
+    task<task_output> run(task_feed feed) {
+        const task_context& here = co_await get_context();
+        const std::shared_ptr<task_service> service = service_host::of(here).get<task_service>();
+        co_await service->slots.acquire();
+        const std::shared_ptr<void> slot(nullptr, [&service](void*) { service->slots.release(); });
+
+        m_input.add(std::move(feed));
+        task_output output;
+        try {
+            output.then = co_await fill(service.get(), &output);
+        } catch (const error& e) {
+            if (e.code() == errc::out_of_memory) throw data_error(e.what());
+            if (!is_transient(e)) throw;
+            task_output failed;
+            failed.interrupted = {e.what(), m_input.lost_owner()};
+            co_return failed;
+        }
+        output.schema = save_schema(m_schema);
+        output.rows = m_counts.back().rows;
+        output.skipped = std::exchange(m_input.skipped, {});
+        for (operator_counts& each : m_counts) output.counts.push_back(std::exchange(each, {each.id}));
+        co_return output;
+    }
+
+private:
+    /// Returns the next batch after the first `steps` operators, or null if that needs more input or all has ended.
+    batch pull(std::size_t steps) {
+        operator_counts& counts = m_counts[steps];
+        if (steps == 0) {
+            const stopwatch timing(counts);
+            return counted(m_input.next(), counts);
+        }
+        batch_operator& op = *m_operators[steps - 1];
+        for (;;) {
+            if (m_stop.stop_requested()) throw stopped{};
+            {
+                const stopwatch timing(counts);
+                if (batch rows = op.pull()) return counted(std::move(rows), counts);
+            }
+            if (m_finished >= steps) return nullptr;
+            batch rows = pull(steps - 1);
+            const stopwatch timing(counts);
+            if (rows != nullptr) {
+                op.push(std::move(rows));
+            } else if (m_input.is_at_end()) {
+                op.finish();
+                m_finished = steps;
+            } else {
+                return nullptr;
+            }
+        }
+    }
+
+    task<task_output::state> fill(task_service* service, task_output* output) {
+        const task_context& here = co_await get_context();
+        m_stop = here.stop;
+        const sink& to = m_spec.output;
+        const bool streams = to.what == sink::kind::stream;
+        const std::int64_t block_bytes = to.order.what == ordering::kind::none ? m_spec.sizes.block : m_spec.sizes.partition();
+        while (m_rows != to.rows_max || m_schema == nullptr) {
+            if (m_stop.stop_requested()) throw stopped{};
+            if (batch rows = pull(m_operators.size())) {
+                add(std::move(rows));
+                if (m_buffered_bytes < block_bytes) continue;
+                co_await flush(service, output);
+                if (streams) co_return task_output::state::has_more;
+            } else if (m_input.can_fetch()) {
+                const stopwatch timing(m_counts.front());
+                co_await m_input.fetch();
+            } else if (m_input.is_at_end()) {
+                break;
+            } else {
+                if (streams) co_await flush(service, output);
+                co_return task_output::state::needs_input;
+            }
+        }
+        co_await flush(service, output);
+        const stopwatch timing(m_counts.back());
+        if (m_writer != nullptr) m_writer->finish();
+        co_return task_output::state::done;
+    }
+
+    void add(batch rows) {
+        const stopwatch timing(m_counts.back());
+        const sink& to = m_spec.output;
+        if (m_schema == nullptr) {
+            m_schema = rows->schema();
+            for (const sort_key& key : to.order.keys) column_index(*m_schema, key.column);
+            if (to.what == sink::kind::file) m_writer = open_writer(to.format, to.path, m_schema, m_spec.sizes.block);
+        }
+        check_same_columns(*m_schema, *rows->schema());
+        if (to.rows_max >= 0) rows = slice_rows(rows, 0, to.rows_max - m_rows);
+        if (rows->num_rows() == 0) return;
+        const std::int64_t bytes = bytes_of(*rows);
+        m_rows += rows->num_rows();
+        m_counts.back().rows += rows->num_rows();
+        m_counts.back().bytes += bytes;
+        if (m_writer != nullptr) {
+            m_writer->write(rows);
+        } else if (to.what != sink::kind::count) {
+            constexpr std::int64_t batch_overhead = 512;
+            const std::int64_t ordering_bytes = to.order.what == ordering::kind::none ? 0 : rows->num_rows() * row_bytes_min;
+            m_buffered_bytes += std::max(bytes, ordering_bytes) + batch_overhead;
+            m_buffered.push_back(std::move(rows));
+        }
+    }
+
+    task<void> flush(task_service* service, task_output* output) {
+        if (m_buffered.empty()) co_return;
+        const stopwatch timing(m_counts.back());
+        const sink& to = m_spec.output;
+        const std::int64_t shuffle_page_bytes = std::max(128 << 10, m_schema->num_fields() << 12);
+        const std::int64_t page_bytes =
+            std::min(m_spec.sizes.batch_bytes(), to.order.what == ordering::kind::none ? m_buffered_bytes : shuffle_page_bytes);
+        const std::uint64_t seed = hash_combine(hash_combine(to.order.seed, m_spec.partition), static_cast<std::uint64_t>(m_rows));
+        std::vector<batch> batches = std::exchange(m_buffered, {});
+        m_buffered_bytes = 0;
+        block stored = co_await store_block(std::move(batches), to.order, seed, page_bytes);
+        if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
+            stored.is_spilled = co_await spill(stored.data);
+        }
+        output->blocks.push_back(std::move(stored));
+    }
+
+    const task_spec m_spec;
+    task_input m_input;
+    std::vector<std::unique_ptr<batch_operator>> m_operators;
+    std::size_t m_finished = 0;             // operators whose input has ended
+    std::vector<operator_counts> m_counts;  // of the input, the operators and the sink, since the last output
+    stop_token m_stop;
+
+    schema_ptr m_schema;
+    std::int64_t m_rows = 0;
+    std::vector<batch> m_buffered;
+    std::int64_t m_buffered_bytes = 0;
+    std::unique_ptr<batch_writer> m_writer;
+};
+
+COVEY_INLINE task<task_output> paused_task::resume(task_feed feed) { return on_workers(m_runner->run(std::move(feed))); }
+
+// NOLINTNEXTLINE(performance-unnecessary-value-param)
+COVEY_INLINE task<started_task> start_task(task_spec spec, task_feed feed, std::vector<byte_object> near) {
+    near.clear();
+    const auto runner = std::make_shared<task_runner>(std::move(spec));
+    started_task started;
+    task<task_output> running = runner->run(std::move(feed));
+    started.output = co_await std::move(running);
+    if (started.output.then == task_output::state::done) co_return started;
+    try {
+        started.rest = co_await spawn_here<paused_task>(runner);
+    } catch (const error& e) {
+        if (!is_transient(e)) throw;
+        started.output.interrupted = {e.what()};
+    }
+    co_return started;
+}
+
+COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes) {
+    task_output output;
+    const schema_ptr schema = load_schema(input.schema);
+    std::vector<batch> parts;
+    try {
+        parts = co_await fetch_slice(input.slices.at(0), schema, false);
+    } catch (const error& e) {
+        if (!is_transient(e)) throw;
+        output.interrupted = {e.what()};
+        co_return output;
+    }
+    const batch rows = concatenate(parts);
+    operator_counts counts;
+    std::vector<batch> results;
+    for (std::int64_t at = 0; at < rows->num_rows(); at += batch_size) {
+        if (about->stop_token().stop_requested()) throw stopped{};
+        const stopwatch timing(counts);
+        const batch returned = co_await m_model->apply(slice_rows(rows, at, batch_size), about);
+        if (returned == nullptr) continue;
+        check(returned->Validate(), "a class has returned an invalid batch");
+        results.push_back(counted(plain_batch(returned), counts));
+        check_same_columns(*results.front()->schema(), *results.back()->schema());
+    }
+    if (!results.empty()) output.schema = save_schema(results.front()->schema());
+    output.counts.push_back(counts);
+    if (counts.rows == 0) co_return output;
+    const ordering unordered;
+    block stored = co_await store_block(std::move(results), unordered, 0, sizes.batch_bytes());
+    output.blocks.push_back(std::move(stored));
+    co_return output;
+}
+
+}  // namespace covey::data::detail

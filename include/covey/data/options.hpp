@@ -1,0 +1,74 @@
+// Options for running a dataset's plan, and what a run reports.
+#pragma once
+
+#include <covey/core/time.hpp>
+#include <covey/data/error.hpp>
+#include <covey/data/file_options.hpp>
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <type_traits>
+#include <vector>
+
+namespace covey::data {
+
+/// The work of one operator, over all peers. Repeated work is not counted.
+struct operator_statistics {
+    std::string name{};           ///< as in `explain`
+    std::uint32_t stage = 0;      ///< the stage's number in `explain`
+    std::int64_t partitions = 0;  ///< the partitions that it has finished
+    std::int64_t rows = 0;        ///< rows that it produced
+    std::int64_t bytes = 0;       ///< their size in memory
+    duration busy{};              ///< the time that workers spent in it
+};
+
+/// What a run did.
+struct run_statistics {
+    std::vector<operator_statistics> operators{};  ///< in the order of `explain`
+    std::vector<bad_record> skipped{};             ///< everything that `bad_input::skip` left out
+    std::int64_t restarted_partitions = 0;         ///< partitions that ran again because a peer was lost
+    std::int64_t resumed_partitions = 0;           ///< partitions that an earlier run had written
+    std::int64_t spilled_bytes = 0;                ///< bytes that the run moved to disk
+    std::int64_t max_queued_bytes = 0;             ///< the most that waited for the consumer at one time
+    duration elapsed{};                            ///< from the start of the run to its end
+
+    /// Returns a table with a line for each operator.
+    std::string text() const;
+};
+
+/// Options of every operation that runs a plan.
+struct run_options {
+    std::uint32_t memory_mib = 0;          ///< the budget on each peer; 0: half of the smallest peer's memory
+    std::uint32_t block_kib = 0;           ///< the size of a block; 0: a sixteenth of a worker's budget, at most 32 MiB
+    bool show_progress = false;            ///< draws a progress bar for each stage on standard error
+    run_statistics* statistics = nullptr;  ///< filled when the run ends. Without it, skipped input is logged as warnings
+};
+static_assert(std::is_trivially_destructible_v<run_options>);
+
+/// Options of the `write` operations, which copy the strings.
+struct write_options {
+    bool overwrite = false;          ///< replaces an existing dataset when the new one is complete
+    bool resume = false;             ///< keeps finished partitions after a failure, and skips them in the next run
+    std::string_view compression{};  ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};         ///< for `write_csv`
+    run_options run{};               ///< budget, progress and statistics
+};
+static_assert(std::is_trivially_destructible_v<write_options>);
+
+/// Options of `map_batches`, which copies the strings. All but the first apply only to a class.
+struct batch_options {
+    std::uint32_t batch_size = 1024;  ///< the max number of rows in one call
+    std::uint32_t min_instances = 1;  ///< started before the run, and kept until it ends
+    std::uint32_t max_instances = 0;  ///< 0: as many as the peers' workers, or their resources, allow
+    /// Resources and labels of each instance; see call_options. @{
+    double gpus = 0;
+    double cores = 0;
+    std::uint32_t memory_mib = 0;
+    std::string_view resources{};
+    std::string_view where{};
+    /// @}
+};
+static_assert(std::is_trivially_destructible_v<batch_options>);
+
+}  // namespace covey::data
