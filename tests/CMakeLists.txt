@@ -38,9 +38,9 @@ function(covey_test_code name)
   covey_own_target(${name})
 endfunction()
 
-# covey_add_test(name label sources... [ENVIRONMENT NAME=value]): a Catch2 program whose cases are separate tests.
+# covey_add_test(name label sources... [ENVIRONMENT NAME=value...]): a Catch2 program whose cases are separate tests.
 function(covey_add_test name label)
-  cmake_parse_arguments(PARSE_ARGV 2 arg "" ENVIRONMENT "")
+  cmake_parse_arguments(PARSE_ARGV 2 arg "" "" ENVIRONMENT)
   add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
   add_dependencies(covey_tests ${name})
   target_link_libraries(${name} PRIVATE covey_test_support)
@@ -121,6 +121,7 @@ add_subdirectory(nccl)
 add_subdirectory(fabric)
 add_subdirectory(transfer)
 add_subdirectory(http)
+add_subdirectory(data)
 # Not found by __FILE__, which compiler caches make relative.
 set_source_files_properties(fuzz/corpora.cpp PROPERTIES COMPILE_DEFINITIONS COVEY_CORPUS_DIR="${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus")
 

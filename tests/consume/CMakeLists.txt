@@ -30,6 +30,6 @@ foreach(compiler IN LISTS compilers)
       ${way} ${compiler} ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${CMAKE_CURRENT_BINARY_DIR}/${name})
     set_tests_properties(${name} PROPERTIES
       LABELS "consume;full" COST 200 TIMEOUT 1200 RUN_SERIAL ON SKIP_RETURN_CODE 77
-      ENVIRONMENT "CMAKE_COMMAND=${CMAKE_COMMAND};LAUNCHER=${launcher}")
+      ENVIRONMENT "CMAKE_COMMAND=${CMAKE_COMMAND};LAUNCHER=${launcher};ARROW_ROOT=${covey_arrow_prefix}")
   endforeach()
 endforeach()

@@ -21,16 +21,16 @@ install_covey() {
 # Not optimized, which takes a third of the time.
 configure_project() {
     "$cmake" -S "$work_dir/project" -B "$work_dir/build" -G Ninja -DCMAKE_CXX_COMPILER="$compiler" -DCMAKE_BUILD_TYPE=Debug \
-        -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DCMAKE_CXX_COMPILER_LAUNCHER="${LAUNCHER:-}" "$@"
+        -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DCMAKE_CXX_COMPILER_LAUNCHER="${LAUNCHER:-}" -DCOVEY_ARROW_ROOT="${ARROW_ROOT:-}" "$@"
 }
 
 build() { "$cmake" --build "$work_dir/build" -j "$(nproc)" --target "$@"; }
 
-# Builds and runs these programs. The project has `gpu`, `fabric` and `http` only where CUDA, libfabric and Boost are installed.
+# Builds and runs these programs. The project has `gpu`, `fabric`, `http` and `data` only where their dependencies are installed.
 run_programs() {
     local name
     for name; do
-        if [[ $name == gpu || $name == fabric || $name == http ]] && ! grep -q "^build $name:" "$work_dir/build/build.ninja"; then continue; fi
+        if [[ $name =~ ^(gpu|fabric|http|data)$ ]] && ! grep -q "^build $name:" "$work_dir/build/build.ninja"; then continue; fi
         build "$name"
         "$work_dir/build/$name" < /dev/null
     done
@@ -76,7 +76,7 @@ case $way in
         configure_project -DCONSUME=fetch_content -DCOVEY_URL="file://$work_dir/covey.git"
         build peerd
         check_app
-        run_programs header_only compiled gpu fabric http
+        run_programs header_only compiled gpu fabric http data
         ;;
     no_peerd) # without peerd's dependencies the project configures, and the target says what to install
         configure_project -DCONSUME=fetch_content -DCOVEY_URL=unused -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" \
@@ -94,7 +94,7 @@ case $way in
         for package in "$work_dir"/packages/*.deb; do dpkg-deb -x "$package" "$work_dir/prefix"; done
         configure_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/prefix/usr"
         check_app
-        run_programs gpu fabric http
+        run_programs gpu fabric http data
         ;;
     source_header)
         echo '#include <covey/src.hpp>' > "$work_dir/project/app/covey.cpp"

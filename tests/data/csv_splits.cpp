@@ -3,6 +3,7 @@
 
 #include <data/csv_checks.hpp>
 #include <fuzz/targets/csv.hpp>
+#include <support/bin_dir.hpp>
 #include <support/skip.hpp>
 
 #include <arrow/json/from_string.h>
@@ -107,15 +108,13 @@ TEST_CASE("damaged CSV files read the same in any splits", "[data][csv][fuzz]") 
     }
 }
 
-#ifdef COVEY_CORPUS_DIR
 TEST_CASE("the CSV fuzz corpus", "[data][csv][fuzz]") {
-    for (const auto& entry : std::filesystem::directory_iterator(std::filesystem::path(COVEY_CORPUS_DIR) / "csv")) {
+    for (const auto& entry : std::filesystem::directory_iterator(covey_test::in_bin_dir("../corpus/csv"))) {
         INFO(entry.path());
         const std::string bytes = covey_test::read_file(entry.path());
         REQUIRE_NOTHROW(covey_fuzz::csv(covey::as_bytes_view(bytes)));
     }
 }
-#endif
 
 TEST_CASE("csv-spectrum, split at every byte", "[data][csv]") {
     const char* const folder = std::getenv("COVEY_TEST_DATA");

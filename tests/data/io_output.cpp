@@ -1,5 +1,6 @@
 // Writers, and commits to local folders.
 #include <data/io_support.hpp>
+#include <support/bin_dir.hpp>
 
 namespace io_output_test {
 using namespace covey_test;
@@ -158,7 +159,7 @@ TEST_CASE("a write that does not resume discards an unfinished one", "[data][io]
 
 TEST_CASE("version 1 of the manifest and the resume records is read, and newer versions are refused", "[data][io]") {
     const temporary_directory folder;
-    const std::string samples = COVEY_DATA_SAMPLES;
+    const std::string samples = covey_test::in_bin_dir("../corpus/samples");
     fs::copy(samples + "/committed_v1", folder.file("done"));
     fs::copy(samples + "/staging_v1", folder.file(".out_covey_staging"));
     output_request request{

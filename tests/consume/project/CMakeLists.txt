@@ -7,7 +7,7 @@ if(CONSUME STREQUAL "fetch_content")
   FetchContent_Declare(covey GIT_REPOSITORY ${COVEY_URL} GIT_TAG main)
   FetchContent_MakeAvailable(covey)
 else()
-  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric http)
+  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric http data)
 endif()
 
 add_executable(app app/main.cpp app/square.cpp app/print.cpp)
@@ -29,6 +29,11 @@ endif()
 if(TARGET covey::http)
   add_executable(http http.cpp)
   target_link_libraries(http PRIVATE covey::http)
+endif()
+
+if(TARGET covey::data)
+  add_executable(data data.cpp)
+  target_link_libraries(data PRIVATE covey::data)
 endif()
 
 # Where there is CUDA.

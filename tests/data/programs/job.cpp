@@ -1,0 +1,112 @@
+// data_job COMMAND FOLDER NUMBER [PHASE]: the jobs of processes.cpp.
+#include <covey/covey.hpp>
+
+#include <data/tables.hpp>
+
+#include <atomic>
+#include <csignal>
+#include <filesystem>
+#include <fstream>
+#include <iostream>
+
+#include <unistd.h>
+
+namespace {
+
+using namespace covey_test_tables;
+
+/// Kills the process after it has seen so many rows, unless another has created the marker first.
+data::batch kill_once(const data::batch& rows, const std::string& marker, std::int64_t after_rows, int signal_number) {
+    static std::atomic<std::int64_t> seen{0};
+    std::error_code ignored;
+    if ((seen += data::detail::row_count(rows)) > after_rows && std::filesystem::create_directory(marker, ignored))
+        ::kill(::getpid(), signal_number);
+    return rows;
+}
+
+struct killing_model {
+    std::string marker;
+    std::int64_t after_rows = 0;
+    data::batch operator()(const data::batch& rows) const { return kill_once(rows, marker, after_rows, SIGKILL); }
+};
+
+/// Phases: `scan` is before the shuffle, `pool` in a stateful stage there, `write` after it, and `stream` while the caller reads.
+covey::task<void> query(std::string name, std::string folder, std::int64_t rows, std::string phase) {
+    const std::string marker = folder + "/killed-" + name + "-" + phase;
+    const data::batch_options large{.batch_size = 16'384};
+    const auto kill_if = [&](bool is_now, const data::dataset<>& plan, std::int64_t after_rows) {
+        return is_now ? plan.map_batches(large, covey::fn<kill_once>, marker, after_rows, SIGKILL) : plan;
+    };
+    data::dataset<> plan = kill_if(phase == "scan", data::read(folder + "/orders"), rows / 3);
+    if (phase == "pool") plan = plan.map_batches<killing_model>(large, marker, rows / 3);
+    if (phase == "crash") plan = plan.map_batches(large, covey::fn<kill_once>, marker, 0, SIGSEGV);
+    if (name == "group") plan = group_query(plan);
+    if (name == "sort") plan = plan.sort("price", data::descending("customer"));
+    if (name == "join") plan = plan.join(data::read(folder + "/customers"), data::join_kind::left, "customer");
+    plan = kill_if(phase == "write" || phase == "stream", plan, name == "group" ? 1000 : rows / 3);
+
+    data::run_statistics statistics;
+    const data::write_options options{.overwrite = true,
+                                      .resume = phase == "write",
+                                      .run = {.block_kib = static_cast<std::uint32_t>(rows / 1000), .statistics = &statistics}};
+    const std::string out = folder + (phase == "stream" ? "/one.parquet" : "/out");
+    co_await plan.write_parquet(out, options);
+    std::cout << "restarted " << statistics.restarted_partitions << "\nresumed " << statistics.resumed_partitions << "\n";
+}
+
+std::int64_t peak_resident_mib() {
+    std::ifstream status("/proc/self/status");
+    std::string word;
+    while (status >> word && word != "VmHWM:") continue;
+    std::int64_t kib = 0;
+    status >> kib;
+    return kib >> 10;
+}
+
+struct wide_row {
+    std::uint64_t key = 0;
+    std::string payload;
+};
+
+/// Runs `times` the budget of all peers through a pipeline, checks the result, and prints the highest peak of any peer.
+covey::task<void> measure_memory(covey::peer& self, bool sorts, std::uint32_t budget_mib, std::int64_t times) {
+    constexpr std::int64_t row_bytes = 128;
+    const std::int64_t rows = times * std::ssize(self.members()) * (std::int64_t{budget_mib} << 20) / row_bytes;
+    data::dataset<wide_row> plan = data::range(rows).map(
+        [](std::int64_t n) { return wide_row{covey::mix64(static_cast<std::uint64_t>(n)), std::string(row_bytes - 12, 'x')}; });
+    if (sorts) plan = plan.sort("key");
+    auto batches = plan.batches(0, {.memory_mib = budget_mib});
+    std::int64_t seen = 0;
+    std::uint64_t last = 0;
+    while (const auto some = co_await batches.next()) {
+        for (const wide_row& each : *some) {
+            if (std::exchange(last, each.key) > each.key && sorts) throw std::runtime_error("the rows are not sorted");
+        }
+        seen += std::ssize(*some);
+    }
+    if (seen != rows) throw std::runtime_error("rows are missing");
+    std::int64_t peak = 0;
+    for (const covey::member& each : self.members()) {
+        const std::int64_t mib = co_await covey::remote(covey::on(each.id()), covey::fn<peak_resident_mib>);
+        peak = std::max(peak, mib);
+    }
+    std::cout << "peak " << peak << "\n";
+}
+
+covey::task<void> job(covey::peer& self) {
+    const std::vector<std::string> args(self.args().begin(), self.args().end());
+    const std::string& command = args.at(1);
+    const std::int64_t number = std::stoll(args.at(3));
+    if (command == "generate") {
+        co_await orders(number).repartition(16).write_parquet(args[2] + "/orders");
+        co_await customers(number).write_parquet(args[2] + "/customers");
+    } else if (command == "memory") {
+        co_await measure_memory(self, args[2] == "sort", static_cast<std::uint32_t>(number), std::stoll(args.at(4)));
+    } else {
+        co_await query(command, args[2], number, args.at(4));
+    }
+}
+
+}  // namespace
+
+int main(int argc, char** argv) { return covey::run(argc, argv, job); }
