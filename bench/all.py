@@ -29,6 +29,7 @@ SHORT_ARGUMENTS = {
     "actor": ["--threads 1 --repeat 3"],
     "call": [f"--outstanding 1,256 --placement polling,default --rounds 10000 --links {links}" for links in ("network", "memory")],
     "call_bulk": ["--repeat 7"],
+    "data": ["--rows 2000000 --repeat 1"],
     "dataflow": ["--calls 10000 --rounds 1"],
     "efficiency": [
         "--shapes 8x2 --links memory --ms 1,10,100,1000",

@@ -1,0 +1,139 @@
+// Queries on two peers of one thread, against Acero and DuckDB with two threads on the same Parquet files.
+//   bench_data [--rows 20000000] [--repeat 3] [--duckdb build/tools/duckdb/bin/duckdb] [--show-stages yes] [--csv FILE]
+#include <data/tables.hpp>
+#include <support/processes.hpp>
+
+#include <arrow/acero/exec_plan.h>
+#include <arrow/acero/options.h>
+#include <arrow/dataset/discovery.h>
+#include <arrow/dataset/file_parquet.h>
+#include <arrow/dataset/plan.h>
+#include <arrow/dataset/scanner.h>
+#include <arrow/filesystem/localfs.h>
+#include <arrow/table.h>
+#include <arrow/util/thread_pool.h>
+
+#include <filesystem>
+#include <fstream>
+#include <iostream>
+
+namespace {
+
+namespace data = covey::data;
+namespace tables = covey_test_tables;
+namespace cp = arrow::compute;
+
+/// Returns the number of groups.
+std::int64_t group_with_acero(const std::string& folder) {
+    arrow::fs::FileSelector files;
+    files.base_dir = folder;
+    const auto factory = arrow::dataset::FileSystemDatasetFactory::Make(std::make_shared<arrow::fs::LocalFileSystem>(), files,
+                                                                        std::make_shared<arrow::dataset::ParquetFileFormat>(), {});
+    const std::shared_ptr<arrow::dataset::Dataset> dataset = factory.ValueOrDie()->Finish().ValueOrDie();
+    const auto scan = std::make_shared<arrow::dataset::ScanOptions>();
+    scan->filter = cp::less(cp::field_ref("quantity"), cp::literal(25));
+    arrow::dataset::SetProjection(
+        scan.get(), arrow::dataset::ProjectionDescr::FromNames({"product", "quantity", "price"}, *dataset->schema()).ValueOrDie());
+    const std::vector<cp::Aggregate> results{
+        {"hash_count_all", "count"}, {"hash_sum", "price", "sum_price"}, {"hash_max", "quantity", "max_quantity"}};
+    const auto plan = arrow::acero::Declaration::Sequence({{"scan", arrow::dataset::ScanNodeOptions(dataset, scan)},
+                                                           {"filter", arrow::acero::FilterNodeOptions(scan->filter)},
+                                                           {"aggregate", arrow::acero::AggregateNodeOptions(results, {"product"})}});
+    return arrow::acero::DeclarationToTable(plan).ValueOrDie()->num_rows();
+}
+
+/// Returns DuckDB's own time for a statement, which leaves out its start.
+double duckdb_seconds(const std::string& program, const std::string& folder, const std::string& statement) {
+    std::ofstream(folder + "/query.sql")
+        << "SET autoinstall_known_extensions = false;\nSET threads = 2;\n"
+        << "CREATE VIEW orders AS FROM 'orders/*.parquet';\nCREATE VIEW customers AS FROM 'customers/*.parquet';\n"
+        << ".timer on\n"
+        << statement << ";\n";
+    const pid_t child = fork();
+    if (child == 0) {
+        if (chdir(folder.c_str()) == 0 && std::freopen("query.sql", "r", stdin) != nullptr &&
+            std::freopen("time.txt", "w", stdout) != nullptr) {
+            execl(program.c_str(), "duckdb", "-init", "/dev/null", "-bail", nullptr);
+        }
+        _exit(1);
+    }
+    int status = 1;
+    bench::require(waitpid(child, &status, 0) == child && status == 0, "DuckDB runs");
+    std::ifstream output(folder + "/time.txt");
+    std::string word;
+    while (output >> word && word != "real") continue;
+    double seconds = 0;
+    bench::require(static_cast<bool>(output >> seconds), "DuckDB prints its time");
+    return seconds;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+    if (bench::has_served(argc, argv)) return 0;
+    const bench::arguments how(argc, argv, {"--rows", "--repeat", "--duckdb", "--show-stages", "--csv"});
+    const std::int64_t rows = how.number("--rows", 20'000'000);
+    const std::string duckdb = std::filesystem::absolute(how.text("--duckdb", "build/tools/duckdb/bin/duckdb"));
+    if (!std::filesystem::exists(duckdb)) {
+        std::cerr << "this benchmark needs DuckDB; run tools/deps duckdb\n";
+        return 77;
+    }
+    std::string folder = std::filesystem::temp_directory_path() / "covey-bench-XXXXXX";
+    bench::require(mkdtemp(folder.data()) != nullptr, "a temporary folder can be made");
+    bench::report figures("data", how);
+    bench::processes peers(1);
+    covey::peer& self = peers.self();
+    self.run(tables::orders(rows).repartition(20).write_parquet(folder + "/orders"));
+    self.run(tables::orders(rows, 90).repartition(20).write_parquet(folder + "/skewed"));
+    self.run(tables::customers(rows).repartition(2).write_parquet(folder + "/customers"));
+    arrow::dataset::internal::Initialize();
+    bench::require(arrow::SetCpuThreadPoolCapacity(2).ok(), "Acero has two threads");
+
+    data::run_statistics stages;
+    const data::run_options recorded{.statistics = &stages};
+    const auto compare = [&](const std::string& name, const char* rival, double goal, auto ours, auto theirs) {
+        bench::samples our_times;
+        bench::samples their_times;
+        for (unsigned i = 0; i < how.number("--repeat", 3); ++i) {
+            their_times.add(theirs());
+            our_times.add(bench::seconds(ours));
+        }
+        const bench::figure& added =
+            figures.add(bench::compare(name, 2, "s", our_times, their_times, rival, {bench::goal::kind::ratio_at_most, goal}));
+        std::printf("%-44s %6.2f s, %-8s %6.2f s: %.2f x (%s) %s\n", name.c_str(), added.ours, rival, added.peer, added.ratio(),
+                    added.goal_text().c_str(), added.verdict());
+        if (!how.text("--show-stages", "").empty()) std::cout << stages.text() << std::endl;
+    };
+
+    const data::dataset<> orders = data::read(folder + "/orders");
+    const data::dataset<> skewed = data::read(folder + "/skewed");
+    const data::dataset<> customers = data::read(folder + "/customers");
+    const auto group = [&](const data::dataset<>& input) { return self.run(tables::group_query(input).collect(recorded))->num_rows(); };
+    const auto store = [&](const data::dataset<>& plan) { self.run(plan.materialize(recorded)); };
+    const auto write = [&](const data::dataset<>& plan) {
+        self.run(plan.write_parquet(folder + "/out", {.overwrite = true, .run = recorded}));
+    };
+    const auto timed = [](auto work) { return [work] { return bench::seconds(work); }; };
+    const auto in_duckdb = [&](std::string statement) {
+        return [&, statement = std::move(statement)] { return duckdb_seconds(duckdb, folder, statement); };
+    };
+
+    bench::require(group(orders) == group_with_acero(folder + "/orders"), "both find the same groups");
+    compare("scan, filter and group by", "Acero", 1.25, [&] { group(orders); }, timed([&] { group_with_acero(folder + "/orders"); }));
+    const std::pair<const char*, std::string> queries[] = {{"sort", "FROM orders ORDER BY customer"},
+                                                           {"join", "FROM orders JOIN customers USING (customer)"}};
+    for (const auto& query : queries) {
+        const std::string name = query.first;
+        const auto plan = [&](const data::dataset<>& input) {
+            return name == "sort" ? input.sort("customer") : input.join(customers, "customer");
+        };
+        compare(name + " into memory", "DuckDB", 2, [&] { store(plan(orders)); }, in_duckdb("CREATE TEMP TABLE result AS " + query.second));
+        compare(
+            name + " into Parquet", "DuckDB", 2, [&] { write(plan(orders)); },
+            in_duckdb("COPY (" + query.second + ") TO 'duckdb.parquet'"));
+        compare(name + ", one key in 90% of rows", "uniform", 2, [&] { store(plan(skewed)); }, timed([&] { store(plan(orders)); }));
+    }
+    compare("group by, one key in 90% of rows", "uniform", 2, [&] { group(skewed); }, timed([&] { group(orders); }));
+    std::filesystem::remove_all(folder);
+    return figures.write();
+}
