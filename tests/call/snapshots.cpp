@@ -27,7 +27,9 @@ TEST_CASE("the call service keeps a membership snapshot alive while it reads it"
     // Releasing the snapshot overwrites it, so that a late read gives a wrong answer without a sanitizer.
     const auto overwrite = [&](const mesh::view*) { std::fill(snapshot.members.begin(), snapshot.members.end(), original.members[0]); };
     no_events events;
-    net::link_table links(peers[0].env(), {}, {}, std::nullopt, events);
+    net::hello self;
+    self.id = peers.id(0);
+    net::link_table links(peers[0].env(), {}, self, std::nullopt, events);
     const call_service calls(peers[0].env(), links, {}, peers.id(0), 1, [&] {
         snapshot = original;
         return std::shared_ptr<const mesh::view>(&snapshot, overwrite);

@@ -92,18 +92,21 @@ TEST_CASE("a worker that has lost a live main process stays under its launcher, 
     const temporary_directory files;
     const std::string key = files.file("cluster.key");
     REQUIRE(peerd({"keygen", key}).wait() == 0);
-    const std::string script = "[ $COVEY_ROLE = main ] && exec \"$0\" --covey-bind " + network::address(0) + ":0; exec " + net->on(1)[0] +
-                               " -n -t " + std::to_string(net->pid_on(1)) + " \"$0\" --covey-bind " + network::address(1) + ":0";
+    // The main peer tells the worker only when it declares it dead, so it waits longer: by then its packets arrive again.
+    const std::string script = "[ $COVEY_ROLE = main ] && exec \"$0\" --covey-membership suspicion_floor=8s --covey-bind " +
+                               network::address(0) + ":0; exec " + net->on(1)[0] + " -n -t " + std::to_string(net->pid_on(1)) +
+                               " \"$0\" --covey-bind " + network::address(1) + ":0";
     std::vector<std::string> argv = net->on(0);
     argv.insert(argv.end(), {program("peerd"), "run", "-n", "2", "--key-file", key, "sh", "-c", script, program("cluster_agent")});
     process job(argv, {{"COVEY_PROFILE=local", "COVEY_LOG=info"}, false});
     const std::string main_id = job.expect("ready ", 40s).substr(0, 16);
+    const std::string worker_id = job.expect_error("[1] covey: info: peer ", 40s).substr(0, 16);
 
     net->silence(0, 1);
     net->silence(1, 0);
     job.expect_error("[1] covey: info: member " + main_id + " (sh-0) dead", 40s);
     net->hear_again(0, 1);  // the worker learns of its own death first, and forgets the main peer
-    job.expect_error("[1] covey: warning: peer " + main_id + " says that this peer was declared dead", 40s);
+    job.expect_error("covey: info: member " + worker_id + " (sh-1) dead", 40s);
     std::this_thread::sleep_for(6s);  // without a launcher it gives up after five
     net->hear_again(1, 0);
     job.send("until back 2 40000");
