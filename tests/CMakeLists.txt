@@ -223,6 +223,14 @@ endforeach()
 add_test(NAME sources.src_header COMMAND ${CMAKE_COMMAND} -DCHECK=ON -P ${PROJECT_SOURCE_DIR}/cmake/source_header.cmake)
 set_tests_properties(sources.src_header PROPERTIES LABELS unit TIMEOUT 60)
 
+# Asio 1.38 can put its classes in an inline namespace, which a declaration of ours would conflict with.
+file(CONFIGURE OUTPUT versioned/asio/io_context.hpp CONTENT "#pragma once\nnamespace asio { inline namespace v1 { class io_context {}; } }\n")
+file(CONFIGURE OUTPUT versioned/main.cpp
+  CONTENT "#include <covey/sched/detail/asio_fwd.hpp>\n#include <asio/io_context.hpp>\nasio::io_context loop;\n")
+add_test(NAME sources.asio_namespace COMMAND ${CMAKE_CXX_COMPILER} -fsyntax-only -DASIO_ENABLE_VERSION_NAMESPACE
+  -I${PROJECT_SOURCE_DIR}/include -Iversioned versioned/main.cpp)
+set_tests_properties(sources.asio_namespace PROPERTIES LABELS unit TIMEOUT 60)
+
 add_test(NAME deploy.launchers COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/deploy/launchers.sh)
 set_tests_properties(deploy.launchers PROPERTIES LABELS unit TIMEOUT 60)
 
