@@ -27,10 +27,7 @@ function(covey_find_arrow)
   set(covey_arrow_prefix ${prefix} PARENT_SCOPE)
   # The system's headers come first, and the run path selects the prefix's newer libstdc++ and OpenSSL for the whole program.
   target_compile_options(covey_deps::arrow INTERFACE -idirafter${prefix}/include)
-  foreach(library ArrowDataset::arrow_dataset ArrowAcero::arrow_acero Parquet::parquet ArrowCompute::arrow_compute Arrow::arrow)
-    get_target_property(file ${library}_shared LOCATION)
-    target_link_libraries(covey_deps::arrow INTERFACE ${file})
-  endforeach()
+  target_link_libraries(covey_deps::arrow INTERFACE -larrow_dataset -larrow_acero -lparquet -larrow_compute -larrow)
   target_link_options(covey_deps::arrow INTERFACE -L${prefix}/lib LINKER:-rpath,${prefix}/lib LINKER:--allow-shlib-undefined)
 endfunction()
 

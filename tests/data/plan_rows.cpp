@@ -71,7 +71,7 @@ TEST_CASE("every kind of field survives blocks, functions and Parquet", "[data]"
     const temporary_directory folder;
     const auto copied = data::from_rows(rows).map([](const everything& each) { return each; }).sort(data::descending("large"));
     peers[0].run(copied.write_parquet(folder.file("out"), {.run = small_blocks}));
-    CHECK(peers[0].run(data::read<everything>(folder.file("out")).collect()) == rows);
+    CHECK(peers[0].run(data::read<everything>(folder.file("out")).filter(col("large") > 0).collect()) == rows);
 }
 
 struct narrow {
@@ -85,6 +85,9 @@ TEST_CASE("a conversion that would change a value names the column", "[data]") {
     CHECK_THROWS_WITH(data::to_rows<narrow>(data::to_batch(numbers{300})), Contains("\"value\"") && Contains("int8"));
     CHECK_THROWS_WITH(data::to_rows<narrow>(data::to_batch(std::vector<nullable>(1))), Contains("std::optional"));
     CHECK_THROWS_WITH(data::to_rows<point>(data::to_batch(numbers{1})), Contains("no column \"x\"") && Contains("value: int64"));
+    CHECK_THROWS_WITH(data::to_rows<bool>(data::to_batch(numbers{2})), Contains("would change its value"));
+    CHECK_THROWS_WITH(data::to_rows<float>(data::to_batch(std::vector{1e300})), Contains("would change its value"));
+    CHECK_THROWS_WITH(data::to_rows<std::chrono::minutes>(data::to_batch(std::vector{61s})), Contains("finer unit"));
     CHECK_THROWS_WITH(data::to_batch(std::vector<std::string>{"\xff"}), Contains("UTF-8"));
 }
 
@@ -128,6 +131,8 @@ TEST_CASE("limit, union, repartition and shuffle keep their promises about order
     data::run_statistics statistics;
     CHECK(peers[0].run(data::range(1'000'000'000).limit(5).collect({.statistics = &statistics})) == first_numbers(5));
     CHECK(operator_named(statistics, "range").partitions == 1);
+    CHECK(peers[0].run(all.map([](std::int64_t n) { return n; }).limit(1).count({.statistics = &statistics})) == 1);
+    CHECK(operator_named(statistics, "map").rows == 1);
     CHECK(peers[0].run(all.limit(12'345).collect(small_blocks)) == first_numbers(12'345));
     CHECK(peers[0].run(all.limit(0).count()) == 0);
     CHECK(peers[0].run(all.limit(2).union_with(data::range(0)).union_with(data::range(3)).collect()) == numbers{0, 1, 0, 1, 2});
@@ -138,6 +143,9 @@ TEST_CASE("limit, union, repartition and shuffle keep their promises about order
     const numbers shuffled = peers[0].run(all.random_shuffle(1).collect(small_blocks));
     CHECK(sorted(shuffled) == first_numbers(20'000));
     CHECK(peers[0].run(all.random_shuffle(1).collect(small_blocks)) == shuffled);
+    const auto wide = all.with_column("text", std::string(100, 'x')).random_shuffle(1);
+    CHECK(peers[0].run(wide.select("value").as<std::int64_t>().collect(small_blocks)) ==
+          peers[0].run(wide.as<std::int64_t>().collect(small_blocks)));
     CHECK(peers[0].run(all.random_shuffle(2).collect(small_blocks)) != shuffled);
     CHECK(std::accumulate(shuffled.begin(), shuffled.begin() + 1000, std::int64_t{0}) / 1000 == Approx(10'000).margin(1000));
 }

@@ -112,6 +112,32 @@ TEST_CASE("aggregates without keys give one row, also for no input", "[data]") {
     CHECK(peers[0].run(data::range(3).aggregate(data::stddev("value")).as<double>().collect()) == std::vector<double>{1});
 }
 
+struct reading {
+    double x = 0;
+    bool flag = false;
+};
+
+TEST_CASE("equal floating-point keys are one key, and the mean of a bool is a fraction", "[data]") {
+    group peers(2);
+    const double nan = std::nan("");
+    const auto rows = data::from_rows(std::vector<reading>{{0.0, true}, {-0.0, false}, {nan, true}, {-nan, false}});
+    const auto table = [&](const data::dataset<>& plan) { return data::to_table(peers[0].run(plan.collect())); };
+    CHECK(table(rows.group_by("x").aggregate(data::count()).sort("x")) == "x    count\n0    2\nnan  2\n");
+    CHECK(table(rows.aggregate(data::count_distinct("x").as("n"), data::mean("flag").as("m"))) == "n  m\n2  0.5\n");
+    CHECK(peers[0].run(rows.join(rows, "x").count()) == 8);
+}
+
+struct pass_through {
+    data::batch operator()(const data::batch& rows) const { return rows; }
+};
+
+TEST_CASE("an empty input keeps its columns and its count through functions of batches", "[data]") {
+    group peers(1);
+    const auto none = data::range(5).filter(data::col("value") < 0).with_column("extra", 1);
+    CHECK(peers[0].run(data::range(2).join(none.map_batches(pass_through()), data::join_kind::left, "value").select("extra").count()) == 2);
+    CHECK(peers[0].run(none.map_batches<pass_through>().aggregate(data::count()).as<std::int64_t>().collect()) == numbers{0});
+}
+
 struct partner {
     std::optional<std::int32_t> number;
     std::int64_t id = 0;

@@ -36,6 +36,25 @@ TEST_CASE("a stalled consumer stops a 1,000-fold expansion within the budget", "
     CHECK(statistics.spilled_bytes == 0);
 }
 
+std::atomic<std::int64_t> slow_calls{0};
+covey_test_call::counter held;
+
+TEST_CASE("cancelling a run stops a row function within a batch", "[data]") {
+    group peers(1);
+    const auto hold = [](std::int64_t n) {
+        if (++slow_calls == 22'000) held.add();
+        if (slow_calls >= 22'000) std::this_thread::sleep_for(1ms);
+        return n;
+    };
+    std::thread canceller([&peers] {
+        held.reaches(1);
+        peers[0].request_stop();
+    });
+    CHECK(covey_test_call::outcome_of(peers[0], data::range(1'000'000).map(hold).count()).stopped);
+    canceller.join();
+    CHECK(slow_calls < 65'536);  // the end of that batch
+}
+
 covey_test_call::counter instances;
 
 /// Written for serve::deploy.
@@ -114,6 +133,19 @@ TEST_CASE("twelve stateful stages finish on one core, or fail at once with the s
     CHECK_THAT(failure_of(peers[0], twelve({.where = "zone=a"}).count()), Contains("zone=a"));
     CHECK_THROWS_WITH(data::range(1).select("value").map_batches({.gpus = 1}, [](const data::batch& rows) { return rows; }),
                       Contains("class"));
+}
+
+TEST_CASE("a shard outlives the loss of ten peers at once", "[data][waits]") {
+    constexpr std::size_t count = 11;
+    group peers(count);
+    const auto slow = data::range(4 * count).map([](std::int64_t n) {
+        std::this_thread::sleep_for(30ms);  // so that every peer gets some blocks
+        return n;
+    });
+    const auto stored = peers[0].run(slow.materialize());
+    const auto shards = peers[0].run(stored.split(1));
+    for (std::size_t i = 1; i < count; ++i) peers[i].close();
+    CHECK(flattened(drain(peers[0], shards[0].batches())) == first_numbers(4 * count));
 }
 
 covey::task<numbers> read_shard(data::shard<std::int64_t> part) {

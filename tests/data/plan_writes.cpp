@@ -87,6 +87,23 @@ TEST_CASE("a failed write leaves the old output, and a resumed one skips finishe
     CHECK(rows_seen == 0);
 }
 
+TEST_CASE("a write is not resumed with other values, options or aggregates", "[data]") {
+    group peers(1);
+    const temporary_directory folder;
+    const std::string file = folder.write("in.csv", "value\n1\n2\n");
+    int outputs = 0;
+    const auto check_refused = [&](const auto& first, const auto& second) {
+        const std::string out = folder.file("out" + std::to_string(++outputs));
+        peers[0].run(first.write_parquet(out, {.resume = true}));
+        peers[0].run(first.write_parquet(out, {.resume = true}));
+        CHECK_THAT(failure_of(peers[0], second.write_parquet(out, {.resume = true})), Contains("overwrite"));
+    };
+    const auto stored = [&](const numbers& rows) { return peers[0].run(data::from_rows(rows).materialize()); };
+    check_refused(stored({1, 2}), stored({1, 3}));
+    check_refused(data::read(file), data::read(file, {.column_types = "value=string"}));
+    check_refused(data::range(3).aggregate(data::min("value").as("r")), data::range(3).aggregate(data::max("value").as("r")));
+}
+
 TEST_CASE("a shuffle that finds no space to spill fails with the cause and writes nothing", "[data]") {
     covey::peer_config config;
     config.set_limit("spill_max=200KiB");

@@ -95,7 +95,7 @@ TEST_CASE("a write resumes after its whole job was killed, and a crash names its
     if (COVEY_SANITIZED) return;  // a sanitizer handles the signal itself
     process crashing = job({"-n", "3", "--isolate"}, {"copy", folder.path(), "100000", "crash"});
     CHECK(crashing.wait(limit(60s)) == 1);
-    CHECK_THAT(crashing.err(), Contains("SIGSEGV"));
+    CHECK_THAT(crashing.err(), Contains("signal 11"));
 }
 
 TEST_CASE("sorting ten times the budget stays within one and a half", "[data][busy][timeout=400]") {

@@ -9,8 +9,6 @@
 #include <fstream>
 #include <iostream>
 
-#include <unistd.h>
-
 namespace {
 
 using namespace covey_test_tables;
@@ -20,7 +18,7 @@ data::batch kill_once(const data::batch& rows, const std::string& marker, std::i
     static std::atomic<std::int64_t> seen{0};
     std::error_code ignored;
     if ((seen += data::detail::row_count(rows)) > after_rows && std::filesystem::create_directory(marker, ignored))
-        ::kill(::getpid(), signal_number);
+        static_cast<void>(std::raise(signal_number));
     return rows;
 }
 

@@ -86,6 +86,9 @@ encoded_block encode_block(std::vector<batch> batches, const ordering& order, st
 std::vector<batch> decode_slice(const slice& part, const schema_ptr& schema, std::span<const std::uint8_t> bytes,
                                 std::shared_ptr<const void> keeper);
 
+/// Returns a hash that differs for batches with different values, and may differ for the same values in other buffers.
+std::uint64_t hash_contents(const batch& rows);
+
 /// Sorts the samples of all blocks, and returns the block that each belongs to.
 std::vector<std::uint32_t> merge_samples(const std::vector<const block*>& blocks, const std::vector<sort_key>& keys);
 

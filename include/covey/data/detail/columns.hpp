@@ -90,6 +90,7 @@ batch filter_rows(const batch& rows, const std::string& keep);
 batch concatenate(const std::vector<batch>& all);
 
 [[noreturn]] void throw_null(const column_view& column);
+[[noreturn]] void throw_too_precise(const column_view& column);
 [[noreturn]] void throw_wrong_length(const column_view& column, std::int64_t found, std::size_t expected);
 /// Converts the end of a string or list to an offset. Throws data_error beyond 2 GiB.
 std::int32_t to_offset(std::size_t end);

@@ -24,6 +24,9 @@ struct run_layout {
     size_limits sizes{};
 };
 
+/// Returns the live members that run this program, this peer first.
+std::vector<member> members_of_program(const task_context& here);
+
 /// Runs `work(index)` for each index from `begin` up to `end`, starting them in order, with at most `lanes` at a time.
 task<void> for_each_index(std::size_t begin, std::size_t end, std::size_t lanes, function_ref<task<void>(std::size_t)> work);
 
@@ -85,6 +88,7 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
+    std::uint64_t fingerprint = 0;  ///< of the plan and all its input, if the result is written or stored
     pool_set pools;
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
@@ -170,6 +174,8 @@ public:
     block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions);
 
     const std::string& schema() const noexcept { return m_schema; }
+    /// Returns that of the run that made it.
+    std::uint64_t fingerprint() const noexcept { return m_from != nullptr ? m_from->run().fingerprint : 0; }
     /// Returns the sizes and indices of all blocks in order, without their data.
     const block_list& blocks() const noexcept { return m_list; }
     /// Returns the rows of each partition that has some.
@@ -195,8 +201,8 @@ private:
     std::vector<block> m_current;  // without their indices
 };
 
-/// Lists the files of every source, and returns a fingerprint of all input.
-task<std::string> list_inputs(execution* run);
+/// Lists the files of every source, and computes the fingerprint.
+task<void> list_inputs(execution* run);
 /// Starts the pools, runs all stages but the last, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.

@@ -129,11 +129,12 @@ template <class T, class R, bool Flattens, class Function>
 struct row_mapper final : batch_function {
     explicit row_mapper(const packed& state) : function(state) {}
 
-    batch apply(const batch& rows, std::int64_t& offset, std::int64_t bytes_max) override {
+    batch apply(const batch& rows, std::int64_t& offset, const apply_limits& limits) override {
         const row_reader<T> reader(rows);
         row_writer<R> writer;
         T input = wire::make_placeholder<T>();
-        for (const std::int64_t end = row_count(rows); offset < end && writer.bytes() < bytes_max; ++offset) {
+        for (const std::int64_t end = limits.end_from(offset, rows); offset < end && writer.bytes() < limits.bytes_max; ++offset) {
+            limits.throw_if_stopped();
             reader.load(offset, input);
             if constexpr (Flattens) {
                 for (const auto& each : function(input)) writer.append(each);
@@ -151,15 +152,17 @@ template <class T, class Function>
 struct row_filter final : batch_function {
     explicit row_filter(const packed& state) : function(state) {}
 
-    batch apply(const batch& rows, std::int64_t& offset, std::int64_t /*bytes_max*/) override {
+    batch apply(const batch& rows, std::int64_t& offset, const apply_limits& limits) override {
         const row_reader<T> reader(rows);
         std::string keep;
         T input = wire::make_placeholder<T>();
-        for (const std::int64_t end = row_count(rows); offset < end; ++offset) {
+        const std::int64_t begin = offset;
+        for (const std::int64_t end = limits.end_from(offset, rows); offset < end; ++offset) {
+            limits.throw_if_stopped();
             reader.load(offset, input);
             keep.push_back(function(input) ? '\1' : '\0');
         }
-        return filter_rows(rows, keep);
+        return filter_rows(slice_rows(rows, begin, offset - begin), keep);
     }
 
     Function function;
@@ -170,15 +173,14 @@ struct batch_mapper final : batch_function {
     explicit batch_mapper(const packed& state) : batch_mapper(state.unpack<std::pair<packed, std::int64_t>>()) {}
     explicit batch_mapper(const std::pair<packed, std::int64_t>& state) : function(state.first), batch_size(state.second) {}
 
-    batch apply(const batch& rows, std::int64_t& offset, std::int64_t /*bytes_max*/) override {
+    batch apply(const batch& rows, std::int64_t& offset, const apply_limits& /*limits*/) override {
         const batch some = slice_rows(rows, offset, batch_size);
         offset += row_count(some);
-        if (row_count(some) != 0) {
-            const rows_of<T> input = to_rows<T>(some);
-            return results_to_batch(function(batch_input<T>(input)));
+        if constexpr (row<R>) {
+            if (row_count(some) == 0) return row_writer<R>().finish();
         }
-        if constexpr (row<R>) return row_writer<R>().finish();
-        return nullptr;
+        const rows_of<T> input = to_rows<T>(some);
+        return results_to_batch(function(batch_input<T>(input)));
     }
 
     Function function;

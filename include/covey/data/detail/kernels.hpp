@@ -34,6 +34,9 @@ inline batch take_rows(const batch& rows, const array_ptr& indices) {
     return value_of(arrow::compute::Take(rows, indices, arrow::compute::TakeOptions::NoBoundsCheck())).record_batch();
 }
 
+/// Gives equal floating-point values the same bits, by which keys are compared: -0 becomes 0, and every NaN the same one.
+array_ptr canonical_key(const array_ptr& column);
+
 /// Returns the stable order of the rows, as 64-bit indices.
 array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
 

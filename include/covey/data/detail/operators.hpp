@@ -29,7 +29,8 @@ public:
     virtual batch pull() = 0;
 };
 
-std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes);
+/// `stop` is read at each `pull`.
+std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes, const stop_token* stop);
 
 /// Returns true if partial results of these aggregates can be merged.
 bool is_decomposable(const std::vector<aggregation>& results);

@@ -96,7 +96,9 @@ struct codec<std::chrono::duration<Rep, Period>> {
     static column_type type() { return {column_kind::duration, digits}; }
     static std::size_t append(column_buffer& to, value_type value) { return fixed_width<std::int64_t>::put(to, unit(value).count()); }
     static void load(const column_view& from, std::int64_t row, value_type& value) {
-        value = std::chrono::floor<value_type>(unit(fixed_width<std::int64_t>::get(from, row)));
+        const unit stored(fixed_width<std::int64_t>::get(from, row));
+        value = std::chrono::floor<value_type>(stored);
+        if (unit(value) != stored) throw_too_precise(from);
     }
 };
 

@@ -5,7 +5,9 @@
 #include <covey/data/detail/columns.hpp>
 #include <covey/data/expression.hpp>
 #include <covey/object/packed.hpp>
+#include <covey/task/stop.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -14,13 +16,26 @@
 
 namespace covey::data::detail {
 
+/// When a function of single rows returns.
+struct apply_limits {
+    std::int64_t rows_max = 0;   ///< of input
+    std::int64_t bytes_max = 0;  ///< of output, approximately
+    stop_token stop{};
+
+    /// Returns where to end in a batch.
+    std::int64_t end_from(std::int64_t offset, const batch& rows) const noexcept { return std::min(offset + rows_max, row_count(rows)); }
+    void throw_if_stopped() const {
+        if (stop.stop_requested()) throw stopped{};
+    }
+};
+
 /// A user's function without its type.
 class batch_function {
 public:
     virtual ~batch_function() = default;
-    /// Processes rows from `offset` on, which it advances, until the result has about `bytes_max`. Returns null for no result. For a batch
-    /// without rows it returns an empty batch of the result's type, if that is known.
-    virtual batch apply(const batch& rows, std::int64_t& offset, std::int64_t bytes_max) = 0;
+    /// Processes rows from `offset` on, which it advances, and returns null for no result. For a batch without rows it returns an empty
+    /// batch of the result's type, which may take a call of the user's function.
+    virtual batch apply(const batch& rows, std::int64_t& offset, const apply_limits& limits) = 0;
 };
 
 struct function_step {

@@ -159,9 +159,9 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     if (!(stored_layout >> run->layout.workers >> run->layout.sizes.block) || run->layout.workers < 1 || run->layout.sizes.block < 1024) {
         throw data_error("the records of the earlier run are damaged; write again without `resume`");
     }
-    const std::string inputs = co_await list_inputs(run.get());
+    co_await list_inputs(run.get());
     auto look_back = [&] {
-        to->set_inputs(inputs);
+        to->set_inputs(std::to_string(run->fingerprint));
         return to->finished();
     };
     const std::map<std::size_t, std::int64_t> finished = co_await blocking(look_back);

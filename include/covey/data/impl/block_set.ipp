@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/data/detail/execution.hpp>
+#include <covey/mesh/view.hpp>
 
 #include <algorithm>
 #include <utility>
@@ -40,8 +41,12 @@ COVEY_INLINE std::vector<slice> block_set::slices_of(const row_ranges& ranges) c
 COVEY_INLINE task<slice_group> block_set::locate(const row_ranges* ranges, std::vector<slice> stale, peer_id lost_owner) {
     if (stale.empty()) stale = slices_of(*ranges);
     std::vector<std::size_t> lost;
+    // Peers often die together. Without a known loss, the blocks of a peer that has left may well be with its successors.
+    const task_context& here = co_await get_context();
+    const std::shared_ptr<const mesh::view> view = service_host::of(here).calls().members();
+    const auto is_gone = [&](peer_id owner) { return lost_owner && (owner == lost_owner || view->find(owner) == nullptr); };
     for (std::size_t i = 0; i < stale.size(); ++i) {
-        if (!stale[i].data || stale[i].data.owner() == lost_owner) lost.push_back(i);
+        if (!stale[i].data || is_gone(stale[i].data.owner())) lost.push_back(i);
     }
     if (!lost.empty() && m_from != nullptr) {
         const auto repair = [&](std::size_t i) { return recompute((*ranges)[lost[i]].block, stale[lost[i]].data); };

@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/execution.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/sched/machine.hpp>
 
 #include <algorithm>
 #include <array>
@@ -13,7 +14,7 @@ namespace covey::data {
 
 namespace detail {
 
-inline std::vector<member> members_of_program(const task_context& here) {
+COVEY_INLINE std::vector<member> members_of_program(const task_context& here) {
     const std::shared_ptr<const mesh::view> view = service_host::of(here).calls().members();
     std::vector<member> all;
     std::copy_if(view->members.begin(), view->members.end(), std::back_inserter(all),
@@ -29,7 +30,6 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
       m_statistics{.operators = what.operators},
       m_report_to(options.statistics) {
     constexpr std::int64_t mib = 1 << 20;
-    constexpr std::int64_t unknown_budget = 1024 * mib;
     std::int64_t threads_max = 1;
     for (const member& each : members) {
         workers += each.threads();
@@ -39,7 +39,7 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
     }
     workers = std::max<std::int64_t>(workers, 1);
     if (options.memory_mib != 0) budget = options.memory_mib * mib;
-    if (budget == 0) budget = unknown_budget;
+    if (budget == 0) budget = machine_memory_mib() * mib / 2 / std::ssize(members);  // embedded peers need not state their memory
     const std::int64_t derived = std::clamp(budget / (16 * threads_max), mib / 16, 32 * mib);
     layout = {workers, {options.block_kib != 0 ? std::min(std::int64_t{options.block_kib} << 10, 512 * mib) : derived}};
 }

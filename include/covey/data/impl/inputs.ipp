@@ -12,27 +12,38 @@
 // Finds the partitions of each stage from its input.
 namespace covey::data::detail {
 
-COVEY_INLINE task<std::string> list_inputs(execution* run) {
+/// Covers the options that change the values of rows. A resumed write may begin to skip bad input.
+inline std::uint64_t hash_options(const source& from) {
+    byte_buffer bytes;
+    wire::encode(bytes, from.format, from.column_types, from.path_column, from.hive_partitions, from.csv, from.row_schema);
+    return fnv1a(as_text(bytes.view()));
+}
+
+COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
-        std::uint64_t hash = 0;
+        std::uint64_t& hash = run->fingerprint;
+        hash = fnv1a(explain(run->what));
+        const sink::kind result = run->what.stages.back().output.what;
+        const bool is_kept = result == sink::kind::file || result == sink::kind::store;
         const auto add = [&hash](auto value) { hash = hash_combine(hash, static_cast<std::uint64_t>(value)); };
         for (const stage_plan& each_stage : run->what.stages) {
             for (const branch& each : each_stage.branches) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
                     const listing& found = run->listings[scan] = list_files(scan->from);
+                    add(hash_options(scan->from));
                     for (const input_file& file : found.files)
                         add(hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^
                             static_cast<std::uint64_t>(file.modified));
                 } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
-                    for (const batch& rows : memory->batches) add(rows->num_rows() + bytes_of(*rows));
+                    for (const batch& rows : memory->batches) add(is_kept ? hash_contents(rows) : 0);
                 } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
+                    add(stored->blocks->fingerprint());
                     for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
                 }
             }
         }
-        return std::to_string(hash);
     };
-    co_return co_await blocking(list);
+    co_await blocking(list);
 }
 
 inline std::int64_t divide_up(std::int64_t a, std::int64_t b) noexcept { return a / b + (a % b != 0 ? 1 : 0); }

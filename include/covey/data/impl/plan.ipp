@@ -66,9 +66,22 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
     return std::make_shared<const node>(node{std::move(what), std::move(name), std::move(inputs)});
 }
 
+inline column_demand columns_of(const column_type& type) {
+    if (type.children.empty() || type.is_scalar_row) return {};
+    column_demand demand{.wants_all = false};
+    for (const column_type& each : type.children) {
+        demand.wanted.push_back(each.name);
+        if (!each.is_nullable) demand.required.push_back(each.name);
+    }
+    return demand;
+}
+
 COVEY_INLINE plan read_plan(file_format format, std::vector<std::string> paths, const read_options& options, const column_type* row_type) {
     require(!paths.empty(), "read needs at least one path");
     const bool is_scalar = row_type != nullptr && row_type->is_scalar_row;
+    if (row_type != nullptr && !options.path_column.empty()) {
+        require(mentions(columns_of(*row_type).wanted, options.path_column), "path_column needs a field of that name in the row type");
+    }
     plan files = make_plan(source{.format = format,
                                   .paths = std::move(paths),
                                   .on_bad_input = options.on_bad_input,
@@ -102,16 +115,6 @@ inline column_demand also(column_demand demand, const std::vector<std::string>& 
 }
 
 inline column_demand only(const std::vector<std::string>& names) { return also({.wants_all = false}, names); }
-
-inline column_demand columns_of(const column_type& type) {
-    if (type.children.empty() || type.is_scalar_row) return {};
-    column_demand demand{.wants_all = false};
-    for (const column_type& each : type.children) {
-        demand.wanted.push_back(each.name);
-        if (!each.is_nullable) demand.required.push_back(each.name);
-    }
-    return demand;
-}
 
 inline ordering hash_order(const std::vector<std::string>& keys) { return {ordering::kind::hash, {keys.begin(), keys.end()}}; }
 
@@ -240,7 +243,8 @@ private:
         std::vector<std::string> results;
         for (const aggregation& each : how.results) {
             if (each.function() != aggregation::kind::count_rows) inputs.push_back(each.column());
-            results.push_back(each.name());
+            const std::string usual = aggregation(each.function(), each.column()).name();
+            results.push_back(each.name() == usual ? usual : usual + " as " + each.name());
         }
         const std::string name =
             "aggregate " + listed(results) + (how.keys.empty() ? "" : (results.empty() ? "by " : " by ") + listed(how.keys));
@@ -267,8 +271,8 @@ private:
                       "sort by " + listed(shown));
     }
     branches lower(const permute_step& how, const request& asked) {
-        const std::size_t stage =
-            store(narrow(asked.at->inputs[0], asked.columns), {ordering::kind::random, {}, how.seed}, "shuffle at random");
+        // The order depends on the size of the rows, so it must not depend on which columns are read later.
+        const std::size_t stage = store(lower(asked.at->inputs[0], {}, {}), {ordering::kind::random, {}, how.seed}, "shuffle at random");
         return append(read_stages({stage}), how, "permute with seed " + std::to_string(how.seed));
     }
     branches lower(const join_step& how, request asked) {
@@ -279,14 +283,20 @@ private:
             const std::string name = asked.columns.wanted[i];
             if (name.ends_with(suffix)) asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
-        const bool filters_left = how.kind == join_kind::semi || how.kind == join_kind::anti;
-        const auto shuffle = [&](const plan& side, const column_demand& columns, const std::vector<std::string>& keys) {
-            return store(narrow(side, also(columns, keys)), hash_order(keys), "shuffle by " + listed(keys));
-        };
-        const std::size_t left = shuffle(asked.at->inputs[0], asked.columns, how.left_keys);
-        const std::size_t right = shuffle(asked.at->inputs[1], filters_left ? only({}) : asked.columns, how.right_keys);
+        const std::size_t left = store(narrow(asked.at->inputs[0], also(asked.columns, how.left_keys)), hash_order(how.left_keys),
+                                       "shuffle by " + listed(how.left_keys));
+        branches others;
+        if (how.kind == join_kind::semi || how.kind == join_kind::anti) {
+            const column_demand keys = only(how.right_keys);
+            const aggregate_step distinct{keys.wanted, {}, aggregate_step::phase::partial};
+            others = append(lower(asked.at->inputs[1], keys, {}), distinct, "drop repeated keys");
+        } else {
+            others = narrow(asked.at->inputs[1], also(asked.columns, how.right_keys));
+        }
+        const std::size_t right = store(std::move(others), hash_order(how.right_keys), "shuffle by " + listed(how.right_keys));
         return append(read_stages({left, right}), how,
-                      kinds.at(static_cast<std::size_t>(how.kind)) + (" join on " + listed(how.left_keys)));
+                      kinds.at(static_cast<std::size_t>(how.kind)) + (" join on " + listed(how.left_keys)) +
+                          (how.left_keys == how.right_keys ? "" : " = " + listed(how.right_keys)));
     }
     branches lower(const repartition_node& how, const request& asked) {
         return read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "store")}, how.partitions);

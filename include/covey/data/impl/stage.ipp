@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/crash.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/data/detail/arrow.hpp>
@@ -9,6 +10,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <set>
 #include <utility>
 
 namespace covey::data::detail {
@@ -29,6 +31,14 @@ COVEY_INLINE task<void> for_each_index(std::size_t begin, std::size_t end, std::
     co_await when_all(std::move(all));
 }
 
+/// Where a partition runs that may have crashed its process, so that it cannot take the caller with it.
+inline std::vector<peer_id> other_peers(const task_context& here) {
+    const std::vector<member> all = members_of_program(here);
+    std::vector<peer_id> others;
+    for (std::size_t i = 1; i < all.size(); ++i) others.push_back(all[i].id());
+    return others;
+}
+
 /// Ends an attempt.
 struct interrupted : std::runtime_error {
     explicit interrupted(const interruption& why) : std::runtime_error(why.cause), lost_owner(why.lost_owner) {}
@@ -42,8 +52,10 @@ public:
     partition_attempt(stage* of, const branch* what, std::size_t index, partition_consumer* to, std::int64_t* delivered)
         : m_stage(*of), m_branch(*what), m_index(index), m_consumer(to), m_delivered(*delivered), m_links(what->segments.size()) {}
 
-    task<partition_result> run(const partition_input* input, std::vector<slice_group> groups) {
+    /// Tasks run on the `candidates`, or anywhere if there are none.
+    task<partition_result> run(const partition_input* input, std::vector<slice_group> groups, std::vector<peer_id> candidates) {
         m_input = input;
+        m_candidates = std::move(candidates);
         task_feed first{std::move(groups), true};
         co_await pump(0, &first);
         for (std::size_t i = 1; i < m_links.size() && !m_is_done; ++i) {
@@ -89,7 +101,8 @@ private:
             }
         }
         // A retry is a new attempt, with a file of its own.
-        started_task started = co_await remote({.retries = 0}, fn<start_task>, moved(spec), moved(*feed), std::move(near));
+        started_task started =
+            co_await remote({.retries = 0, .any_of = m_candidates}, fn<start_task>, moved(spec), moved(*feed), std::move(near));
         m_links[i].paused = std::move(started.rest);
         co_return std::move(started.output);
     }
@@ -188,6 +201,7 @@ private:
     partition_consumer* m_consumer;
     std::int64_t& m_delivered;
     const partition_input* m_input = nullptr;
+    std::vector<peer_id> m_candidates;
     std::vector<link> m_links;
     std::string m_staged;
     partition_result m_result;
@@ -225,6 +239,7 @@ COVEY_INLINE void stage::release_inputs() {
 
 COVEY_INLINE task<partition_result> stage::run_partition(std::size_t index, partition_consumer* to) {
     constexpr int attempts_max = 8;
+    constexpr std::size_t lost_owners_max = 4096;
     auto bound = m_branches.begin();
     std::size_t local_index = index;
     for (; local_index >= bound->partitions; ++bound) local_index -= bound->partitions;
@@ -233,28 +248,35 @@ COVEY_INLINE task<partition_result> stage::run_partition(std::size_t index, part
     std::vector<slice_group> groups(input.stored.size());
     std::int64_t delivered = 0;
     peer_id lost_owner;
-    for (int attempt = 1;; ++attempt) {
+    bool may_crash = false;
+    std::set<peer_id> lost_owners;
+    for (int failures = 0;;) {
         for (std::size_t i = 0; i < groups.size(); ++i) {
             groups[i] = co_await input.stored[i].set->locate(&input.stored[i].ranges, std::move(groups[i].slices), lost_owner);
         }
+        std::vector<peer_id> candidates;
+        if (may_crash) candidates = other_peers(co_await get_context());
         std::string cause;
         lost_owner = {};
         try {
             partition_attempt one(this, bound->what, index, to, &delivered);
-            co_return co_await one.run(&input, groups);
+            co_return co_await one.run(&input, groups, std::move(candidates));
         } catch (const interrupted& e) {
             cause = e.what();
             lost_owner = e.lost_owner;
         } catch (const error& e) {
             if (!is_transient(e)) throw;
             cause = e.what();
-        }
-        if (attempt == attempts_max) {
-            throw data_error("partition " + std::to_string(index) + " of stage " + std::to_string(m_number + 1) + " has failed " +
-                             std::to_string(attempt) + " times, last with: " + cause);
+            const auto* const crash = dynamic_cast<const crash_error*>(&e);
+            may_crash = may_crash || (crash != nullptr && crash->cause() != crash_cause::killed);
         }
         m_run->update([](run_statistics& all) { ++all.restarted_partitions; });
-        co_await schedule_after(std::chrono::milliseconds(10 << attempt));
+        if (lost_owner && lost_owners.size() < lost_owners_max && lost_owners.insert(lost_owner).second) continue;  // that is progress
+        if (++failures == attempts_max) {
+            throw data_error("partition " + std::to_string(index) + " of stage " + std::to_string(m_number + 1) + " has failed " +
+                             std::to_string(failures) + " times, last with: " + cause);
+        }
+        co_await schedule_after(std::chrono::milliseconds(10 << failures));
     }
 }
 

@@ -156,7 +156,7 @@ public:
     explicit task_runner(task_spec spec) : m_spec(std::move(spec)), m_input(&m_spec) {
         m_counts.push_back({m_spec.input_id});
         for (const step& each : m_spec.steps) {
-            m_operators.push_back(make_operator(each.what, m_spec.sizes));
+            m_operators.push_back(make_operator(each.what, m_spec.sizes, &m_stop));
             m_counts.push_back({each.id});
         }
         m_counts.push_back({m_spec.output.id});

@@ -30,7 +30,10 @@ class accumulator {
 public:
     /// `column` is negative for a function without input. `type` is what the column is cast to.
     accumulator(const std::string& function, int column, type_ptr type, const std::string& name)
-        : m_column(column), m_type(std::move(type)), m_context(arrow::compute::default_exec_context()) {
+        : m_column(column),
+          m_counts_distinct(function == "hash_count_distinct"),
+          m_type(std::move(type)),
+          m_context(arrow::compute::default_exec_context()) {
         const std::string doing = "cannot compute " + name;
         std::vector<arrow::TypeHolder> types{arrow::uint32()};
         if (column >= 0) types.insert(types.begin(), m_type);
@@ -46,7 +49,7 @@ public:
     void consume(const arrow::RecordBatch& rows, const arrow::Datum& group_ids) {
         std::vector<arrow::Datum> inputs{group_ids};
         if (m_column >= 0) {
-            const arrow::Datum values = rows.column_data(m_column);
+            const arrow::Datum values = m_counts_distinct ? canonical_key(rows.column(m_column)) : rows.column(m_column);
             const bool fits = values.type()->Equals(*m_type);
             inputs.insert(inputs.begin(),
                           fits ? values : value_of(arrow::compute::Cast(values, arrow::compute::CastOptions::Unsafe(m_type))));
@@ -62,6 +65,7 @@ public:
 
 private:
     int m_column;
+    bool m_counts_distinct;
     type_ptr m_type;
     const arrow::compute::HashAggregateKernel* m_kernel = nullptr;
     arrow::compute::KernelContext m_context;
@@ -83,7 +87,8 @@ public:
         }
         if (rows->num_rows() == 0) return;
         const batch keys = value_of(rows->SelectColumns(m_keys));
-        const arrow::compute::ExecBatch key_columns(*keys);
+        arrow::compute::ExecBatch key_columns(*keys);
+        for (arrow::Datum& key : key_columns.values) key = canonical_key(key.make_array());
         const arrow::Datum ids = m_grouper != nullptr ? value_of(m_grouper->Consume(arrow::compute::ExecSpan(key_columns)))
                                                       : value_of(arrow::MakeArrayFromScalar(arrow::UInt32Scalar(0), rows->num_rows()));
         for (const auto& each : m_accumulators) {
@@ -97,6 +102,7 @@ public:
     }
 
     void finish() override {
+        if (m_schema == nullptr && m_how.keys.empty() && m_how.part != phase::partial) m_output = results_of_nothing();
         if (m_schema == nullptr) return;
         arrow::ArrayVector columns;
         std::vector<std::string> names = m_how.keys;
@@ -137,6 +143,21 @@ public:
 private:
     std::int64_t groups() const { return m_grouper != nullptr ? m_grouper->num_groups() : 1; }
 
+    /// For input that had no batch, and therefore has no types.
+    batch results_of_nothing() const {
+        using kind = aggregation::kind;
+        arrow::FieldVector fields;
+        arrow::ArrayVector columns;
+        for (const aggregation& each : m_how.results) {
+            const bool counts =
+                each.function() == kind::count_rows || each.function() == kind::count || each.function() == kind::count_distinct;
+            columns.push_back(
+                value_of(counts ? arrow::MakeArrayFromScalar(arrow::Int64Scalar(0), 1) : arrow::MakeArrayOfNull(arrow::null(), 1)));
+            fields.push_back(arrow::field(each.name(), columns.back()->type()));
+        }
+        return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), 1, std::move(columns));
+    }
+
     void start(const schema_ptr& schema) {
         m_schema = schema;
         m_keys.clear();
@@ -157,7 +178,8 @@ private:
             int column = static_cast<int>(m_keys.size() + m_accumulators.size());
             if (!merges) column = result.function() == kind::count_rows ? -1 : column_index(*m_schema, result.column());
             type_ptr type = column >= 0 ? m_schema->field(column)->type() : nullptr;
-            if (as_double && (arrow::is_numeric(type->id()) || arrow::is_decimal(type->id()))) type = arrow::float64();
+            if (as_double && (arrow::is_numeric(type->id()) || arrow::is_decimal(type->id()) || type->id() == arrow::Type::BOOL))
+                type = arrow::float64();
             m_accumulators.push_back(std::make_unique<accumulator>(merges ? merge_function : function, column, type, result.name()));
         };
         switch (result.function()) {
@@ -181,7 +203,7 @@ private:
     std::vector<std::unique_ptr<accumulator>> m_accumulators;
     batch m_output;
     std::int64_t m_offset = 0;
-    std::int64_t m_step = 0;
+    std::int64_t m_step = 1;
 };
 
 COVEY_INLINE std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes) {

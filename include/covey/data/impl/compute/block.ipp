@@ -6,6 +6,8 @@
 #include <covey/data/detail/kernels.hpp>
 
 #include <arrow/array/array_binary.h>
+#include <arrow/array/concatenate.h>
+#include <arrow/array/util.h>
 #include <arrow/io/memory.h>
 #include <arrow/ipc/dictionary.h>
 #include <arrow/ipc/message.h>
@@ -14,13 +16,34 @@
 #include <arrow/type_traits.h>
 
 #include <algorithm>
+#include <cmath>
 #include <cstring>
+#include <limits>
 #include <numeric>
 #include <utility>
 
 namespace covey::data::detail {
 
 // ---- hashing, which must agree between peers and between the key types that a join accepts
+
+template <class Float>
+array_ptr canonical_floats(const arrow::Array& column) {
+    // The copy has the same offset, so that it can share the validity bitmap.
+    const Float* const given = column.data()->GetValues<Float>(1, 0);
+    std::vector<Float> values(static_cast<std::size_t>(column.offset() + column.length()));
+    for (auto i = static_cast<std::size_t>(column.offset()); i < values.size(); ++i) {
+        values[i] = std::isnan(given[i]) ? std::numeric_limits<Float>::quiet_NaN() : given[i] == 0 ? 0 : given[i];
+    }
+    const std::shared_ptr<arrow::ArrayData> copy = column.data()->Copy();
+    copy->buffers[1] = arrow::Buffer::FromVector(std::move(values));
+    return arrow::MakeArray(copy);
+}
+
+COVEY_INLINE array_ptr canonical_key(const array_ptr& column) {
+    if (column->length() == 0 || (column->type_id() != arrow::Type::FLOAT && column->type_id() != arrow::Type::DOUBLE)) return column;
+    const array_ptr compact = column->offset() < 8 ? column : value_of(arrow::Concatenate({column}));
+    return column->type_id() == arrow::Type::FLOAT ? canonical_floats<float>(*compact) : canonical_floats<double>(*compact);
+}
 
 inline std::uint64_t hash_bytes(std::string_view bytes) noexcept {
     std::uint64_t hash = bytes.size();
@@ -58,6 +81,19 @@ inline void hash_column(const arrow::Array& column, std::vector<std::uint64_t>& 
     throw data_error("a column of type " + column.type()->ToString() + " cannot be the key of a group or join");
 }
 
+inline std::uint64_t hash_buffers(const arrow::ArrayData& data) {
+    std::uint64_t hash = hash_combine(static_cast<std::uint64_t>(data.offset), static_cast<std::uint64_t>(data.length));
+    for (const auto& each : data.buffers) hash = hash_combine(hash, each != nullptr ? hash_bytes(std::string_view(*each)) : 0);
+    for (const auto& each : data.child_data) hash = hash_combine(hash, hash_buffers(*each));
+    return data.dictionary != nullptr ? hash_combine(hash, hash_buffers(*data.dictionary)) : hash;
+}
+
+COVEY_INLINE std::uint64_t hash_contents(const batch& rows) {
+    std::uint64_t hash = fnv1a(rows->schema()->ToString());
+    for (const auto& column : rows->column_data()) hash = hash_combine(hash, hash_buffers(*column));
+    return hash;
+}
+
 /// Returns the rows in the order of their buckets, and fills in the index.
 inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering& order, std::uint64_t seed, block_index& index) {
     std::vector<std::uint64_t> hashes(static_cast<std::size_t>(rows.num_rows()));
@@ -65,7 +101,7 @@ inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering&
         random_source random(seed);
         for (std::uint64_t& each : hashes) each = random.next();
     }
-    for (const sort_key& key : order.keys) hash_column(*rows.column(column_index(*rows.schema(), key.column)), hashes);
+    for (const sort_key& key : order.keys) hash_column(*canonical_key(rows.column(column_index(*rows.schema(), key.column))), hashes);
 
     std::vector<std::uint32_t>& ends = index.bucket_ends;
     ends.resize(bucket_count);

@@ -49,11 +49,11 @@ COVEY_INLINE batch conform(const batch& rows, const column_type& type) {
     for (std::size_t i = 0; i < fields.size(); ++i) {
         const std::string& name = fields[i]->name();
         if (type.is_scalar_row && rows->num_columns() == 1) {
-            columns.push_back(cast_column(rows->column(0), fields[i]->type(), rows->column_name(0)));
+            columns.push_back(cast_exactly(rows->column(0), fields[i]->type(), rows->column_name(0)));
         } else if (type.children[i].is_nullable && find_column(*rows->schema(), name) < 0) {
             columns.push_back(value_of(arrow::MakeArrayOfNull(fields[i]->type(), rows->num_rows())));
         } else {
-            columns.push_back(cast_column(rows->column(column_index(*rows->schema(), name)), fields[i]->type(), name));
+            columns.push_back(cast_exactly(rows->column(column_index(*rows->schema(), name)), fields[i]->type(), name));
         }
     }
     return arrow::RecordBatch::Make(arrow::schema(fields), rows->num_rows(), std::move(columns));
@@ -81,6 +81,10 @@ COVEY_INLINE batch_view::batch_view(const batch& rows, const column_type& type) 
 
 COVEY_INLINE void throw_null(const column_view& column) {
     throw data_error("column \"" + *column.name + "\" has a null; make its field a std::optional, or filter out those rows first");
+}
+
+COVEY_INLINE void throw_too_precise(const column_view& column) {
+    throw data_error("column \"" + *column.name + "\" has a time that its field cannot hold; give the field a finer unit");
 }
 
 COVEY_INLINE void throw_wrong_length(const column_view& column, std::int64_t found, std::size_t expected) {

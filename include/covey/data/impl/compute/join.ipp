@@ -127,7 +127,7 @@ private:
 
     arrow::compute::ExecBatch keys_of(const arrow::RecordBatch& rows, const side& of) const {
         std::vector<arrow::Datum> columns;
-        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.emplace_back(key_of(rows, of, i));
+        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.emplace_back(canonical_key(key_of(rows, of, i)));
         return {std::move(columns), rows.num_rows()};
     }
 

@@ -28,11 +28,14 @@ inline arrow::compute::Expression arrow_literal(const term::value_type& value) {
     return std::visit(convert, value);
 }
 
-/// Converts a text or time constant to the type of the date or time column that it is compared with, if that is exact.
-inline void match_time_column(arrow::compute::Expression& constant, const arrow::compute::Expression& column, const arrow::Schema& schema) {
+/// Converts a constant to the type of the date, time or uint64 column that it is combined with, if that is exact.
+inline void match_column(arrow::compute::Expression& constant, const arrow::compute::Expression& column, const arrow::Schema& schema) {
     if (constant.literal() == nullptr || column.field_ref() == nullptr) return;
     const std::shared_ptr<arrow::Field> field = schema.GetFieldByName(*column.field_ref()->name());
     const arrow::Type::type given = constant.literal()->type()->id();
+    if (field != nullptr && field->type()->id() == arrow::Type::UINT64 && given == arrow::Type::INT64) {
+        constant = arrow::compute::literal(arrow::compute::Cast(*constant.literal(), field->type()).ValueOr(*constant.literal()));
+    }
     if (field == nullptr || !arrow::is_temporal(field->type()->id()) || (given != arrow::Type::STRING && given != arrow::Type::TIMESTAMP))
         return;
 
@@ -69,8 +72,8 @@ inline arrow::compute::Expression to_arrow(const expression& formula, const arro
         std::vector<arrow::compute::Expression> arguments(stack.end() - each.arity, stack.end());
         stack.resize(stack.size() - each.arity);
         if (arguments.size() == 2) {
-            match_time_column(arguments[0], arguments[1], schema);
-            match_time_column(arguments[1], arguments[0], schema);
+            match_column(arguments[0], arguments[1], schema);
+            match_column(arguments[1], arguments[0], schema);
         }
         stack.push_back(arrow::compute::call(name, std::move(arguments)));
     }
@@ -149,20 +152,29 @@ inline batch select_columns(const batch& rows, const select_step& how) {
     return how.is_lenient ? selected : value_of(selected->RenameColumns(how.columns));
 }
 
+/// Its first batches are small and then grow, so that a limit or a consumer need not wait for many calls of a slow function.
 class function_runner final : public batch_operator {
 public:
-    function_runner(const function_step& how, size_limits sizes) : m_function(how.make(how.state)), m_bytes_max(sizes.batch_bytes()) {}
+    function_runner(const function_step& how, size_limits sizes, const stop_token* stop)
+        : m_function(how.make(how.state)), m_limits{1, sizes.batch_bytes()}, m_stop(stop) {}
 
     void push(batch rows) override {
-        m_input = std::move(rows);
+        batch& to = rows->num_rows() == 0 ? m_empty : m_input;
+        to = std::move(rows);
         m_offset = 0;
     }
+    void finish() override {
+        m_offset = 0;
+        if (!m_has_output) m_input = std::exchange(m_empty, nullptr);
+    }
     batch pull() override {
-        while (m_input != nullptr) {
-            const batch output = m_function->apply(m_input, m_offset, m_bytes_max);
+        for (m_limits.stop = *m_stop; m_input != nullptr; m_limits.throw_if_stopped()) {
+            const batch output = m_function->apply(m_input, m_offset, m_limits);
+            m_limits.rows_max = std::min(4 * m_limits.rows_max, batch_rows_max);
             if (m_offset >= m_input->num_rows()) m_input = nullptr;
             if (output == nullptr) continue;
             check(output->Validate(), "a function has returned an invalid batch");
+            m_has_output = true;
             return plain_batch(output);
         }
         return nullptr;
@@ -170,15 +182,18 @@ public:
 
 private:
     std::unique_ptr<batch_function> m_function;
-    std::int64_t m_bytes_max;
+    apply_limits m_limits;
+    const stop_token* m_stop;
     batch m_input;
     std::int64_t m_offset = 0;
+    batch m_empty;  // goes through the function only if nothing else has shown the result's columns
+    bool m_has_output = false;
 };
 
 struct operator_factory {
     using result = std::unique_ptr<batch_operator>;
 
-    result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes); }
+    result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
     result operator()(const filter_step& how) const {
         return transforming([condition = evaluator(how.condition)](const batch& rows) mutable {
             const array_ptr keep = condition(rows);
@@ -208,11 +223,12 @@ struct operator_factory {
     result operator()(const join_step& how) const { return make_joiner(how, sizes); }
 
     size_limits sizes;
+    const stop_token* stop;
 };
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes) {
+COVEY_INLINE std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes, const stop_token* stop) {
     initialize_arrow();
-    return std::visit(operator_factory{sizes}, what);
+    return std::visit(operator_factory{sizes, stop}, what);
 }
 
 }  // namespace covey::data::detail

@@ -51,6 +51,17 @@ inline void check_cast(const array_ptr& before, const array_ptr& after, const st
     }
 }
 
+}  // namespace covey::data::detail::io
+
+COVEY_INLINE covey::data::detail::array_ptr covey::data::detail::cast_exactly(const array_ptr& values, const type_ptr& type,
+                                                                              const std::string& name) {
+    array_ptr cast = cast_column(values, type, name);
+    io::check_cast(values, cast, name);
+    return cast;
+}
+
+namespace covey::data::detail::io {
+
 class split_reader final : public batch_reader {
 public:
     split_reader(const source& from, file_format format, const split& part, const scan_request& request)

@@ -66,7 +66,8 @@ public:
     void set_inputs(const std::string& fingerprint) override {
         const std::lock_guard lock(m_mutex);
         if (m_record.write.inputs && *m_record.write.inputs != fingerprint) {
-            fail(path(), std::string("cannot resume, because the input files have changed since the earlier run; restore them, or write "
+            fail(path(), std::string("cannot resume, because the input files have changed since the earlier run, or the options for "
+                                     "reading them; restore them, or write "
                                      "without `resume`") +
                              (m_was_committed ? " and with `overwrite`" : "") + " to start again");
         }
