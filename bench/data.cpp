@@ -91,7 +91,7 @@ int main(int argc, char** argv) {
 
     data::run_statistics stages;
     const data::run_options recorded{.statistics = &stages};
-    const auto compare = [&](const std::string& name, const char* rival, double goal, auto ours, auto theirs) {
+    const auto compare = [&](const std::string& name, const char* rival, double goal, const auto& ours, const auto& theirs) {
         bench::samples our_times;
         bench::samples their_times;
         for (unsigned i = 0; i < how.number("--repeat", 3); ++i) {

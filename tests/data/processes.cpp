@@ -61,11 +61,11 @@ void compare_with_duckdb(const std::string& query, const std::string& sql) {
         const std::string output = output_of(job({"-n", "3", "--isolate"}, {query, folder.path(), rows, phase}));
         CHECK((figure(output, "restarted") > 0) == (phase != "none"));
         // Files are read in the order of their names, and a table keeps that order.
-        const std::string found = "CREATE TEMP TABLE found AS FROM " + files(phase == "stream" ? "one.parquet" : "out/*.parquet") + "; ";
-        const std::string columns = query == "sort" ? "SELECT rowid, * " : "";
-        const std::string missing = "(SELECT count(*) FROM (" + columns + "FROM expected EXCEPT ALL " + columns + "FROM found))";
-        CHECK(duckdb(database, found + "SELECT " + missing + ", count(*) > 0 AND count(*) = (SELECT count(*) FROM expected) FROM found") ==
-              "0,true\n");
+        std::string comparing = "CREATE TEMP TABLE found AS FROM " + files(phase == "stream" ? "one.parquet" : "out/*.parquet");
+        comparing += "; SELECT count(*) > 0 AND count(*) = (SELECT count(*) FROM expected), (SELECT count(*) FROM (";
+        comparing +=
+            query == "sort" ? "SELECT rowid, * FROM expected EXCEPT ALL SELECT rowid, * FROM found" : "FROM expected EXCEPT ALL FROM found";
+        CHECK(duckdb(database, comparing + ")) FROM found") == "true,0\n");
     }
 }
 

@@ -17,8 +17,8 @@ using namespace covey_test_tables;
 data::batch kill_once(const data::batch& rows, const std::string& marker, std::int64_t after_rows, int signal_number) {
     static std::atomic<std::int64_t> seen{0};
     std::error_code ignored;
-    if ((seen += data::detail::row_count(rows)) > after_rows && std::filesystem::create_directory(marker, ignored))
-        static_cast<void>(std::raise(signal_number));
+    seen += data::detail::row_count(rows);
+    if (seen > after_rows && std::filesystem::create_directory(marker, ignored)) static_cast<void>(std::raise(signal_number));
     return rows;
 }
 

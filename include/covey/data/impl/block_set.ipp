@@ -76,6 +76,7 @@ COVEY_INLINE task<void> block_set::recompute(std::size_t number, byte_object sta
 
 COVEY_INLINE void block_set::release() {
     std::vector<byte_object> released;
+    released.reserve(m_layout.size());
     const std::lock_guard lock(m_mutex);
     for (block& each : m_current) released.push_back(std::exchange(each.data, {}));
 }

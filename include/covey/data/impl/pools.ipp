@@ -89,6 +89,7 @@ COVEY_INLINE pool_set::pool_set(const physical_plan& what, const std::vector<mem
     }
     // The pools with the most specific needs are placed first.
     std::vector<std::pair<std::uint32_t, entry*>> order;
+    order.reserve(m_pools.size());
     for (auto& [id, pool] : m_pools) order.emplace_back(id, &pool);
     const auto size_of = [](const pool_node& pool) {
         return std::tuple(!pool.where.empty(), !pool.resources.empty(), pool.options.gpus, pool.options.cores, pool.options.memory_mib);

@@ -127,6 +127,7 @@ private:
 
     arrow::compute::ExecBatch keys_of(const arrow::RecordBatch& rows, const side& of) const {
         std::vector<arrow::Datum> columns;
+        columns.reserve(of.keys.size());
         for (std::size_t i = 0; i < of.keys.size(); ++i) columns.emplace_back(canonical_key(key_of(rows, of, i)));
         return {std::move(columns), rows.num_rows()};
     }
@@ -179,7 +180,7 @@ private:
         const std::int64_t length = std::ssize(rows);
         arrow::ArrayVector nulls;
         for (const auto& field : probe_side().schema->fields()) nulls.push_back(value_of(arrow::MakeArrayOfNull(field->type(), length)));
-        const batch probe = arrow::RecordBatch::Make(probe_side().schema, length, std::move(nulls));
+        batch probe = arrow::RecordBatch::Make(probe_side().schema, length, std::move(nulls));
         if (m_how.kind == join_kind::semi || m_how.kind == join_kind::anti) return probe;
         return combine(probe, take_rows(m_build, make_indices(std::move(rows))), true);
     }

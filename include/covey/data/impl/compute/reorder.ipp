@@ -13,6 +13,7 @@ namespace covey::data::detail {
 
 COVEY_INLINE array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys) {
     std::vector<arrow::compute::SortKey> order;
+    order.reserve(keys.size());
     for (const sort_key& key : keys) {
         order.emplace_back(arrow::FieldRef(column_index(*rows->schema(), key.column)),
                            key.is_descending ? arrow::compute::SortOrder::Descending : arrow::compute::SortOrder::Ascending);
