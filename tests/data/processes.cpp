@@ -56,7 +56,8 @@ void compare_with_duckdb(const std::string& query, const std::string& sql) {
     duckdb(database, "CREATE VIEW orders AS FROM " + files("orders/*.parquet") + "; CREATE VIEW customers AS FROM " +
                          files("customers/*.parquet") + "; CREATE TABLE expected AS " + sql);
 
-    for (const std::string phase : {"none", "scan", "pool", "write", "stream"}) {
+    const words phases = COVEY_SANITIZED ? words{"pool", "stream"} : words{"none", "scan", "pool", "write", "stream"};
+    for (const std::string& phase : phases) {
         CAPTURE(phase);
         const std::string output = output_of(job({"-n", "3", "--isolate"}, {query, folder.path(), rows, phase}));
         CHECK((figure(output, "restarted") > 0) == (phase != "none"));

@@ -111,7 +111,7 @@ COVEY_INLINE stream<batch> stream_shard(shard_ref part) {
             try {
                 batches = co_await fetch_slice(each, schema, false);
             } catch (const error& e) {
-                if (e.code() != errc::object_lost || ++failures == failures_max) throw;
+                if (!is_transient(e) || ++failures == failures_max) throw;
                 lost = each.data;
                 break;
             }

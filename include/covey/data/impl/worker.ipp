@@ -125,7 +125,7 @@ private:
         try {
             co_return co_await fetch_slice(*part, schema, false);
         } catch (const error& e) {
-            if (e.code() == errc::object_lost) m_lost_owner = part->data.owner().value;
+            if (is_transient(e)) m_lost_owner = part->data.owner().value;  // it may still count as a member
             throw;
         }
     }
