@@ -55,6 +55,8 @@ task<void> one(priority how_soon, peer_id to, int n) {
     co_await remote({.target = to, .priority = how_soon}, notes, n);
 }
 
+void does_nothing() {}
+
 /// Once all are made, and so many have been handed to the network.
 task<void> free_when_sent(peer_id to, std::int64_t calls) {
     const task_context& here = co_await get_context();
@@ -64,6 +66,8 @@ task<void> free_when_sent(peer_id to, std::int64_t calls) {
         if (made == 32 && now.calls_out >= calls && now.bytes_waiting == 0) break;
         co_await schedule_after(1ms);
     }
+    // If all were sent, the standby thread may be halfway through them. This call is answered after it has read the rest.
+    if (calls == 33) co_await remote(on(to), control_fn<does_nothing>());
     freed.add();
 }
 
