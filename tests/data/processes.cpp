@@ -101,8 +101,8 @@ TEST_CASE("a write resumes after its whole job was killed, and a crash names its
 
 TEST_CASE("sorting ten times the budget stays within one and a half", "[data][busy][timeout=400]") {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
-    const std::string peers = variable("COVEY_TEST_DATA_ROWS").empty() ? "1" : "2";
-    const std::int64_t peak = figure(output_of(job({"-n", peers}, {"memory", "sort", "160", "10"})), "peak");
+    // On one peer, because the resident set of a process includes the blocks that it maps from others.
+    const std::int64_t peak = figure(output_of(job({"-n", "1"}, {"memory", "sort", "160", "10"})), "peak");
     WARN("peak resident memory with a budget of 160 MiB: " << peak << " MiB");
     CHECK(peak <= 240);
 }

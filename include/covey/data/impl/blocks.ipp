@@ -37,7 +37,12 @@ COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema,
     }
     std::vector<std::uint8_t> copied = co_await read_range(part.data, offset, size);
     const auto bytes = std::make_shared<const std::vector<std::uint8_t>>(std::move(copied));
-    co_return decode_slice(part, schema, *bytes, bytes);
+    std::vector<batch> batches = decode_slice(part, schema, *bytes, bytes);
+    std::int64_t wanted_bytes = 0;
+    for (const batch& each : batches) wanted_bytes += bytes_of(*each);
+    if (8 * wanted_bytes >= 7 * part.size) co_return batches;
+    // The rest of the first and last page would add up to more than the partition, when there are many blocks.
+    co_return std::vector<batch>(1, value_of(arrow::ConcatenateRecordBatches(batches)));
 }
 
 COVEY_INLINE task<block> store_block(std::vector<batch> batches, ordering order, std::uint64_t seed, std::int64_t page_bytes) {

@@ -138,7 +138,7 @@ inline task<void> produce_rows(std::shared_ptr<execution> run, std::shared_ptr<o
 COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
     const task_context& here = co_await get_context();
     const auto run = std::make_shared<execution>(here, optimize(what, {}, "deliver in order"), options);
-    const auto queue = std::make_shared<ordered_queue>(run, std::min(run->budget / 4, 4 * run->workers * run->layout.sizes.block));
+    const auto queue = std::make_shared<ordered_queue>(run, std::min(run->budget / 8, 4 * run->workers * run->layout.sizes.block));
     const std::shared_ptr<void> at_end(nullptr, [run, queue](void*) {
         run->report();
         queue->abandoned.set();

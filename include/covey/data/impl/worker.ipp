@@ -106,9 +106,11 @@ public:
     /// Fetches up to a block's worth of slices at once.
     task<void> fetch() {
         constexpr std::size_t fetches_max = 64;
+        constexpr std::int64_t disk_buffer_bytes = 2 << 20;  // what the owner needs to read a range back
         std::vector<task<std::vector<batch>>> fetches;
         for (std::int64_t bytes = 0; can_fetch() && bytes < m_spec.sizes.block && fetches.size() < fetches_max; m_slices.pop_front()) {
-            if (m_slices.front().second) bytes += m_slices.front().second->size;
+            const std::optional<slice>& next = m_slices.front().second;
+            if (next) bytes += next->size + (next->is_spilled ? disk_buffer_bytes : 0);
             fetches.push_back(fetch_one(m_slices.front().first, std::move(m_slices.front().second)));
         }
         const std::vector<std::vector<batch>> all = co_await when_all(std::move(fetches));
