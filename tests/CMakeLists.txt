@@ -72,7 +72,7 @@ covey_register_cases(${name} \"$<TARGET_FILE:${name}>\" ${label} ${quarters} ${c
 endfunction()
 
 file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
-list(REMOVE_ITEM covey_rooms support compat compile consume gpu nccl fabric transfer http data)
+list(REMOVE_ITEM covey_rooms support compat compile consume gpu nccl fabric transfer http data storage train libtorch tune rl)
 foreach(room IN LISTS covey_rooms)
   file(GLOB sources CONFIGURE_DEPENDS ${room}/*.cpp)
   if(NOT sources)
@@ -122,6 +122,9 @@ add_subdirectory(fabric)
 add_subdirectory(transfer)
 add_subdirectory(http)
 add_subdirectory(data)
+foreach(library storage train libtorch tune rl)
+  add_subdirectory(${library})
+endforeach()
 # Not found by __FILE__, which compiler caches make relative.
 set_source_files_properties(fuzz/corpora.cpp PROPERTIES COMPILE_DEFINITIONS COVEY_CORPUS_DIR="${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus")
 
@@ -167,7 +170,7 @@ endif()
 file(GLOB_RECURSE covey_headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/covey/*.hpp)
 list(FILTER covey_headers EXCLUDE REGEX "/impl/|^covey/src\\.hpp$")
 list(FILTER covey_headers EXCLUDE REGEX "^covey/wire/(eigen|protobuf|json|detail/json_layout)\\.hpp$")  # see wire/libraries
-list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|data)[/.]")  # see http/, data/ and consume/
+list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|data|storage|train|libtorch|tune|rl)[/._]")  # see their folders and consume/
 if(NOT COVEY_HWLOC_INCLUDE_DIR)
   list(FILTER covey_headers EXCLUDE REGEX "sched/topology\\.hpp$")
 endif()

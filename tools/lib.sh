@@ -109,6 +109,7 @@ need_to_build() {
 
 need_to_test() {
     need ccache "caches compilations" have ccache
+    need libsqlite3-dev "stores the studies of covey::tune" have_header sqlite3.h
     need curl "an independent client of covey::http" have curl
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h

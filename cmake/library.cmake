@@ -1,0 +1,35 @@
+# Helpers for the libraries that are compiled separately from the runtime. Also part of the installed package.
+# `covey_include_dir` is the folder with covey's headers.
+include_guard(GLOBAL)
+
+# covey_add_library(NAME FOLDER...): defines covey::NAME, with one source file for the *.ipp files of each folder below covey/.
+function(covey_add_library name)
+  set(sources)
+  foreach(folder IN LISTS ARGN)
+    file(GLOB files RELATIVE ${covey_include_dir} CONFIGURE_DEPENDS ${covey_include_dir}/covey/${folder}/*.ipp)
+    list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")
+    list(JOIN files "" files)
+    string(REPLACE "/" "_" source covey_${folder}.cpp)
+    file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${source} CONTENT "${files}" @ONLY)
+    list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/${source})
+  endforeach()
+  add_library(covey_${name} STATIC EXCLUDE_FROM_ALL ${sources})
+  add_library(covey::${name} ALIAS covey_${name})
+  set_target_properties(covey_${name} PROPERTIES POSITION_INDEPENDENT_CODE ON)
+  target_link_libraries(covey_${name} PUBLIC covey::covey)
+  if(COMMAND covey_own_target)
+    covey_own_target(covey_${name})
+    target_compile_options(covey_${name} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+    if(NOT COVEY_SANITIZE STREQUAL "none")
+      target_compile_options(covey_${name} PRIVATE -O0 -gline-tables-only)
+    endif()
+  endif()
+endfunction()
+
+# covey_leave_out(OPTION "what" "what it needs"): an error if the option is ON, and a message if it is AUTO.
+function(covey_leave_out option what needs)
+  if(NOT ${option} STREQUAL "AUTO")
+    message(FATAL_ERROR "${option} is ON, which needs ${needs}")
+  endif()
+  message(STATUS "covey: ${what} is left out, because it needs ${needs}")
+endfunction()

@@ -1,0 +1,7 @@
+# Defines covey::rl, and covey::rl_libtorch if there is covey::libtorch. Also part of the installed package.
+covey_add_library(rl rl/impl)
+target_link_libraries(covey_rl PUBLIC covey::train)
+if(TARGET covey::libtorch)
+  covey_add_library(rl_libtorch rl/impl/libtorch)
+  target_link_libraries(covey_rl_libtorch PUBLIC covey::rl covey::libtorch)
+endif()

@@ -1,0 +1,11 @@
+# Defines covey::tune, which needs SQLite. Also part of the installed package.
+if(NOT COVEY_TUNE)
+  return()
+endif()
+find_package(SQLite3 QUIET)
+if(NOT TARGET SQLite::SQLite3)
+  covey_leave_out(COVEY_TUNE covey::tune "SQLite (Debian: libsqlite3-dev)")
+  return()
+endif()
+covey_add_library(tune tune/impl)
+target_link_libraries(covey_tune PUBLIC covey::train PRIVATE SQLite::SQLite3)
