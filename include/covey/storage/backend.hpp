@@ -1,0 +1,47 @@
+// backend: the blocking interface below a store.
+#pragma once
+
+#include <covey/core/bytes.hpp>
+
+#include <cstddef>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace covey::storage {
+
+/// The contents of a blob.
+using bytes = std::vector<std::byte>;
+
+/// What a write does if its key exists.
+enum class write_mode {
+    replace,    ///< replaces the value
+    if_absent,  ///< keeps the value
+};
+
+/// Keeps raw bytes under keys. Implement it to add a kind of storage, or wrap one to inject faults. The store validates keys, adds and
+/// checks the blob header, and sorts listings. Methods may block, are called from several threads at once, and throw storage_error.
+class backend {
+public:
+    virtual ~backend() = default;
+
+    /// Stores `head` followed by `body`, atomically and durably. Returns false if the mode is `if_absent` and the key exists.
+    virtual bool write(const std::string& key, bytes_view head, bytes_view body, write_mode mode) = 0;
+    /// Returns the stored bytes, or nothing if the key does not exist.
+    virtual std::optional<bytes> read(const std::string& key) = 0;
+    /// Returns whether the key exists.
+    virtual bool exists(const std::string& key) = 0;
+    /// Returns the keys that begin with `prefix`, in any order.
+    virtual std::vector<std::string> list(const std::string& prefix) = 0;
+    /// Removes the key if it exists.
+    virtual void remove(const std::string& key) = 0;
+    /// Returns a name for messages, without credentials.
+    virtual std::string location() const = 0;
+};
+
+/// Returns the built-in backend for a location, as store::open() does.
+std::shared_ptr<backend> open_backend(std::string_view location);
+
+}  // namespace covey::storage
