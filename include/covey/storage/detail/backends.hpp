@@ -1,0 +1,17 @@
+// The built-in backends.
+#pragma once
+
+#include <covey/storage/backend.hpp>
+
+#include <memory>
+#include <string>
+#include <string_view>
+
+namespace covey::storage::detail {
+
+std::shared_ptr<backend> open_directory(std::string_view path);
+
+/// Defined only in builds with S3. `prefix` is empty or a valid key.
+std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix);
+
+}  // namespace covey::storage::detail

@@ -1,0 +1,53 @@
+#include <covey/core/error.hpp>
+#include <covey/storage/detail/keys.hpp>
+#include <covey/storage/error.hpp>
+
+#include <openssl/rand.h>
+
+#include <algorithm>
+#include <array>
+
+namespace covey::storage::detail {
+namespace {
+
+bool is_control(char c) noexcept { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
+
+}  // namespace
+
+const char* key_fault(std::string_view key) noexcept {
+    if (key.empty()) return "it is empty";
+    if (key.size() > 1024) return "it is longer than 1024 bytes";
+    if (std::any_of(key.begin(), key.end(), is_control)) return "it has a control character";
+    for (std::size_t begin = 0; begin <= key.size();) {
+        const std::string_view name = key.substr(begin, key.find('/', begin) - begin);
+        if (name.empty()) return "it has a leading, trailing or double slash";
+        if (name == "." || name == "..") return "it has a component \".\" or \"..\"";
+        if (name.size() > 255) return "it has a component of more than 255 bytes";
+        if (name.starts_with(temporary_prefix)) return "names that begin with \".covey-tmp-\" are reserved";
+        begin += name.size() + 1;
+    }
+    return nullptr;
+}
+
+void check_key(std::string_view key, const char* what) {
+    if (const char* const fault = key_fault(key)) {
+        throw error(errc::bad_argument, std::string("invalid storage ") + what + " \"" + printable(key) + "\": " + fault);
+    }
+}
+
+std::string printable(std::string_view text) {
+    constexpr std::size_t length_max = 300;
+    std::string result(text.substr(0, length_max));
+    std::replace_if(result.begin(), result.end(), is_control, '?');
+    return text.size() > length_max ? result + "..." : result;
+}
+
+std::string random_token() {
+    std::array<unsigned char, 32> random{};
+    if (RAND_bytes(random.data(), static_cast<int>(random.size())) != 1) throw storage_error("OpenSSL cannot generate random bytes");
+    std::string token;
+    for (const unsigned char byte : random) token += "0123456789abcdef"[byte & 15];
+    return token;
+}
+
+}  // namespace covey::storage::detail

@@ -1,0 +1,140 @@
+#include <covey/call/exception.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/storage/detail/blob.hpp>
+#include <covey/storage/detail/keys.hpp>
+#include <covey/storage/store.hpp>
+
+#include <algorithm>
+#include <utility>
+
+template struct covey::expose_exception<covey::storage::storage_error>;
+template struct covey::expose_exception<covey::storage::corrupt>;
+template struct covey::expose_exception<covey::storage::unsupported_version>;
+
+namespace covey::storage {
+namespace {
+
+backend& require(const std::shared_ptr<backend>& target) {
+    if (target == nullptr) throw error(errc::bad_argument, "empty store handle: get one from storage::store::open()");
+    return *target;
+}
+
+std::string join(const std::string& location, const std::string& key) { return location + (location.ends_with('/') ? "" : "/") + key; }
+
+/// The arguments of one operation, and its blocking forms. Not an aggregate, because GCC 12 mishandles those in coroutines.
+class request {
+public:
+    request(std::shared_ptr<backend> target, const std::string& prefix, std::string_view key)
+        : m_backend(std::move(target)), m_key(prefix + std::string(key)), m_prefix_size(prefix.size()) {}
+
+    request&& with(bytes_view value) && {
+        m_borrowed = value;
+        return std::move(*this);
+    }
+    request&& with(bytes&& value) && {
+        m_owned = std::move(value);
+        return std::move(*this);
+    }
+
+    void put() const { write(write_mode::replace); }
+    bool create() const { return write(write_mode::if_absent); }
+    bool exists() const { return checked().exists(m_key); }
+    void remove() const { checked().remove(m_key); }
+
+    std::optional<bytes> get() const {
+        std::optional<bytes> stored = checked().read(m_key);
+        if (!stored) return std::nullopt;
+        const bytes_view value = detail::decode_blob(*stored, join(m_backend->location(), m_key));
+        stored->erase(stored->begin(), stored->end() - std::ssize(value));
+        return stored;
+    }
+
+    std::vector<std::string> list() const {
+        // A prefix is valid if some key can begin with it.
+        if (detail::key_fault(m_key + "x") != nullptr) detail::check_key(m_key, "prefix");
+        std::vector<std::string> keys = require(m_backend).list(m_key);
+        std::erase_if(keys, [&](const std::string& key) { return !key.starts_with(m_key) || detail::key_fault(key) != nullptr; });
+        for (std::string& key : keys) key.erase(0, m_prefix_size);
+        std::sort(keys.begin(), keys.end());
+        keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+        return keys;
+    }
+
+private:
+    backend& checked() const {
+        detail::check_key(m_key, "key");
+        return require(m_backend);
+    }
+    bool write(write_mode mode) const {
+        backend& target = checked();
+        const bytes_view value = m_owned.empty() ? m_borrowed : bytes_view(m_owned);
+        return target.write(m_key, detail::make_header(value), value, mode);
+    }
+
+    std::shared_ptr<backend> m_backend;
+    std::string m_key;
+    std::size_t m_prefix_size;
+    bytes_view m_borrowed;
+    bytes m_owned;
+};
+
+template <class Result>
+task<Result> run(request arguments, Result (request::*operation)() const) {
+    const auto call = [&] { return (arguments.*operation)(); };
+    co_return co_await blocking(call);
+}
+
+}  // namespace
+
+store::store(std::shared_ptr<backend> custom) : m_backend(std::move(custom)), m_custom(true) {
+    if (m_backend == nullptr) throw error(errc::bad_argument, "the backend of a store must not be null");
+}
+
+store store::open(std::string_view location) {
+    store result;
+    result.m_backend = open_backend(location);
+    return result;
+}
+
+store store::sub(std::string_view prefix) const {
+    require(m_backend);
+    if (prefix.empty()) return *this;
+    if (prefix.ends_with('/')) prefix.remove_suffix(1);
+    detail::check_key(prefix, "prefix");
+    store result = *this;
+    result.m_prefix.append(prefix).append("/");
+    return result;
+}
+
+std::string store::location() const {
+    if (m_backend == nullptr) return {};
+    return m_prefix.empty() ? m_backend->location() : join(m_backend->location(), m_prefix.substr(0, m_prefix.size() - 1));
+}
+
+task<void> store::put(std::string_view key, bytes_view value) const {
+    return run(request(m_backend, m_prefix, key).with(value), &request::put);
+}
+task<void> store::put(std::string_view key, bytes&& value) const {
+    return run(request(m_backend, m_prefix, key).with(std::move(value)), &request::put);
+}
+task<bool> store::create(std::string_view key, bytes_view value) const {
+    return run(request(m_backend, m_prefix, key).with(value), &request::create);
+}
+task<bool> store::create(std::string_view key, bytes&& value) const {
+    return run(request(m_backend, m_prefix, key).with(std::move(value)), &request::create);
+}
+task<std::optional<bytes>> store::get(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::get); }
+task<bool> store::exists(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::exists); }
+task<std::vector<std::string>> store::list(std::string_view prefix) const {
+    return run(request(m_backend, m_prefix, prefix), &request::list);
+}
+task<void> store::remove(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::remove); }
+
+std::string store::serialized_root() const {
+    if (m_custom) throw error(errc::bad_argument, "a store over a custom backend cannot be serialized: construct it on each peer");
+    return m_backend == nullptr ? std::string() : m_backend->location();
+}
+
+store store::deserialize(const std::string& root, const std::string& prefix) { return root.empty() ? store() : open(root).sub(prefix); }
+
+}  // namespace covey::storage

@@ -1,0 +1,105 @@
+// The file operations of metrics. All throw std::system_error.
+#pragma once
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <utility>
+
+namespace covey::train::detail {
+
+[[noreturn]] inline void throw_file_error(const char* verb, const std::string& path, int code = errno) {
+    throw std::system_error(code, std::generic_category(), std::string("metrics: cannot ") + verb + " " + path);
+}
+
+inline void make_directories(const std::string& path) {
+    for (std::size_t end = 0; end != path.npos;) {
+        end = path.find('/', end + 1);
+        const std::string part = path.substr(0, end);
+        if (::access(part.c_str(), F_OK) != 0 && ::mkdir(part.c_str(), 0777) != 0 && errno != EEXIST) throw_file_error("create", part);
+    }
+}
+
+/// A file that is created if necessary and grows by whole records.
+class append_file {
+public:
+    explicit append_file(std::string path, int flags = 0)
+        : m_path(std::move(path)), m_fd(::open(m_path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | flags, 0666)) {
+        if (m_fd < 0) throw_file_error("open", m_path);
+    }
+    append_file(const append_file&) = delete;
+    append_file& operator=(const append_file&) = delete;
+    ~append_file() { ::close(m_fd); }
+
+    /// After a failure, the file is as it was before.
+    void write(std::string_view data) {
+        for (std::size_t done = 0; done < data.size();) {
+            const ssize_t count = ::write(m_fd, data.data() + done, data.size() - done);
+            if (count > 0) done += static_cast<std::size_t>(count);
+            if (count >= 0 || errno == EINTR) continue;
+            const int code = errno;
+            if (done != 0) truncate(static_cast<std::size_t>(::lseek(m_fd, 0, SEEK_END)) - done);
+            throw_file_error("write", m_path, code);
+        }
+    }
+    void truncate(std::size_t size) {
+        if (::ftruncate(m_fd, static_cast<off_t>(size)) != 0) throw_file_error("truncate", m_path);
+    }
+    void sync() {
+        if (::fsync(m_fd) != 0 && errno != EINVAL) throw_file_error("write", m_path);
+    }
+
+private:
+    std::string m_path;
+    int m_fd;
+};
+
+/// New contents for a file, which keeps its old ones until commit().
+class replacement : public append_file {
+public:
+    explicit replacement(const std::string& target)
+        : append_file(target + ".tmp", O_TRUNC), m_target(target), m_temporary(target + ".tmp") {}
+    ~replacement() { ::unlink(m_temporary.c_str()); }
+
+    void commit() {
+        if (::rename(m_temporary.c_str(), m_target.c_str()) != 0) throw_file_error("replace", m_target);
+    }
+
+private:
+    std::string m_target, m_temporary;
+};
+
+class line_reader {
+public:
+    explicit line_reader(std::string path) : m_path(std::move(path)), m_file(std::fopen(m_path.c_str(), "re")) {
+        if (m_file == nullptr) throw_file_error("open", m_path);
+    }
+    line_reader(const line_reader&) = delete;
+    line_reader& operator=(const line_reader&) = delete;
+    ~line_reader() {
+        std::free(m_line);
+        std::fclose(m_file);
+    }
+
+    /// Returns the next line with its newline, if it has one. The result is empty at the end, and valid until the next call.
+    std::string_view next() {
+        const ssize_t length = ::getline(&m_line, &m_capacity, m_file);
+        if (std::ferror(m_file) != 0 || (length < 0 && std::feof(m_file) == 0)) throw_file_error("read", m_path);
+        return length < 0 ? std::string_view() : std::string_view(m_line, static_cast<std::size_t>(length));
+    }
+
+private:
+    std::string m_path;
+    std::FILE* m_file;
+    char* m_line = nullptr;
+    std::size_t m_capacity = 0;
+};
+
+}  // namespace covey::train::detail

@@ -1,0 +1,141 @@
+// metrics.csv, and the curves that summarize it.
+#pragma once
+
+#include <covey/core/error.hpp>
+#include <covey/train/impl/metrics/csv_row.hpp>
+#include <covey/train/impl/metrics/curve.hpp>
+#include <covey/train/impl/metrics/files.hpp>
+#include <covey/train/metrics.hpp>
+
+#include <deque>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+namespace covey::train::detail {
+
+inline constexpr std::size_t metric_names_max = 1000;
+
+/// Rows are only appended while training runs. A row replaces the earlier rows of its name whose steps are not lower, and compact()
+/// removes those.
+class history {
+public:
+    struct series {
+        std::int64_t last_step = -1;
+        curve summary;
+    };
+    using series_map = std::map<std::string, series, std::less<>>;
+
+    explicit history(std::string path) : m_path(std::move(path)) {
+        repair();
+        m_has_replaced_rows = true;  // not known yet
+        compact();
+    }
+
+    /// The curves include replaced rows until compact() is called.
+    const series_map& all() const noexcept { return m_series; }
+
+    void add(std::int64_t step, double time, std::span<const scalar> values) {
+        std::string rows;
+        for (const scalar& each : values) append_row(rows, step, time, each.name, each.value);
+        if (!m_file) m_file.emplace(m_path);
+        m_file->write(rows);
+        for (const scalar& each : values) {
+            if (!summarize(step, each.name, each.value)) m_has_replaced_rows = true;
+        }
+    }
+
+    void compact() {
+        if (!m_has_replaced_rows) return;
+        for (rewind_map rewinds = scan(); !rewinds.empty(); rewinds = scan()) rewrite(std::move(rewinds));
+        m_has_replaced_rows = false;
+    }
+
+private:
+    /// A row whose step is not above the previous step of its name.
+    struct rewind {
+        std::size_t line;
+        std::int64_t step;
+    };
+    /// For each name, rewinds with ascending lines and steps, so that the first one after a row decides whether that row stays.
+    using rewind_map = std::map<std::string, std::deque<rewind>, std::less<>>;
+    /// Bounds the memory of a pass over the file. Further passes handle the remainder.
+    static constexpr std::size_t rewinds_max = std::size_t{1} << 20;
+
+    /// Writes the header of a new file, and cuts off a line that a crash left incomplete.
+    void repair() {
+        append_file file(m_path);
+        line_reader lines(m_path);
+        std::string_view line = lines.next();
+        if (line.ends_with('\n') ? without_newline(line) != csv_header : !csv_header.starts_with(line)) {
+            throw error(errc::bad_argument, m_path + " does not begin with \"" + std::string(csv_header) +
+                                                "\", so another program or a newer covey wrote it: move it or use another directory");
+        }
+        std::size_t size = 0;
+        for (; line.ends_with('\n'); line = lines.next()) size += line.size();
+        if (!line.empty()) file.truncate(size);
+        if (size == 0) file.write(std::string(csv_header) + "\n");
+    }
+
+    /// Returns false for a rewind.
+    bool summarize(std::int64_t step, std::string_view name, double value) {
+        auto found = m_series.find(name);
+        if (found == m_series.end()) {
+            if (m_series.size() == metric_names_max) return true;
+            found = m_series.emplace(name, series()).first;
+        }
+        found->second.summary.add({static_cast<double>(step), value});
+        return std::exchange(found->second.last_step, step) < step;
+    }
+
+    /// Rebuilds the curves from the file.
+    rewind_map scan() {
+        line_reader lines(m_path);
+        m_series.clear();
+        rewind_map rewinds;
+        std::size_t count = 0;
+        for (std::size_t number = 0;; ++number) {
+            const std::string_view line = lines.next();
+            if (line.empty()) return rewinds;
+            const std::optional<csv_row> row = parse_row(line);
+            if (!row || summarize(row->step, row->name, row->value) || count == rewinds_max) continue;
+            std::deque<rewind>& list = rewinds[row->name];
+            for (; !list.empty() && list.back().step >= row->step; --count) list.pop_back();
+            list.push_back({number, row->step});
+            ++count;
+        }
+    }
+
+    static bool is_replaced(std::string_view line, std::size_t number, rewind_map& rewinds) {
+        const std::optional<csv_row> row = parse_row(line);
+        const auto found = row ? rewinds.find(row->name) : rewinds.end();
+        if (found == rewinds.end()) return false;
+        std::deque<rewind>& later = found->second;
+        while (!later.empty() && later.front().line <= number) later.pop_front();
+        return !later.empty() && later.front().step <= row->step;
+    }
+
+    void rewrite(rewind_map rewinds) {
+        line_reader lines(m_path);
+        replacement output(m_path);
+        std::string kept;
+        for (std::size_t number = 0;; ++number) {
+            const std::string_view line = lines.next();
+            if (line.empty()) break;
+            if (!is_replaced(line, number, rewinds)) kept += line;
+            if (kept.size() >= 65536) output.write(std::exchange(kept, {}));
+        }
+        output.write(kept);
+        output.sync();
+        output.commit();
+        m_file.reset();
+    }
+
+    std::string m_path;
+    std::optional<append_file> m_file;
+    series_map m_series;
+    bool m_has_replaced_rows = false;
+};
+
+}  // namespace covey::train::detail

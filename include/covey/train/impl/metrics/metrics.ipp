@@ -1,0 +1,180 @@
+#include <covey/core/error.hpp>
+#include <covey/train/impl/metrics/event_file.hpp>
+#include <covey/train/impl/metrics/history.hpp>
+#include <covey/train/metrics.hpp>
+#include <covey/train/plot.hpp>
+
+#include <algorithm>
+#include <exception>
+#include <mutex>
+#include <set>
+#include <utility>
+#include <vector>
+
+namespace covey::train {
+namespace {
+
+/// Prints the latest values, at a limited rate.
+class progress_lines {
+public:
+    explicit progress_lines(std::chrono::milliseconds interval) noexcept : m_interval(interval) {}
+
+    void add(std::int64_t step, std::span<const scalar> values) {
+        m_step = step;
+        for (const scalar& each : values) {
+            const auto found = std::find_if(m_pending.begin(), m_pending.end(), [&](const auto& old) { return old.first == each.name; });
+            if (found == m_pending.end()) {
+                m_pending.emplace_back(each.name, each.value);
+            } else {
+                found->second = each.value;
+            }
+        }
+        if (!m_printed || std::chrono::floor<std::chrono::milliseconds>(clock::now() - *m_printed) >= m_interval) print();
+    }
+
+    void print() {
+        if (m_pending.empty()) return;
+        std::string line = "step " + std::to_string(m_step);
+        for (const auto& [name, value] : m_pending) {
+            detail::append(line, {"  ", name, " ", detail::number_text(value, std::chars_format::general, 6)});
+        }
+        std::fprintf(stderr, "%s\n", line.c_str());
+        m_pending.clear();
+        m_printed = clock::now();
+    }
+
+private:
+    using clock = std::chrono::steady_clock;
+
+    std::chrono::milliseconds m_interval;
+    std::optional<clock::time_point> m_printed;
+    std::int64_t m_step = 0;
+    std::vector<std::pair<std::string, double>> m_pending;
+};
+
+/// Returns a grid with one panel for each name.
+std::string learning_curves(const detail::history::series_map& all) {
+    constexpr int width = 440, height = 260, gap = 8;
+    const int count = static_cast<int>(all.size()), columns = std::min(count, 2), rows = (count + 1) / 2;
+    const std::string total_width = std::to_string(columns * (width + gap) - gap),
+                      total_height = std::to_string(rows * (height + gap) - gap);
+    std::string svg;
+    detail::append(svg, {R"(<svg xmlns="http://www.w3.org/2000/svg" width=")", total_width, "\" height=\"", total_height,
+                         "\" viewBox=\"0 0 ", total_width, " ", total_height, "\">\n"});
+    int index = 0;
+    for (const auto& [name, series] : all) {
+        std::string x_label = "step";
+        if (series.summary.run() > 1) detail::append(x_label, {" (means of ", std::to_string(series.summary.run()), " values)"});
+        plot panel({.title = name, .x_label = x_label, .width = width, .height = height});
+        panel.line({}, series.summary.points());
+        detail::append(svg, {"<g transform=\"translate(", std::to_string(index % 2 * (width + gap)), " ",
+                             std::to_string(index / 2 * (height + gap)), ")\">\n", panel.svg(), "</g>\n"});
+        ++index;
+    }
+    return svg + "</svg>\n";
+}
+
+}  // namespace
+
+class metrics::state {
+public:
+    explicit state(const metrics_options& options) {
+        if (options.terminal) m_terminal.emplace(options.terminal_interval);
+        if (options.directory.empty()) return;
+        if (options.directory.find("://") != std::string_view::npos || options.directory.find('\0') != std::string_view::npos) {
+            throw error(errc::bad_argument, "metrics_options::directory must be a path in the file system, not a URI");
+        }
+        m_directory = options.directory;
+        detail::make_directories(m_directory);
+        const std::unique_ptr<char, void (*)(void*)> absolute(::realpath(m_directory.c_str(), nullptr), &std::free);
+        if (absolute == nullptr) detail::throw_file_error("open", m_directory);
+        m_directory = absolute.get();
+        m_history.emplace(m_directory + "/metrics.csv");
+        m_events.emplace(m_directory, *m_history);
+        for (const auto& entry : m_history->all()) m_names.insert(entry.first);
+    }
+
+    ~state() {
+        try {
+            m_failure = nullptr;  // it has been printed
+            flush();
+        } catch (const std::exception& failure) {
+            std::fprintf(stderr, "covey: %s\n", failure.what());
+        }
+    }
+
+    void record(std::int64_t step, std::span<const scalar> values) {
+        if (step < 0) throw error(errc::bad_argument, "metrics: the step must not be negative");
+        if (values.empty()) return;
+        const std::lock_guard lock(m_mutex);
+        admit(values);
+        if (m_terminal) m_terminal->add(step, values);
+        if (!m_history) return;
+        const double time = std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
+        try {
+            m_history->add(step, time, values);
+            m_events->add(step, time, values);
+        } catch (const std::system_error& failure) {
+            if (m_failure != nullptr) return;
+            m_failure = std::current_exception();
+            std::fprintf(stderr, "covey: %s\n", failure.what());
+        }
+    }
+
+    void flush() {
+        const std::lock_guard lock(m_mutex);
+        if (m_terminal) m_terminal->print();
+        if (m_history && !m_names.empty()) draw();
+        if (m_failure != nullptr) std::rethrow_exception(std::exchange(m_failure, nullptr));
+    }
+
+private:
+    void admit(std::span<const scalar> values) {
+        name_set added;
+        for (const scalar& each : values) {
+            if (m_names.contains(each.name)) continue;
+            if (!detail::is_metric_name(each.name)) {
+                throw error(errc::bad_argument, "metrics: a name must be 1 to 200 bytes of UTF-8 without control characters");
+            }
+            added.emplace(each.name);
+        }
+        if (m_names.size() + added.size() > detail::metric_names_max) {
+            throw error(errc::bad_argument, "metrics: \"" + *added.begin() + "\" exceeds the limit of 1000 names");
+        }
+        m_names.merge(added);
+    }
+
+    void draw() {
+        m_history->compact();
+        if (m_history->all().empty()) return;
+        detail::replacement file(m_directory + "/metrics.svg");
+        file.write(learning_curves(m_history->all()));
+        file.commit();
+    }
+
+    using name_set = std::set<std::string, std::less<>>;
+
+    std::mutex m_mutex;
+    std::string m_directory;
+    name_set m_names;
+    std::optional<progress_lines> m_terminal;
+    std::optional<detail::history> m_history;
+    std::optional<detail::event_file> m_events;
+    std::exception_ptr m_failure;
+};
+
+metrics::metrics() noexcept = default;
+metrics::metrics(const metrics_options& options) : m_state(std::make_unique<state>(options)) {}
+metrics::metrics(metrics&& other) noexcept = default;
+metrics& metrics::operator=(metrics&& other) noexcept = default;
+metrics::~metrics() = default;
+
+void metrics::record(std::int64_t step, std::span<const scalar> values) {
+    if (m_state != nullptr) m_state->record(step, values);
+}
+
+void metrics::flush() {
+    if (m_state != nullptr) m_state->flush();
+}
+
+}  // namespace covey::train
