@@ -1,0 +1,66 @@
+// cursor: divides a dataset into global batches that do not depend on the number of ranks.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <vector>
+
+namespace covey::train {
+
+/// How far training has got in its data. Store it in each checkpoint.
+struct position {
+    std::uint64_t step = 0;         ///< batches taken in all passes
+    std::uint64_t pass = 0;         ///< complete passes over the data
+    std::uint64_t offset = 0;       ///< where the next batch starts in the current pass
+    std::uint64_t fingerprint = 0;  ///< identifies the size and order of the data
+};
+
+/// The data and its order.
+struct cursor_options {
+    std::uint64_t samples = 0;  ///< the size of the dataset
+    std::uint64_t batch = 0;    ///< samples per step on all ranks together; the last batch of a pass may be smaller
+    std::uint64_t seed = 0;     ///< selects the order of each pass
+    bool shuffle = true;        ///< false visits the samples in index order
+};
+
+/// One rank's share of a global batch.
+struct batch {
+    std::vector<std::int64_t> indices;  ///< may be empty
+    std::uint64_t total = 0;            ///< the size of the global batch
+
+    /// Returns the factor that turns the sum of the ranks' means into the mean of the global batch.
+    double weight() const noexcept { return static_cast<double>(indices.size()) / static_cast<double>(total); }
+};
+
+/// Visits each index once per pass, in constant memory. Every rank has its own cursor and advances it once per step.
+class cursor {
+public:
+    /// Throws errc::bad_argument if `samples` or `batch` is zero.
+    explicit cursor(const cursor_options& options);
+
+    /// Advances by one global batch, and returns the share of one of `ranks` ranks. Shares are consecutive and differ in size by at most 1.
+    batch next(std::size_t rank, std::size_t ranks);
+    /// Returns the position of the next batch.
+    const position& where() const noexcept { return m_position; }
+    /// Continues from a stored position. The batch size may differ. Throws errc::bad_argument if the other options do.
+    void seek(const position& to);
+
+private:
+    cursor_options m_options;
+    position m_position;
+};
+
+namespace detail {
+
+struct index_range {
+    std::uint64_t begin = 0, end = 0;
+};
+/// Divides [0, count) among ranks. Throws errc::bad_argument for a rank out of range.
+index_range share_of(std::uint64_t count, std::size_t rank, std::size_t ranks);
+/// Moves by one batch in a pass of `length`.
+void advance(position& at, std::uint64_t batch_size, std::uint64_t length) noexcept;
+/// Throws errc::bad_argument unless `to` belongs to the same data as `current`.
+void check_position(const position& to, const position& current, std::uint64_t length);
+
+}  // namespace detail
+}  // namespace covey::train

@@ -1,0 +1,36 @@
+// Publishes and prunes the checkpoints in a store.
+#pragma once
+
+#include <covey/train/detail/manifest.hpp>
+
+#include <map>
+#include <set>
+#include <utility>
+
+namespace covey::train::detail {
+
+/// Used by rank 0 alone. Each start of a team claims a new generation, which fences off the writers of earlier ones.
+class catalog {
+public:
+    catalog(storage::store root, retention keep) noexcept : m_root(std::move(root)), m_keep(keep) {}
+
+    /// Returns the new generation, whose marker holds `owner`.
+    task<std::uint64_t> claim(std::string owner);
+    /// Completes a checkpoint whose blobs are stored, and removes those that have expired.
+    task<void> publish(std::string name, manifest contents);
+    /// Stops a checkpoint from counting as one of those that are kept.
+    void mark_damaged(const std::string& name) { m_damaged.insert(name); }
+
+private:
+    task<void> check_ownership() const;
+    task<void> read_score(checkpoint_folder* folder);
+    task<void> prune();
+
+    storage::store m_root;
+    retention m_keep;
+    std::uint64_t m_generation = 0;
+    std::map<std::string, std::optional<double>> m_scores;
+    std::set<std::string> m_damaged;
+};
+
+}  // namespace covey::train::detail

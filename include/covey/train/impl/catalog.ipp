@@ -1,0 +1,73 @@
+#pragma once
+
+#include <covey/storage.hpp>
+#include <covey/train/detail/catalog.hpp>
+#include <covey/train/detail/checkpoint_reader.hpp>
+
+#include <algorithm>
+
+namespace covey::train::detail {
+
+COVEY_INLINE task<std::uint64_t> catalog::claim(std::string owner) {
+    for (int attempt = 0; attempt < 16; ++attempt) {
+        const std::vector<std::string> markers = co_await m_root.list("generation-");
+        const std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
+        std::uint64_t latest = folders.empty() ? 0 : generation_of(folders.front().name + "/");
+        for (const std::string& marker : markers) latest = std::max(latest, generation_of(marker));
+        m_generation = latest + 1;
+        const std::string key = generation_key(m_generation);
+        const bool is_claimed = co_await m_root.create(key, as_bytes_view(owner));
+        if (!is_claimed) continue;
+        for (const std::string& marker : markers) {
+            if (generation_of(marker) != 0) co_await m_root.remove(marker);
+        }
+        co_return m_generation;
+    }
+    throw storage::storage_error("other runs keep starting in " + m_root.location());
+}
+
+COVEY_INLINE task<void> catalog::check_ownership() const {
+    const std::vector<std::string> markers = co_await m_root.list("generation-");
+    if (std::any_of(markers.begin(), markers.end(), [this](const std::string& key) { return generation_of(key) > m_generation; }))
+        throw storage::storage_error("another run has taken over " + m_root.location() + "; give each run its own checkpoint location");
+}
+
+COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
+    co_await check_ownership();
+    const std::string key = name + "/manifest";
+    const storage::bytes bytes = encode_manifest(contents);
+    co_await m_root.put(key, bytes);
+    m_scores[name] = contents.score;
+    // A later generation that this check misses will see the new checkpoint, so it cannot be reading one that is pruned below.
+    co_await check_ownership();
+    co_await prune();
+}
+
+COVEY_INLINE task<void> catalog::read_score(checkpoint_folder* folder) {
+    if (folder->is_complete && !m_scores.contains(folder->name)) {
+        try {
+            const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, folder->name);
+            m_scores[folder->name] = reader->contents().score;
+        } catch (const storage::corrupt&) {
+            mark_damaged(folder->name);
+        }
+    }
+    if (m_damaged.contains(folder->name)) folder->is_complete = false;
+    if (folder->is_complete) folder->score = m_scores[folder->name];
+}
+
+COVEY_INLINE task<void> catalog::prune() {
+    std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
+    std::erase_if(folders, [this](const checkpoint_folder& each) { return generation_of(each.name + "/") > m_generation; });
+    for (checkpoint_folder& folder : folders) co_await read_score(&folder);
+    const std::vector<checkpoint_folder> expired = select_expired(std::move(folders), m_keep);
+    for (const checkpoint_folder& folder : expired) {
+        const std::string manifest_key = folder.name + "/manifest";
+        co_await m_root.remove(manifest_key);  // first, so that a crash leaves an incomplete checkpoint and not a damaged one
+        for (const std::string& key : folder.keys) co_await m_root.remove(key);
+        m_scores.erase(folder.name);
+        m_damaged.erase(folder.name);
+    }
+}
+
+}  // namespace covey::train::detail

@@ -1,0 +1,168 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/storage.hpp>
+#include <covey/train/detail/agreement.hpp>
+#include <covey/train/detail/checkpoint_reader.hpp>
+#include <covey/train/detail/checkpoint_writer.hpp>
+
+#include <array>
+
+namespace covey::train::detail {
+
+COVEY_INLINE task<void> checkpoint_writer::in_io(task<void> work) {
+    *m_is_in_io = true;
+    co_await std::move(work);  // a failure ends the team, so the flag no longer matters
+    *m_is_in_io = false;
+}
+
+COVEY_INLINE task<void> checkpoint_writer::claim(std::string owner) {
+    if (m_group.rank() == 0) m_generation = co_await m_catalog.claim(std::move(owner));
+}
+
+COVEY_INLINE task<void> checkpoint_writer::check_shared(std::string owner) {
+    const std::string key = generation_key(m_generation);
+    const std::optional<storage::bytes> marker = co_await m_root.get(key);
+    if (marker && as_text(*marker) == owner) co_return;
+    throw storage::storage_error("the ranks do not see the same " + m_root.location() +
+                                 ", or another run is using it; checkpoints need a shared directory or S3");
+}
+
+COVEY_INLINE task<void> checkpoint_writer::open(std::string owner) {
+    co_await succeed_together(&m_group, in_io(claim(owner)));
+    co_await m_group.broadcast(std::span(&m_generation, 1));
+    co_await succeed_together(&m_group, in_io(check_shared(owner)));
+}
+
+/// Returns what is damaged among this rank's share of the blobs.
+COVEY_INLINE task<std::string> checkpoint_writer::verify(std::string name, saved_checkpoint* opened) {
+    std::string damage;
+    *m_is_in_io = true;
+    try {
+        const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, std::move(name));
+        for (std::size_t i = m_group.rank(); i < reader->contents().blobs.size(); i += m_group.size()) co_await reader->blob(i);
+        *opened = saved_checkpoint(reader);
+    } catch (const storage::corrupt& cause) {
+        damage = cause.what();
+    }
+    *m_is_in_io = false;
+    co_return damage;
+}
+
+COVEY_INLINE task<void> checkpoint_writer::restore(saved_checkpoint* found, std::vector<std::string>* damaged) {
+    co_await flush();
+    std::vector<checkpoint_folder> folders;
+    if (m_group.rank() == 0) folders = co_await list_folders(m_root);
+    std::erase_if(folders, [](const checkpoint_folder& each) { return !each.is_complete; });
+    damaged->clear();
+    for (std::size_t i = 0;; ++i) {
+        std::string name = i < folders.size() ? folders[i].name : std::string();
+        name = co_await broadcast_text(&m_group, std::move(name), 0);
+        if (name.empty()) break;
+        std::string damage = co_await verify(name, found);
+        damage = co_await first_text(&m_group, std::move(damage));
+        if (damage.empty()) co_return;
+        m_catalog.mark_damaged(name);
+        damaged->push_back(std::move(damage));
+    }
+    if (damaged->empty()) co_return;
+    throw storage::corrupt("every checkpoint in " + m_root.location() +
+                           " is damaged; repair one, or remove them to start again. The newest: " + damaged->front());
+}
+
+/// Divides the common values into runs of about equal size, one for each rank.
+COVEY_INLINE task<checkpoint_writer::entries> checkpoint_writer::take_share(checkpoint contents) {
+    std::uint64_t hash = mix64(contents.m_step);
+    std::vector<std::uint64_t> sizes;
+    sizes.reserve(contents.m_common.size());
+    for (const checkpoint::entry& each : contents.m_common) {
+        hash = hash_combine(hash, fnv1a(each.name));
+        sizes.push_back(each.bytes.size());
+    }
+    std::array<std::uint64_t, 2> bounds{hash, ~hash};
+    co_await m_group.all_reduce(bounds, minimum);
+    if (bounds[0] != ~bounds[1]) {
+        throw error(errc::bad_argument,
+                    "save: the ranks' checkpoints differ in their step or in the names or order of their values; "
+                    "use put_shard for a value that only one rank has");
+    }
+    if (!sizes.empty()) co_await m_group.broadcast(sizes);
+
+    std::uint64_t total = 1, before = 0;
+    for (const std::uint64_t size : sizes) total += size;
+    entries mine = std::move(contents.m_shards);
+    for (std::size_t i = 0; i < sizes.size(); ++i) {
+        if ((before + sizes[i] / 2) * m_group.size() / total == m_group.rank()) mine.push_back(std::move(contents.m_common[i]));
+        before += sizes[i];
+    }
+    co_return mine;
+}
+
+COVEY_INLINE task<void> checkpoint_writer::start(checkpoint contents) {
+    co_await flush();
+    manifest header{contents.m_step, contents.m_score, {}};
+    entries mine = co_await take_share(std::move(contents));
+    m_in_flight.emplace(m_background.spawn_future(write(std::move(mine), std::move(header))));
+}
+
+COVEY_INLINE task<void> checkpoint_writer::write_blobs(std::string name, entries values, std::vector<stored_blob>* written) {
+    const storage::store folder = m_root.sub(name);
+    for (std::size_t next = 0; next < values.size();) {
+        std::string key = "rank-" + std::to_string(m_group.rank());
+        key.append("-").append(std::to_string(written->size()));
+        stored_blob& blob = written->emplace_back();
+        blob.key = std::move(key);
+        byte_buffer bytes;
+        for (; next < values.size() && (bytes.empty() || bytes.size() + values[next].bytes.size() <= blob_bytes_max); ++next) {
+            byte_buffer value = std::move(values[next].bytes);
+            blob.values.push_back({values[next].name, value.size()});
+            if (bytes.empty()) {
+                bytes = std::move(value);
+            } else {
+                bytes.append(value.view());
+            }
+        }
+        co_await folder.put(blob.key, bytes.view());
+    }
+}
+
+COVEY_INLINE task<void> checkpoint_writer::publish(std::string name, manifest contents, std::vector<std::string> written_by_rank) {
+    if (m_group.rank() != 0) co_return;
+    std::set<std::string> names;
+    for (const std::string& encoded : written_by_rank) {
+        for (stored_blob& blob : wire::decode<std::vector<stored_blob>>(as_bytes_view(encoded))) {
+            for (const stored_value& value : blob.values) {
+                if (!names.insert(value.name).second)
+                    throw storage::storage_error("save: several ranks called put_shard(\"" + value.name + "\"); add the rank to the name");
+            }
+            contents.blobs.push_back(std::move(blob));
+        }
+    }
+    co_await m_catalog.publish(std::move(name), std::move(contents));
+}
+
+COVEY_INLINE task<void> checkpoint_writer::write(entries values, manifest contents) {
+    const std::string name = checkpoint_name(m_generation, ++m_saves);
+    std::vector<stored_blob> written;
+    co_await succeed_together(&m_group, in_io(write_blobs(name, std::move(values), &written)));
+    byte_buffer encoded;
+    wire::encode(encoded, written);
+    std::string mine(as_text(encoded.view()));
+    std::vector<std::string> all = co_await gather_texts(&m_group, std::move(mine));
+    co_await succeed_together(&m_group, in_io(publish(name, std::move(contents), std::move(all))));
+}
+
+COVEY_INLINE task<void> checkpoint_writer::flush() {
+    if (!m_in_flight) co_return;
+    future<void> writing = std::move(*m_in_flight);
+    m_in_flight.reset();
+    co_await std::move(writing);
+}
+
+COVEY_INLINE task<void> checkpoint_writer::close() {
+    m_in_flight.reset();
+    m_background.request_stop();
+    co_await m_background.join();
+}
+
+}  // namespace covey::train::detail

@@ -1,0 +1,146 @@
+#pragma once
+
+#include <covey/call/service_host.hpp>
+#include <covey/core/hash.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/when_any.hpp>
+#include <covey/train/detail/session_state.hpp>
+#include <covey/train/run.hpp>
+
+#include <algorithm>
+#include <exception>
+#include <filesystem>
+#include <map>
+#include <mutex>
+#include <random>
+
+namespace covey::train::detail {
+
+/// What every rank is given.
+struct job {
+    std::uint64_t id = 0;
+    rank_function function;
+    packed arguments;
+    std::optional<storage::store> checkpoints;
+    retention keep;
+    std::string metrics_directory;
+    bool prints_metrics = true;
+    std::chrono::milliseconds print_interval{};
+    duration stall_timeout{};
+    unsigned cores = 1;
+};
+
+/// The results of the runs that this peer leads, by job. `run_team` would return the result of any rank.
+struct run_results {
+    std::mutex mutex;
+    std::map<std::uint64_t, std::weak_ptr<packed>> slots;
+};
+
+inline task<void> deliver_result(std::uint64_t id, packed value) {
+    run_results& results = *service_host::of(co_await get_context()).get<run_results>();
+    const std::lock_guard lock(results.mutex);
+    const auto found = results.slots.find(id);
+    if (const std::shared_ptr<packed> slot = found != results.slots.end() ? found->second.lock() : nullptr) *slot = std::move(value);
+}
+
+/// Detects a rank that returns while others still need it, which would otherwise end the run with a partial result.
+inline task<void> wait_for_all_ranks(session_state* state) {
+    try {
+        co_await state->group.barrier();
+    } catch (const error& cause) {
+        if (cause.code() != errc::bad_argument) throw;
+        throw error(errc::bad_argument, "rank " + std::to_string(state->group.rank()) +
+                                            " returned while other ranks still run collectives; every rank must take the same number of "
+                                            "steps, as with a train::cursor (" +
+                                            cause.what() + ")");
+    }
+}
+
+inline task<void> run_function(session_state* state, job* what, std::uint64_t token) {
+    session run(*state);
+    if (state->writer != nullptr) co_await run.watch(state->writer->open(std::to_string(token)), "the start of the run");
+    if (run.rank() == 0) state->recorder = metrics({what->metrics_directory, what->prints_metrics, what->print_interval});
+
+    packed result;
+    std::exception_ptr failure;
+    try {
+        result = co_await what->function(run, std::move(what->arguments));
+    } catch (const stopped&) {
+        throw;
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    try {
+        co_await run.flush();
+    } catch (...) {
+        if (failure == nullptr) throw;
+    }
+    if (failure != nullptr) std::rethrow_exception(failure);
+
+    state->current->finish();
+    if (run.rank() == 0) {
+        const auto flush_metrics = [state] { state->recorder.flush(); };
+        co_await blocking(flush_metrics);
+        co_await remote(on(state->team->call().caller(), {.idempotent = true}), fn<deliver_result>, what->id, covey::moved(result));
+    }
+    co_await wait_for_all_ranks(state);
+}
+
+inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-avoid-reference-coroutine-parameters)
+    const std::uint64_t token = hash_combine(what.id, mine.epoch());
+    session_state state;
+    state.team = &mine;
+    state.cores = what.cores;
+    state.group = co_await mine.join();
+    if (what.checkpoints) {
+        std::string name = "checkpoints " + std::to_string(token);
+        cpu_group writers = co_await cpu_group::join(std::move(name), mine.size(), std::chrono::minutes(10));
+        const task_context& context = co_await get_context();
+        state.writer = std::make_unique<checkpoint_writer>(*what.checkpoints, what.keep, std::move(writers), context, state.current->is_in_io());
+    }
+
+    std::vector<peer_id> members(state.group.members().begin(), state.group.members().end());
+    task<void> watchdog = run_watchdog(state.current, token, std::move(members), what.stall_timeout);
+    std::exception_ptr failure;
+    try {
+        static_cast<void>(co_await when_any(std::move(watchdog), run_function(&state, &what, token)));
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    if (state.writer != nullptr) co_await state.writer->close();
+    if (failure != nullptr) std::rethrow_exception(failure);
+}
+
+inline task<packed> collect_result(std::uint64_t id, task<void> running) {
+    run_results& results = *service_host::of(co_await get_context()).get<run_results>();
+    const auto slot = std::make_shared<packed>();
+    {
+        const std::lock_guard lock(results.mutex);
+        std::erase_if(results.slots, [](const auto& each) { return each.second.expired(); });
+        results.slots[id] = slot;
+    }
+    co_await std::move(running);
+    const std::lock_guard lock(results.mutex);
+    co_return std::move(*slot);
+}
+
+COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments) {
+    if (options.keep.last == 0) throw error(errc::bad_argument, "train::run: `keep.last` must be at least 1");
+    if (options.stall_timeout < duration::zero()) throw error(errc::bad_argument, "train::run: `stall_timeout` must not be negative");
+    job what;
+    std::random_device entropy;
+    what.id = std::uniform_int_distribution<std::uint64_t>()(entropy);
+    what.function = std::move(function);
+    what.arguments = std::move(arguments);
+    if (!options.checkpoints.empty()) what.checkpoints = storage::store::open(options.checkpoints);
+    what.keep = options.keep;
+    if (!options.metrics.directory.empty()) what.metrics_directory = std::filesystem::absolute(options.metrics.directory).string();
+    what.prints_metrics = options.metrics.terminal;
+    what.print_interval = options.metrics.terminal_interval;
+    what.stall_timeout = options.stall_timeout;
+    if (options.team.cores > 1) what.cores = static_cast<unsigned>(std::min(options.team.cores, 1e6));
+    const std::uint64_t id = what.id;
+    return collect_result(id, run_team(options.team, fn<run_rank>, std::move(what)));
+}
+
+}  // namespace covey::train::detail
