@@ -1,0 +1,48 @@
+// The runner actor and its messages.
+#pragma once
+
+#include <covey/object/object.hpp>
+#include <covey/rl/detail/vector_environment.hpp>
+#include <covey/task/task.hpp>
+
+#include <optional>
+
+namespace covey::rl::detail {
+
+struct runner_request {
+    std::uint32_t first_environment = 0;
+    std::uint32_t environments = 0;
+    std::vector<position> positions{};  ///< empty if the runner is known to be there
+    object<packed_policy> weights{};
+    std::uint32_t steps = 0;          ///< to sample
+    std::uint32_t first_episode = 0;  ///< to evaluate
+    std::uint32_t episodes = 0;
+    evaluation_options evaluating{};
+};
+
+struct runner_reply {
+    rl::spaces spaces{};
+    rollout batch{};
+    std::vector<progress> progresses{};
+    std::vector<double> returns{};
+    bool has_loaded_policy = false;
+};
+
+class runner {
+public:
+    runner(environment_factory make, std::uint64_t seed) : m_make(std::move(make)), m_seed(seed) {}
+
+    task<runner_reply> run(runner_request request);
+    void ping() const noexcept {}
+
+private:
+    runner_reply execute(const runner_request& request, const stop_token& stop);
+
+    environment_factory m_make;
+    std::uint64_t m_seed;
+    std::optional<vector_environment> m_environments;
+    object<packed_policy> m_weights;  // keeps the bytes on this peer, for its other runners
+    std::unique_ptr<any_policy> m_policy;
+};
+
+}  // namespace covey::rl::detail

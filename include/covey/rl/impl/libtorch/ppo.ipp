@@ -1,0 +1,79 @@
+#pragma once
+
+#include <covey/rl/detail/check.hpp>
+#include <covey/rl/detail/libtorch/algorithm.hpp>
+#include <covey/rl/detail/libtorch/tensors.hpp>
+#include <covey/rl/returns.hpp>
+
+#include <cmath>
+#include <numeric>
+
+namespace covey::rl {
+
+namespace detail {
+
+/// Shifts and scales to a mean of 0 and a sample deviation of 1. A single value stays as it is.
+inline void standardize(std::span<float> values) {
+    if (values.size() < 2) return;
+    const auto count = static_cast<double>(values.size());
+    const double mean = std::accumulate(values.begin(), values.end(), 0.0) / count;
+    double squares = 0;
+    for (const float value : values) squares += (value - mean) * (value - mean);
+    const double deviation = std::sqrt(squares / (count - 1)) + 1e-8;
+    for (float& value : values) value = static_cast<float>((value - mean) / deviation);
+}
+
+class ppo_algorithm final : public algorithm {
+public:
+    ppo_algorithm(const spaces& given, const ppo_options& options, const network_factory& factory)
+        : algorithm("ppo", given, true, options, factory), m_options(options) {}
+
+private:
+    void learn(const rollout& batch) override {
+        std::vector<float> targets = network().values(batch.observations);
+        const std::vector<float> next_values = successors(batch.endings, targets, network().values(batch.final_observations));
+        const std::vector<float> advantages =
+            generalized_advantages({batch.rewards, batch.endings, targets, next_values}, m_options.discount, m_options.lambda);
+        for (std::size_t i = 0; i < batch.size(); ++i) targets[i] += advantages[i];
+
+        random_source random(hash_combine(mix64(m_options.seed), steps()));
+        std::vector<std::size_t> order(batch.size());
+        std::iota(order.begin(), order.end(), std::size_t{0});
+        for (std::uint32_t epoch = 0; epoch < m_options.epochs; ++epoch) {
+            random.shuffle(std::span(order));
+            for (std::size_t begin = 0; begin < order.size(); begin += m_options.batch_size) {
+                const std::size_t count = std::min<std::size_t>(m_options.batch_size, order.size() - begin);
+                step(batch, advantages, targets, std::span(order).subspan(begin, count));
+            }
+        }
+    }
+
+    void step(const rollout& batch, std::span<const float> advantages, std::span<const float> targets, std::span<const std::size_t> rows) {
+        const at::Tensor costs = select_rows(advantages, 1, rows).neg_();
+        standardize(elements(costs));
+        const model::outputs predicted = network().forward(select_rows(batch.observations, shapes().observation_size, rows));
+        const at::Tensor current = network().log_probabilities(predicted.head, select_rows(batch.actions, shapes().action_size(), rows));
+        const at::Tensor ratios = current.sub(select_rows(batch.log_probabilities, 1, rows)).exp_();
+        const at::Tensor clipped = ratios.clamp(1 - m_options.clip, 1 + m_options.clip);
+        const at::Tensor policy_loss = ratios.mul(costs).maximum(clipped.mul(costs)).mean();
+        minimize(policy_loss, predicted, select_rows(targets, 1, rows), m_options.value_weight, m_options.entropy_weight);
+    }
+
+    ppo_options m_options;
+};
+
+}  // namespace detail
+
+learner ppo(const spaces& shapes, const ppo_options& options, const network_factory& factory) {
+    detail::require(detail::is_fraction(options.discount), "ppo: discount must be from 0 to 1");
+    detail::require(detail::is_fraction(options.lambda), "ppo: lambda must be from 0 to 1");
+    detail::require(detail::is_positive(options.clip), "ppo: clip must be positive and finite");
+    detail::require(options.epochs >= 1, "ppo: epochs must be at least 1");
+    detail::require(options.batch_size >= 1, "ppo: batch_size must be at least 1");
+    detail::require(detail::is_weight(options.value_weight), "ppo: value_weight must be finite and not negative");
+    detail::require(detail::is_weight(options.entropy_weight), "ppo: entropy_weight must be finite and not negative");
+    detail::use_threads(options.optimizer.threads);
+    return learner(std::make_unique<detail::ppo_algorithm>(shapes, options, factory));
+}
+
+}  // namespace covey::rl
