@@ -13,7 +13,7 @@ set(environment AWS_EC2_METADATA_DISABLED=true ${duckdb} ${weed})
 
 file(GLOB sources CONFIGURE_DEPENDS csv_*.cpp io_*.cpp plan_*.cpp)
 covey_add_test(test_data unit ${sources} ../cluster/process.cpp ENVIRONMENT ${environment})
-target_link_libraries(test_data PRIVATE covey::data nlohmann_json::nlohmann_json)
+target_link_libraries(test_data PRIVATE covey::data covey::train nlohmann_json::nlohmann_json)
 set_target_properties(test_data PROPERTIES UNITY_BUILD_BATCH_SIZE 10)
 # Copied, because a path in the compiler's options would defeat its cache.
 file(COPY ../fuzz/corpus/csv samples DESTINATION ${PROJECT_BINARY_DIR}/corpus)

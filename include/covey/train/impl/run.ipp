@@ -96,7 +96,8 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
         std::string name = "checkpoints " + std::to_string(token);
         cpu_group writers = co_await cpu_group::join(std::move(name), mine.size(), std::chrono::minutes(10));
         const task_context& context = co_await get_context();
-        state.writer = std::make_unique<checkpoint_writer>(*what.checkpoints, what.keep, std::move(writers), context, state.current->is_in_io());
+        state.writer =
+            std::make_unique<checkpoint_writer>(*what.checkpoints, what.keep, std::move(writers), context, state.current->is_in_io());
     }
 
     std::vector<peer_id> members(state.group.members().begin(), state.group.members().end());
