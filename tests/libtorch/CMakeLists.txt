@@ -1,1 +1,17 @@
-# The tests of covey::libtorch.
+if(NOT TARGET covey::libtorch)
+  add_test(NAME test_libtorch COMMAND sh -c "echo 'SKIPPED: covey::libtorch needs tools/deps torch, and a build without sanitizers'; exit 77")
+  set_tests_properties(test_libtorch PROPERTIES LABELS unit SKIP_RETURN_CODE 77)
+  return()
+endif()
+
+covey_add_test(test_libtorch unit data_parallel.cpp tensors.cpp ../cluster/process.cpp ENVIRONMENT OMP_NUM_THREADS=1)
+target_link_libraries(test_libtorch PRIVATE covey::libtorch)
+file(COPY samples/ DESTINATION ${PROJECT_BINARY_DIR}/corpus/libtorch)
+if(TARGET covey_fake_nccl)
+  target_sources(test_libtorch PRIVATE nccl.cpp)
+  target_link_libraries(test_libtorch PRIVATE covey_fake_nccl)
+endif()
+if(TARGET peerd AND TARGET train_fashion_mnist)
+  target_sources(test_libtorch PRIVATE examples.cpp)
+  add_dependencies(test_libtorch peerd train_fashion_mnist train_pipeline)
+endif()

@@ -2,6 +2,8 @@
 
 #include <gpu/fake_runtime.hpp>
 
+#include <cuda_bf16.h>
+#include <cuda_fp16.h>
 #include <nccl.h>
 
 #include <atomic>
@@ -126,6 +128,8 @@ std::size_t size_of(ncclDataType_t type) {
     switch (type) {
         case ncclInt8:
         case ncclUint8: return 1;
+        case ncclFloat16:
+        case ncclBfloat16: return 2;
         case ncclFloat64:
         case ncclInt64:
         case ncclUint64: return 8;
@@ -146,13 +150,13 @@ T combine_two(T a, T b, ncclRedOp_t op) {
     }
 }
 
-template <class T>
+template <class T, class Wide = T>
 void combine_as(std::byte* into, const bytes& from, std::size_t offset, std::size_t count, ncclRedOp_t op) {
     for (std::size_t i = 0; i < count; ++i) {
         T a{}, b{};
-        std::memcpy(&a, into + i * sizeof(T), sizeof(T));
-        std::memcpy(&b, from.data() + offset + i * sizeof(T), sizeof(T));
-        a = combine_two(a, b, op);
+        std::memcpy(static_cast<void*>(&a), into + i * sizeof(T), sizeof(T));
+        std::memcpy(static_cast<void*>(&b), from.data() + offset + i * sizeof(T), sizeof(T));
+        a = static_cast<T>(combine_two(static_cast<Wide>(a), static_cast<Wide>(b), op));
         std::memcpy(into + i * sizeof(T), &a, sizeof(T));
     }
 }
@@ -168,6 +172,10 @@ void combine(std::byte* to, const std::map<int, bytes>& from, std::size_t first,
             combine_as<float>(sum.data(), rank->second, offset, count, op);
         } else if (type == ncclFloat64) {
             combine_as<double>(sum.data(), rank->second, offset, count, op);
+        } else if (type == ncclFloat16) {
+            combine_as<__half, float>(sum.data(), rank->second, offset, count, op);
+        } else if (type == ncclBfloat16) {
+            combine_as<__nv_bfloat16, float>(sum.data(), rank->second, offset, count, op);
         } else if (type == ncclInt32) {
             combine_as<int>(sum.data(), rank->second, offset, count, op);
         } else {

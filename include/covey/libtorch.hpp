@@ -1,0 +1,7 @@
+// The adapter between covey::train and libtorch. Link covey::libtorch. For NCCL, also include <covey/libtorch/nccl.hpp>.
+#pragma once
+
+#include <covey/libtorch/data_parallel.hpp>
+#include <covey/libtorch/state.hpp>
+#include <covey/libtorch/tensor.hpp>
+#include <covey/libtorch/tensor_group.hpp>

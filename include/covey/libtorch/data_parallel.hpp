@@ -1,0 +1,75 @@
+// data_parallel: keeps the replicas of a libtorch model equal while each rank trains on its own samples.
+#pragma once
+
+#include <covey/libtorch/state.hpp>
+#include <covey/libtorch/tensor_group.hpp>
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <string_view>
+#include <vector>
+
+namespace covey::train {
+class session;
+}
+
+namespace covey::libtorch {
+
+/// The type in which gradients are sent and summed.
+enum class precision : std::uint8_t {
+    native,   ///< that of the parameters
+    half,     ///< 16-bit IEEE numbers, which overflow above 65,504
+    bfloat16  ///< 16-bit numbers with the range of float
+};
+
+/// The options of `data_parallel`.
+struct data_parallel_options {
+    /// Gradients are reduced in buckets of about this size, each as soon as the backward pass has filled it.
+    std::size_t bucket_bytes = std::size_t{4} << 20;
+    /// A 16-bit type halves the traffic of a float model, and rounds its gradients.
+    precision gradients = precision::native;
+    /// Whether each rank keeps the optimizer state of only its share of the parameters.
+    bool shard_optimizer = false;
+    /// The model's name in checkpoints.
+    std::string_view name = "model";
+};
+
+/// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.
+class data_parallel {
+public:
+    /// Copies the parameters and buffers of rank 0 to the other ranks. The model must already be on its device. Without `group`, tensors
+    /// go through the CPU group of the session. Unless OMP_NUM_THREADS is set, it limits libtorch to the cores that the rank holds.
+    static task<data_parallel> create(train::session& run, torch::nn::Module& model, const data_parallel_options& options = {},
+                                      std::shared_ptr<tensor_group> group = nullptr);
+    /// Leaves `other` unusable. @{
+    data_parallel(data_parallel&& other) noexcept;
+    data_parallel& operator=(data_parallel&& other) noexcept;
+    /// @}
+    ~data_parallel();
+
+    /// Returns the parameters to give to this rank's optimizer: all trainable ones, or its share with `shard_optimizer`.
+    std::vector<at::Tensor> parameters() const;
+
+    /// Runs the backward pass, and replaces each gradient by the sum over the ranks of `weight` times their gradient. Gradients from earlier
+    /// calls of `Tensor::backward` are included. A rank without samples passes weight 0, and its loss is ignored.
+    task<void> backward(at::Tensor loss, double weight);
+    /// The same with equal weights, which gives the mean.
+    task<void> backward(at::Tensor loss);
+    /// Runs the optimizer, clears the gradients, and copies sharded parameters and the buffers of rank 0 to all ranks.
+    task<void> step(torch::optim::Optimizer& optimizer);
+
+    /// Adds the model and the optimizer to a checkpoint.
+    void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
+    /// Restores both, from a checkpoint of any number of ranks.
+    task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
+
+private:
+    class state;
+    explicit data_parallel(std::unique_ptr<state> ready) noexcept;
+    static task<data_parallel> synchronize(std::unique_ptr<state> fresh);
+
+    std::unique_ptr<state> m_state;
+};
+
+}  // namespace covey::libtorch

@@ -1,0 +1,164 @@
+#pragma once
+
+#include <covey/libtorch/state.hpp>
+#include <covey/libtorch/tensor.hpp>
+
+#include <torch/nn/module.h>
+#include <torch/optim/adagrad.h>
+#include <torch/optim/adam.h>
+#include <torch/optim/adamw.h>
+#include <torch/optim/rmsprop.h>
+#include <torch/optim/sgd.h>
+
+#include <unordered_map>
+
+namespace covey::libtorch {
+
+namespace detail {
+
+struct named_tensor {
+    std::string name;
+    at::Tensor tensor;
+};
+
+inline std::vector<named_tensor> model_tensors(const torch::nn::Module& model, std::string_view prefix) {
+    std::vector<named_tensor> all;
+    for (const auto& group : {model.named_parameters(), model.named_buffers()}) {
+        for (const auto& each : group) all.push_back({std::string(prefix).append("/").append(each.key()), each.value()});
+    }
+    return all;
+}
+
+/// Returns the optimizer's parameters with their names in the model.
+inline std::vector<named_tensor> optimizer_parameters(const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
+                                                      std::string_view prefix) {
+    std::unordered_map<const void*, std::string> names;
+    for (named_tensor& each : model_tensors(model, prefix)) names.emplace(each.tensor.unsafeGetTensorImpl(), std::move(each.name));
+    std::vector<named_tensor> all;
+    for (const auto& group : optimizer.param_groups()) {
+        for (const at::Tensor& parameter : group.params()) {
+            const auto found = names.find(parameter.unsafeGetTensorImpl());
+            if (found == names.end()) throw error(errc::bad_argument, "the optimizer has a parameter that is not in the model");
+            all.push_back({found->second, parameter});
+        }
+    }
+    return all;
+}
+
+/// The stored state of one parameter. It has no tensors before that parameter's first step.
+struct parameter_state {
+    std::string optimizer;
+    std::int64_t step = 0;
+    std::vector<at::Tensor> tensors;
+};
+
+/// Calls `use(name, state, tensors)`, where `state` is a new state of the optimizer's type and `tensors` lists those of such a state.
+template <class Use>
+void with_state_type(const torch::optim::Optimizer& optimizer, const Use& use) {
+    namespace optim = torch::optim;
+    const auto moments = [](auto& s) { return std::vector{&s.exp_avg(), &s.exp_avg_sq(), &s.max_exp_avg_sq()}; };
+    if (dynamic_cast<const optim::Adam*>(&optimizer) != nullptr) return use("Adam", optim::AdamParamState(), moments);
+    if (dynamic_cast<const optim::AdamW*>(&optimizer) != nullptr) return use("AdamW", optim::AdamWParamState(), moments);
+    if (dynamic_cast<const optim::SGD*>(&optimizer) != nullptr)
+        return use("SGD", optim::SGDParamState(), [](auto& s) { return std::vector{&s.momentum_buffer()}; });
+    if (dynamic_cast<const optim::Adagrad*>(&optimizer) != nullptr)
+        return use("Adagrad", optim::AdagradParamState(), [](auto& s) { return std::vector{&s.sum()}; });
+    if (dynamic_cast<const optim::RMSprop*>(&optimizer) != nullptr) {
+        return use("RMSprop", optim::RMSpropParamState(),
+                   [](auto& s) { return std::vector{&s.square_avg(), &s.momentum_buffer(), &s.grad_avg()}; });
+    }
+    throw error(errc::bad_argument, "only SGD, Adam, AdamW, RMSprop and Adagrad can be saved; store other state with checkpoint::put");
+}
+
+inline parameter_state export_state(const torch::optim::Optimizer& optimizer, const at::Tensor& parameter) {
+    parameter_state stored;
+    with_state_type(optimizer, [&]<class State>(const char* name, const State& /*blank*/, const auto& tensors) {
+        stored.optimizer = name;
+        const auto found = optimizer.state().find(parameter.unsafeGetTensorImpl());
+        if (found == optimizer.state().end()) return;
+        auto& state = dynamic_cast<State&>(*found->second);
+        if constexpr (requires { state.step(); }) stored.step = state.step();
+        for (const at::Tensor* each : tensors(state)) stored.tensors.push_back(*each);
+    });
+    return stored;
+}
+
+inline void check_shape(const named_tensor& target, const at::Tensor& stored) {
+    if (stored.defined() && stored.sizes() == target.tensor.sizes()) return;
+    const std::string found = stored.defined() ? c10::str(stored.sizes()) : "none";
+    throw error(errc::bad_argument,
+                c10::str("\"", target.name, "\" has shape ", found, " in the checkpoint and ", target.tensor.sizes(), " in the model"));
+}
+
+inline void import_state(torch::optim::Optimizer& optimizer, const named_tensor& parameter, const parameter_state& stored) {
+    with_state_type(optimizer, [&]<class State>(const char* name, State state, const auto& tensors) {
+        if (stored.optimizer != name)
+            throw error(errc::bad_argument, "the checkpoint has the state of " + stored.optimizer + ", not of " + name);
+        void* const key = parameter.tensor.unsafeGetTensorImpl();
+        optimizer.state().erase(key);
+        if (stored.tensors.empty()) return;
+        if constexpr (requires { state.step(); }) state.step(stored.step);
+        std::size_t next = 0;
+        for (at::Tensor* each : tensors(state)) {
+            const at::Tensor& value = stored.tensors.at(next++);
+            if (!value.defined()) continue;
+            check_shape(parameter, value);
+            *each = value.to(parameter.tensor.device(), parameter.tensor.scalar_type());
+        }
+        optimizer.state()[key] = std::make_unique<State>(std::move(state));
+    });
+}
+
+inline task<void> load_tensors(train::saved_checkpoint from, std::vector<named_tensor> targets) {
+    for (const named_tensor& target : targets) {
+        const auto stored = co_await from.get<at::Tensor>(target.name);
+        if (!target.tensor.defined() && !stored.defined()) continue;
+        check_shape(target, stored);
+        target.tensor.detach().copy_(stored);
+    }
+}
+
+inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimizer* optimizer, std::vector<named_tensor> parameters,
+                              std::string name) {
+    const auto rates = co_await from.get<std::vector<double>>(name);
+    if (rates.size() != optimizer->param_groups().size())
+        throw error(errc::bad_argument, "the optimizer in the checkpoint has another number of parameter groups");
+    for (std::size_t i = 0; i < rates.size(); ++i) optimizer->param_groups()[i].options().set_lr(rates[i]);
+    for (const named_tensor& parameter : parameters) {
+        const auto stored = co_await from.get<parameter_state>(parameter.name);
+        import_state(*optimizer, parameter, stored);
+    }
+}
+
+}  // namespace detail
+
+COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
+    for (const detail::named_tensor& each : detail::model_tensors(model, name)) to.put(each.name, each.tensor);
+}
+
+COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
+    return detail::load_tensors(from, detail::model_tensors(model, name));
+}
+
+COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
+                                 bool is_sharded, std::string_view name) {
+    std::vector<double> rates;
+    rates.reserve(optimizer.param_groups().size());
+    for (const auto& group : optimizer.param_groups()) rates.push_back(group.options().get_lr());
+    to.put(name, rates);
+    for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
+        const detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
+        if (is_sharded) {
+            to.put_shard(parameter.name, state);
+        } else {
+            to.put(parameter.name, state);
+        }
+    }
+}
+
+COVEY_INLINE task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model,
+                                       torch::optim::Optimizer& optimizer, std::string_view name) {
+    return detail::load_states(from, &optimizer, detail::optimizer_parameters(model, optimizer, name), std::string(name));
+}
+
+}  // namespace covey::libtorch
