@@ -12,6 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <list>
 #include <memory>
 #include <mutex>
@@ -21,6 +22,14 @@
 #include <vector>
 
 namespace peerd {
+
+/// How a daemon starts peers, beyond what the job_order says.
+struct launch_options {
+    /// Peer 0 is the main peer. The others start when it listens, and end with it.
+    bool has_main = false;
+    /// Applied to each process before each start, on the host's thread, with the peer's number. They may throw start_failure.
+    std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
+};
 
 /// A job's part on this machine. Thread-safe, but for what is the host's.
 class hosted_job {

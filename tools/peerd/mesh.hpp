@@ -27,6 +27,18 @@ struct deploy_options {
     std::uint32_t directory_mib = 4096;  ///< how much they may take
 };
 
+/// Records and jobs that outlive the daemon; see job_service.hpp.
+struct state_options {
+    std::string directory;             ///< empty: the daemon keeps nothing
+    std::string storage;               ///< a directory or s3:// URL for jobs; empty: below `directory`
+    std::vector<std::string> trusted;  ///< certificate names of the other daemons
+    unsigned cpus = 0;                 ///< for submitted jobs; 0: all
+    unsigned lease_s = 15;
+    unsigned replace_after_s = 60;  ///< a voter that is silent for so long is replaced
+    bool creates_store = false;     ///< although it has --join
+    bool recovers = false;          ///< continue as the only voter
+};
+
 struct up_options {
     mesh_options mesh;                   ///< with the address to bind to
     std::vector<std::string> join;       ///< other members, "host:port"
@@ -38,6 +50,7 @@ struct up_options {
     std::string profile;                ///< of the membership; empty: by the address
     std::vector<std::string> settings;  ///< of the membership, "name=value"
     deploy_options deploying;
+    state_options state;
 };
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not
