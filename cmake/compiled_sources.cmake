@@ -3,7 +3,7 @@
 # `covey_fabric_source` are those of rooms that need CUDA, NCCL and libfabric, and are libraries of their own. So is `covey_http_source`.
 set(covey_compiled_sources)
 file(GLOB covey_rooms RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/include/covey CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/include/covey/*/impl)
-list(FILTER covey_rooms EXCLUDE REGEX "^(data|storage|train|libtorch|tune|rl)/")  # each has its own .cmake file
+list(FILTER covey_rooms EXCLUDE REGEX "^(data|storage|durable|train|libtorch|tune|rl)/")  # each has its own .cmake file
 foreach(impl IN LISTS covey_rooms ITEMS impl)
   file(GLOB files RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/include CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/include/covey/${impl}/*.ipp)
   list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")

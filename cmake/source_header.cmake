@@ -4,7 +4,7 @@
 cmake_minimum_required(VERSION 3.22)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 file(GLOB files RELATIVE ${top}/include ${top}/include/covey/impl/*.ipp ${top}/include/covey/*/impl/*.ipp)
-list(FILTER files EXCLUDE REGEX "^covey/(gpu|nccl|fabric|http|data|storage|train|libtorch|tune|rl)/")
+list(FILTER files EXCLUDE REGEX "^covey/(gpu|nccl|fabric|http|data|storage|durable|train|libtorch|tune|rl)/")
 list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")
 list(JOIN files "" includes)
 

@@ -1,0 +1,50 @@
+// The untyped handle of a dictionary or a queue.
+#pragma once
+
+#include <covey/durable/detail/location.hpp>
+#include <covey/durable/detail/operations.hpp>
+#include <covey/task/task.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+
+namespace covey::durable::detail {
+
+/// Sends requests to the named actor that owns the journal, and starts that actor if there is none. Thread-safe.
+class collection {
+public:
+    collection();
+
+    /// Throws `suspended` if the collection was created with another schema.
+    static task<collection> open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema);
+    task<reply> call(request asked) const;
+
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(m_place);
+    }
+
+private:
+    struct connection;
+    static task<collection> connect(collection self, std::uint64_t schema);
+    static task<reply> send(collection self, std::shared_ptr<request> asked);
+
+    journal_place m_place;
+    std::shared_ptr<connection> m_connection;
+};
+
+/// Awaits a reply, and returns one member of it. @{
+task<void> reply_ignored(task<reply> pending);
+task<bool> reply_ok(task<reply> pending);
+task<std::uint64_t> reply_number(task<reply> pending);
+/// @}
+
+/// Throws errc::overloaded if the queue is full.
+task<void> push_to(const collection& queue, std::string value, std::uint64_t capacity);
+/// If `waits`, returns only with an item.
+task<reply> pop_from(collection queue, duration hidden_for, bool waits);
+task<bool> postpone_in(const collection& queue, std::uint64_t id, std::uint64_t delivery, duration hidden_for);
+
+}  // namespace covey::durable::detail

@@ -1,0 +1,73 @@
+// The untyped part of a workflow: decides what is replayed, runs the remainder, and records it.
+#pragma once
+
+#include <covey/call/options.hpp>
+#include <covey/durable/options.hpp>
+#include <covey/task/task.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <unordered_set>
+#include <vector>
+
+namespace covey {
+class semaphore;
+}
+
+namespace covey::durable::detail {
+
+class journal;
+
+/// Runs one attempt on encoded arguments, and returns the encoded result.
+using step_call = task<std::string> (*)(const call_options& options, std::string key, unsigned attempt, const std::string& arguments);
+
+/// A step or a map. It owns the text of its options.
+class step_request {
+public:
+    step_request(std::string_view step_name, const step_options& given, std::uint64_t function_hash, step_call how);
+    call_options for_call() const;
+
+    std::string name;
+    step_options options;
+    std::uint64_t function;
+    step_call call;
+    std::vector<std::string> inputs;  ///< the encoded arguments of each call
+
+private:
+    std::string m_resources, m_where;
+};
+
+/// Thread-safe. It must outlive its tasks.
+class steps {
+public:
+    explicit steps(std::shared_ptr<journal> log);
+
+    task<std::string> step(step_request request);
+    task<std::vector<std::string>> map(step_request request);
+    task<void> sleep(std::string name, duration length);
+
+    /// Throws `suspended` if any step has.
+    void check_not_suspended();
+
+private:
+    class reservation;
+    struct map_run;
+
+    std::optional<std::string> find(const std::string& key);
+    task<void> record(std::string key, std::string value);
+    /// Returns what follows the fingerprint in a recorded value. Throws `suspended` if the fingerprint differs.
+    std::optional<std::string> replay(const std::string& name, const std::string& fingerprint);
+    task<std::string> execute(const step_request* request, std::optional<std::size_t> index, semaphore* calls);
+    task<void> run_lane(map_run* run);
+
+    const std::shared_ptr<journal> m_journal;
+    std::mutex m_mutex;  // guards the members below
+    std::unordered_set<std::string> m_names;
+    std::string m_suspension;
+};
+
+}  // namespace covey::durable::detail

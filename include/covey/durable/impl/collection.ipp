@@ -1,0 +1,164 @@
+#include <covey/actor/names.hpp>
+#include <covey/call/service_host.hpp>
+#include <covey/durable/detail/collection.hpp>
+#include <covey/durable/detail/collection_server.hpp>
+#include <covey/durable/detail/support.hpp>
+#include <covey/durable/error.hpp>
+
+#include <algorithm>
+#include <atomic>
+#include <mutex>
+#include <utility>
+
+namespace covey::durable::detail {
+namespace {
+
+constexpr const char* schema_key = "schema";
+constexpr std::string_view schema_magic = "CVYT";
+constexpr int host_attempts = 3;
+
+std::uint64_t nanoseconds_of(duration length) { return static_cast<std::uint64_t>(std::max<duration::rep>(length.count(), 0)); }
+
+task<void> check_schema(storage::store store, std::uint64_t schema) {
+    byte_buffer expected;
+    byte_writer out(expected);
+    write_header(out, schema_magic);
+    out.number(schema);
+    const bool is_new = co_await store.create(schema_key, expected.view());
+    if (is_new) co_return;
+    const std::optional<storage::bytes> stored = co_await store.get(schema_key);
+    byte_reader in(stored ? bytes_view(*stored) : bytes_view());
+    try {
+        read_header(in, schema_magic, store.location());
+        if (in.number<std::uint64_t>() == schema) co_return;
+    } catch (const error& e) {
+        throw storage::corrupt(store.location() + "/schema is corrupt: " + e.what());
+    }
+    throw suspended(store.location() + " holds other types: restore the types, or use another name");
+}
+
+task<void> check_pushed(task<reply> pending, std::uint64_t capacity) {
+    const reply given = co_await std::move(pending);
+    if (!given.ok) {
+        throw error(errc::overloaded,
+                    "the queue is full with " + std::to_string(capacity) + " items: acknowledge some, or raise the capacity");
+    }
+}
+
+}  // namespace
+
+/// The actor. It keeps nothing that is not in storage, so it needs no replicas.
+class collection_host {
+public:
+    explicit collection_host(const journal_place& place)
+        : m_store(place.store), m_server(std::make_unique<collection_server>(io_of(place.store), place.options)) {}
+
+    task<reply> serve(request asked) const {
+        if (!m_sees_storage) {
+            // On a machine that does not share the directory, the collection would silently begin again.
+            const bool exists = co_await m_store.exists(schema_key);
+            if (!exists)
+                throw storage::storage_error(m_store.location() + " does not exist on this peer: use storage that all peers share");
+            m_sees_storage = true;
+        }
+        co_return co_await m_server->serve(&asked);
+    }
+    using runs_beside = methods<&collection_host::serve>;
+
+private:
+    storage::store m_store;
+    std::unique_ptr<collection_server> m_server;
+    mutable std::atomic<bool> m_sees_storage{false};
+};
+
+/// A handle of a named actor belongs to one peer, and a process may have several.
+struct collection::connection {
+    actor<collection_host> get(peer_id user) {
+        const std::lock_guard lock(mutex);
+        return user == owner ? host : actor<collection_host>();
+    }
+    void set(peer_id user, actor<collection_host> found) {
+        const std::lock_guard lock(mutex);
+        owner = user;
+        std::swap(host, found);
+    }
+
+    std::mutex mutex;
+    peer_id owner;
+    actor<collection_host> host;
+};
+
+collection::collection() : m_connection(std::make_shared<connection>()) {}
+
+task<collection> collection::open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema) {
+    collection self;
+    self.m_place = locate(options, folder_of(kind, name));
+    return connect(std::move(self), schema);
+}
+
+task<collection> collection::connect(collection self, std::uint64_t schema) {
+    co_await check_schema(self.m_place.store, schema);
+    task<reply> first = self.call({});  // takes over from the previous writer
+    co_await std::move(first);
+    co_return self;
+}
+
+task<reply> collection::call(request asked) const { return send(*this, std::make_shared<request>(std::move(asked))); }
+
+task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
+    if (!self.m_place.store) throw error(errc::bad_argument, "empty handle: get one from the open() function of the dictionary or queue");
+    if (needs_id(asked->what)) asked->id = random_bytes(12);
+    const task_context& context = co_await get_context();
+    const peer_id here = service_host::of(context).calls().self();
+    for (int attempt = 1;; ++attempt) {
+        try {
+            actor<collection_host> host = self.m_connection->get(here);
+            if (!host) {
+                const std::string identity = sortable(self.m_place.options.token) + self.m_place.store.location();
+                const std::string name = "covey.durable." + hex(sha256(as_bytes_view(identity)).substr(0, 16));
+                const actor_options options{.target = here, .name = name, .restarts = 10};
+                host = co_await get_or_spawn<collection_host>(options, self.m_place);
+                self.m_connection->set(here, host);
+            }
+            co_return co_await host.call<&collection_host::serve>(*asked);
+        } catch (const error& e) {
+            if (e.code() != errc::actor_lost || attempt == host_attempts) throw;
+            self.m_connection->set({}, {});
+        }
+    }
+}
+
+task<void> reply_ignored(task<reply> pending) { co_await std::move(pending); }
+
+task<bool> reply_ok(task<reply> pending) {
+    const reply given = co_await std::move(pending);
+    co_return given.ok;
+}
+
+task<std::uint64_t> reply_number(task<reply> pending) {
+    const reply given = co_await std::move(pending);
+    co_return given.number;
+}
+
+task<void> push_to(const collection& queue, std::string value, std::uint64_t capacity) {
+    return check_pushed(queue.call({.what = operation::push, .value = std::move(value), .number = capacity}), capacity);
+}
+
+task<reply> pop_from(collection queue, duration hidden_for, bool waits) {
+    if (hidden_for <= duration::zero()) throw error(errc::bad_argument, "the visibility timeout of an item must be positive");
+    const request pop{.what = operation::pop, .nanoseconds = nanoseconds_of(hidden_for)}, wait{.what = operation::wait};
+    for (;;) {
+        task<reply> popping = queue.call(pop);
+        reply given = co_await std::move(popping);
+        if (given.ok || !waits) co_return given;
+        task<reply> waiting = queue.call(wait);
+        co_await std::move(waiting);
+    }
+}
+
+task<bool> postpone_in(const collection& queue, std::uint64_t id, std::uint64_t delivery, duration hidden_for) {
+    return reply_ok(
+        queue.call({.what = operation::postpone, .number = id, .delivery = delivery, .nanoseconds = nanoseconds_of(hidden_for)}));
+}
+
+}  // namespace covey::durable::detail

@@ -1,0 +1,161 @@
+#include <covey/durable/detail/journal.hpp>
+#include <covey/durable/detail/support.hpp>
+#include <covey/durable/error.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/scope.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+namespace covey::durable::detail {
+namespace {
+
+constexpr std::uint64_t takeover_check_period = 16;
+constexpr std::size_t removal_lanes = 4;
+
+/// Awaits what `attempt` returns, again after each storage_error that may be temporary.
+template <class Attempt>
+task<bool> with_retries(const Attempt* attempt, unsigned retries) {
+    for (duration pause = std::chrono::milliseconds(10);; pause = std::min<duration>(2 * pause, std::chrono::seconds(5))) {
+        try {
+            co_return co_await (*attempt)();
+        } catch (const storage::corrupt&) {
+            throw;
+        } catch (const storage::storage_error&) {
+            if (retries-- == 0) throw;
+        }
+        co_await schedule_after(pause);
+    }
+}
+
+task<bool> try_slot(journal_io* io, std::string key, bytes_view record) {
+    const bool is_created = co_await io->create(key, record);
+    if (is_created) co_return true;
+    // An earlier attempt may have succeeded without saying so.
+    const std::optional<storage::bytes> stored = co_await io->get(key);
+    co_return stored&& as_text(*stored) == as_text(record);
+}
+
+task<bool> is_asked_to_stop(journal_io* io, std::uint64_t writer) {
+    try {
+        const std::optional<storage::bytes> request = co_await io->get(takeover_key);
+        co_return request&& as_text(*request) == sortable(writer);
+    } catch (const storage::storage_error&) {
+        co_return false;  // safety does not depend on the request
+    }
+}
+
+}  // namespace
+
+task<bool> write_slot(journal_io* io, std::uint64_t slot, bytes_view record, unsigned retries) {
+    const auto attempt = [&] { return try_slot(io, numbered_key(log_prefix, slot), record); };
+    co_return co_await with_retries(&attempt, retries);
+}
+
+struct journal::flush_plan {
+    std::uint64_t ticket = 0, slot = 0, writer = 0;
+    byte_buffer batch;     // empty if there were only reads
+    byte_buffer snapshot;  // empty unless compaction is due
+    std::set<std::uint64_t> fences;
+};
+
+journal::journal(std::shared_ptr<journal_io> io, journal_options options, history replayed)
+    : m_io(std::move(io)), m_options(options), m_id(replayed.id), m_history(std::move(replayed)) {}
+
+std::uint64_t journal::access(function_ref<void(table&)> use) {
+    const std::lock_guard lock(m_mutex);
+    if (m_failure) std::rethrow_exception(m_failure);
+    use(m_history.contents);
+    return ++m_tickets;
+}
+
+bool journal::has_failed() {
+    const std::lock_guard lock(m_mutex);
+    return m_failure != nullptr;
+}
+
+task<void> journal::commit(std::uint64_t ticket) {
+    // A flush serves other callers too, so it neither stops with this one nor waits for a worker.
+    task_context context = co_await get_context();
+    context.stop = {};
+    context.deadline = never;
+    context.scheduler = &context.scheduler->control();
+    scope flushing(context);
+    flushing.spawn(flush(ticket));
+    co_await flushing.join();
+}
+
+journal::flush_plan journal::plan_flush() {
+    const std::lock_guard lock(m_mutex);
+    if (m_failure) std::rethrow_exception(m_failure);
+    flush_plan plan;
+    plan.ticket = m_tickets;
+    plan.slot = m_history.last + 1;
+    plan.writer = m_history.writer;
+    const byte_buffer changes = m_history.contents.take_changes();
+    if (changes.empty()) return plan;
+    plan.batch = m_history.append_batch(changes);
+    if (!m_is_compacting && m_history.log_cost > std::max(m_options.compact_bytes, m_history.snapshot_bytes)) {
+        m_is_compacting = true;
+        plan.snapshot = m_history.make_snapshot();
+        plan.fences = m_history.fences;
+    }
+    return plan;
+}
+
+task<void> journal::flush(std::uint64_t ticket) {
+    async_mutex::guard turn = co_await m_flushing.lock();
+    if (ticket <= m_committed) co_return;
+    flush_plan plan;
+    try {
+        plan = plan_flush();
+        const bool is_writer = co_await write(&plan);
+        if (!is_writer) throw fenced("cannot commit to " + m_io->location() + ": another process has taken it over");
+    } catch (...) {
+        const std::lock_guard lock(m_mutex);
+        m_failure = std::current_exception();
+        throw;
+    }
+    m_committed = plan.ticket;
+    turn.unlock();
+    if (!plan.snapshot.empty()) co_await compact(&plan);
+}
+
+task<bool> journal::write(const flush_plan* plan) {
+    if (plan->batch.empty()) {
+        const auto probe = [&] { return m_io->exists(numbered_key(log_prefix, plan->slot)); };
+        const bool is_taken = co_await with_retries(&probe, m_options.write_retries);
+        co_return !is_taken;
+    }
+    if (plan->slot % takeover_check_period == 0) {
+        const bool must_stop = co_await is_asked_to_stop(m_io.get(), plan->writer);
+        if (must_stop) co_return false;
+    }
+    co_return co_await write_slot(m_io.get(), plan->slot, plan->batch, m_options.write_retries);
+}
+
+task<void> journal::compact(const flush_plan* plan) {
+    try {
+        co_await m_io->put(numbered_key(snapshot_prefix, plan->slot), plan->snapshot);
+        std::vector<std::string> keys = co_await m_io->list();
+        std::erase_if(keys, [plan](const std::string& key) {
+            if (const auto slot = number_in_key(log_prefix, key)) return *slot > plan->slot || plan->fences.contains(*slot);
+            return number_in_key(snapshot_prefix, key).value_or(plan->slot) >= plan->slot;
+        });
+        std::vector<task<void>> lanes;
+        lanes.reserve(removal_lanes);
+        for (std::size_t i = 0; i < removal_lanes; ++i) lanes.push_back(remove_keys(&keys, i));
+        co_await when_all(std::move(lanes));
+    } catch (const std::exception&) {  // NOLINT(bugprone-empty-catch): the commit is durable, and the next compaction catches up
+    }
+    const std::lock_guard lock(m_mutex);
+    m_is_compacting = false;
+}
+
+task<void> journal::remove_keys(const std::vector<std::string>* keys, std::size_t first) {
+    for (std::size_t i = first; i < keys->size(); i += removal_lanes) co_await m_io->remove((*keys)[i]);
+}
+
+}  // namespace covey::durable::detail

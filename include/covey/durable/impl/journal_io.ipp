@@ -1,0 +1,35 @@
+#include <covey/durable/detail/journal_io.hpp>
+#include <covey/durable/detail/support.hpp>
+
+#include <chrono>
+#include <utility>
+
+namespace covey::durable::detail {
+namespace {
+
+class store_io final : public journal_io {
+public:
+    explicit store_io(storage::store store) : m_store(std::move(store)) {}
+
+    task<bool> create(std::string key, bytes_view value) override { return m_store.create(key, value); }
+    task<void> put(std::string key, bytes_view value) override { return m_store.put(key, value); }
+    task<std::optional<storage::bytes>> get(std::string key) override { return m_store.get(key); }
+    task<bool> exists(std::string key) override { return m_store.exists(key); }
+    task<std::vector<std::string>> list() override { return m_store.list(); }
+    task<void> remove(std::string key) override { return m_store.remove(key); }
+    std::string location() const override { return m_store.location(); }
+
+    std::uint64_t wall_time() override {
+        return static_cast<std::uint64_t>(std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count());
+    }
+    std::uint64_t random() override { return sortable_at(random_bytes(8)); }
+
+private:
+    storage::store m_store;
+};
+
+}  // namespace
+
+std::shared_ptr<journal_io> io_of(storage::store store) { return std::make_shared<store_io>(std::move(store)); }
+
+}  // namespace covey::durable::detail

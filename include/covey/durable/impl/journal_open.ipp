@@ -1,0 +1,148 @@
+#include <covey/durable/detail/journal.hpp>
+#include <covey/durable/detail/support.hpp>
+#include <covey/durable/error.hpp>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+namespace covey::durable::detail {
+namespace {
+
+constexpr int open_attempts = 100;
+constexpr int claim_attempts = 100;
+
+/// One attempt to replay a journal and claim its next slot. A concurrent compaction invalidates it, because the slots that it has
+/// freed look like the end of the log.
+class opener {
+public:
+    opener(journal_io& io, const journal_options& options) : m_io(io), m_options(options) {}
+
+    /// Returns false if the attempt must be repeated.
+    task<bool> run() {
+        co_await survey();
+        std::exception_ptr damage;
+        bool is_claimed = false;
+        try {
+            const bool is_loaded = co_await load_snapshot();
+            if (is_loaded) is_claimed = co_await claim();
+        } catch (const storage::corrupt&) {
+            damage = std::current_exception();
+        }
+        const bool is_outdated = co_await has_new_snapshot();
+        if (damage && !is_outdated) std::rethrow_exception(damage);
+        co_return is_claimed && !is_outdated;
+    }
+
+    history take() { return std::move(m_history); }
+
+private:
+    std::string name_of(const std::string& key) const { return m_io.location() + "/" + key; }
+
+    task<void> survey() {
+        const std::vector<std::string> keys = co_await m_io.list();
+        for (const std::string& key : keys) {
+            const auto snapshot = number_in_key(snapshot_prefix, key);
+            if (snapshot) m_snapshots.insert(*snapshot);
+            m_listed_last = std::max({m_listed_last, snapshot.value_or(0), number_in_key(log_prefix, key).value_or(0)});
+        }
+    }
+
+    task<bool> has_new_snapshot() {
+        const std::vector<std::string> keys = co_await m_io.list();
+        co_return std::any_of(keys.begin(), keys.end(), [this](const std::string& key) {
+            const std::uint64_t slot = number_in_key(snapshot_prefix, key).value_or(0);
+            return slot > m_loaded && !m_snapshots.contains(slot);
+        });
+    }
+
+    /// Loads the newest intact snapshot, if any. Returns false if it has been removed meanwhile.
+    task<bool> load_snapshot() {
+        for (auto slot = m_snapshots.rbegin(); slot != m_snapshots.rend(); ++slot) {
+            const std::string key = numbered_key(snapshot_prefix, *slot);
+            std::optional<storage::bytes> stored;
+            try {
+                stored = co_await m_io.get(key);
+            } catch (const storage::corrupt& e) {
+                m_snapshot_damage = std::string(", and ") + e.what();
+                continue;  // the log may still cover it
+            }
+            if (!stored) co_return false;
+            m_history.read_snapshot(*stored, *slot, name_of(key));
+            m_loaded = *slot;
+            break;
+        }
+        co_return true;
+    }
+
+    task<void> read_to_end() {
+        for (;;) {
+            const std::string key = numbered_key(log_prefix, m_history.last + 1);
+            std::optional<storage::bytes> stored;
+            try {
+                stored = co_await m_io.get(key);
+            } catch (const storage::corrupt& e) {
+                m_log_damage = e.what();
+                m_history.skip_damaged();
+                continue;
+            }
+            if (!stored) co_return;
+            m_history.read_next(*stored, name_of(key));
+        }
+    }
+
+    void check_may_claim() const {
+        if (m_history.last < m_listed_last) {
+            throw storage::corrupt(name_of(numbered_key(log_prefix, m_history.last + 1)) + " is missing" + m_snapshot_damage);
+        }
+        if (m_history.damaged != 0 && !m_options.discard_damaged_tail) {
+            throw storage::corrupt(m_log_damage + "; restore it, or set `discard_damaged_tail` to lose that commit");
+        }
+        if (m_options.token != 0 && m_options.token < m_history.token) {
+            throw fenced("cannot open " + m_io.location() + " with fencing token " + std::to_string(m_options.token) +
+                         ": it has seen token " + std::to_string(m_history.token));
+        }
+    }
+
+    task<bool> claim() {
+        const std::uint64_t writer = m_io.random() | 1;
+        for (int attempt = 0; attempt < claim_attempts; ++attempt) {
+            co_await read_to_end();
+            check_may_claim();
+            if (attempt == 2) {
+                const std::string request = sortable(m_history.writer);
+                co_await m_io.put(takeover_key, as_bytes_view(request));
+                co_await read_to_end();
+                check_may_claim();
+            }
+            const byte_buffer record = m_history.make_claim(writer, m_options.token);
+            const bool is_won = co_await write_slot(&m_io, m_history.last + 1, record, m_options.write_retries);
+            if (is_won) {
+                m_history.read_next(record, m_io.location());
+                co_return true;
+            }
+        }
+        co_return false;
+    }
+
+    journal_io& m_io;
+    const journal_options& m_options;
+    history m_history;
+    std::set<std::uint64_t> m_snapshots;
+    std::uint64_t m_listed_last = 0;
+    std::uint64_t m_loaded = 0;
+    std::string m_snapshot_damage, m_log_damage;
+};
+
+}  // namespace
+
+task<std::shared_ptr<journal>> journal::open(std::shared_ptr<journal_io> io, journal_options options) {
+    for (int attempt = 0; attempt < open_attempts; ++attempt) {
+        opener next(*io, options);
+        const bool is_open = co_await next.run();
+        if (is_open) co_return std::make_shared<journal>(io, options, next.take());
+    }
+    throw fenced("cannot open " + io->location() + ": other processes keep taking it over");
+}
+
+}  // namespace covey::durable::detail

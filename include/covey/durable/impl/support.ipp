@@ -1,0 +1,108 @@
+#include <covey/call/exception.hpp>
+#include <covey/durable/detail/codec.hpp>
+#include <covey/durable/detail/support.hpp>
+#include <covey/durable/error.hpp>
+#include <covey/object/object.hpp>
+#include <covey/storage/error.hpp>
+
+#include <openssl/rand.h>
+#include <openssl/sha.h>
+
+#include <charconv>
+
+template struct covey::expose_exception<covey::durable::suspended>;
+template struct covey::expose_exception<covey::durable::fenced>;
+template struct covey::expose_exception<covey::durable::step_failed>;
+
+namespace covey::durable::detail {
+namespace {
+
+constexpr std::uint32_t format_version = 1;
+constexpr std::size_t key_digits = 20;
+constexpr std::size_t value_bytes_max = std::size_t{64} << 20;
+
+}  // namespace
+
+std::string encode_checked(function_ref<void(byte_buffer&)> write) {
+    byte_buffer out;
+    const covey::detail::writing_handles handles;
+    write(out);
+    if (!handles.written().empty()) {
+        throw error(errc::bad_argument, "a handle of an object or an unnamed actor does not survive a restart: store the value instead");
+    }
+    if (out.size() > value_bytes_max) {
+        throw error(errc::bad_argument,
+                    "a durable value is limited to 64 MiB, but this one has " + std::to_string(out.size()) + " bytes: put it in a volume");
+    }
+    return std::string(as_text(out));
+}
+
+std::string sha256(bytes_view data) {
+    std::string digest(SHA256_DIGEST_LENGTH, '\0');
+    if (SHA256(reinterpret_cast<const unsigned char*>(data.data()), data.size(), reinterpret_cast<unsigned char*>(digest.data())) ==
+        nullptr) {
+        throw storage::storage_error("OpenSSL does not provide SHA-256");
+    }
+    return digest;
+}
+
+std::string random_bytes(std::size_t count) {
+    std::string bytes(count, '\0');
+    if (RAND_bytes(reinterpret_cast<unsigned char*>(bytes.data()), static_cast<int>(count)) != 1) {
+        throw storage::storage_error("OpenSSL cannot generate random bytes");
+    }
+    return bytes;
+}
+
+std::string hex(std::string_view bytes) {
+    constexpr std::string_view digits = "0123456789abcdef";
+    std::string text;
+    for (const char c : bytes) {
+        text += digits[static_cast<unsigned char>(c) >> 4];
+        text += digits[static_cast<unsigned char>(c) & 15];
+    }
+    return text;
+}
+
+std::string sortable(std::uint64_t number) {
+    std::string bytes(8, '\0');
+    for (std::size_t i = 8; i-- > 0; number >>= 8) bytes[i] = static_cast<char>(number & 0xff);
+    return bytes;
+}
+
+std::uint64_t sortable_at(std::string_view bytes, std::size_t offset) {
+    if (bytes.size() < offset + 8) throw storage::corrupt("a journal entry is corrupt: it is too short");
+    std::uint64_t number = 0;
+    for (const char c : bytes.substr(offset, 8)) number = (number << 8) | static_cast<unsigned char>(c);
+    return number;
+}
+
+std::string numbered_key(std::string_view prefix, std::uint64_t number) {
+    const std::string digits = std::to_string(number);
+    return std::string(prefix).append(key_digits - digits.size(), '0').append(digits);
+}
+
+std::optional<std::uint64_t> number_in_key(std::string_view prefix, std::string_view key) {
+    if (!key.starts_with(prefix) || key.size() != prefix.size() + key_digits) return std::nullopt;
+    std::uint64_t number = 0;
+    const auto [end, fault] = std::from_chars(key.data() + prefix.size(), key.data() + key.size(), number);
+    if (fault != std::errc() || end != key.data() + key.size()) return std::nullopt;
+    return number;
+}
+
+void write_header(byte_writer& out, std::string_view magic) {
+    out.raw(as_bytes_view(magic));
+    out.number(format_version);
+}
+
+void read_header(byte_reader& in, std::string_view magic, const std::string& name) {
+    if (as_text(in.raw(magic.size())) != magic) throw error(errc::bad_message, "it has another format");
+    const auto version = in.number<std::uint32_t>();
+    if (version == 0) throw error(errc::bad_message, "its format version is invalid");
+    if (version > format_version) {
+        throw storage::unsupported_version(name + " has format version " + std::to_string(version) +
+                                           ", but this build reads only version " + std::to_string(format_version) + ": upgrade covey");
+    }
+}
+
+}  // namespace covey::durable::detail

@@ -1,0 +1,44 @@
+#include <covey/durable/detail/journal.hpp>
+#include <covey/durable/workflow.hpp>
+
+#include <cstdio>
+
+namespace covey::durable {
+namespace {
+
+task<workflow> open_workflow(storage::store store, detail::journal_options options) {
+    std::shared_ptr<detail::journal> log = co_await detail::journal::open(detail::io_of(store), options);
+    co_return workflow(std::make_shared<detail::steps>(std::move(log)));
+}
+
+task<void> run_sleep(std::shared_ptr<detail::steps> steps, std::string name, duration length) {
+    co_await steps->sleep(std::move(name), length);
+}
+
+}  // namespace
+
+task<workflow> workflow::open(const open_options& options) {
+    const detail::journal_place place = detail::locate(options, "steps");
+    return open_workflow(place.store, place.options);
+}
+
+task<void> workflow::sleep(std::string_view name, duration length) const { return run_sleep(m_steps, std::string(name), length); }
+
+task<int> workflow::supervise(task<workflow> opening, unique_function<task<int>(workflow&)> body) {
+    workflow opened = co_await std::move(opening);
+    try {
+        const int code = co_await body(opened);
+        opened.m_steps->check_not_suspended();  // the body may have caught it
+        co_return code;
+    } catch (const suspended& e) {
+        static_cast<void>(std::fprintf(stderr, "covey: the job is suspended: %s\n", e.what()));
+        co_return exit_suspended;
+    }
+}
+
+task<int> detail::exit_code_of(task<void> body) {
+    co_await std::move(body);
+    co_return 0;
+}
+
+}  // namespace covey::durable

@@ -1,0 +1,65 @@
+// Options of covey::durable. The text that they view is copied by the function that takes them.
+#pragma once
+
+#include <covey/core/time.hpp>
+
+#include <cstddef>
+#include <cstdint>
+#include <exception>
+#include <string_view>
+#include <type_traits>
+
+namespace covey::durable {
+
+/// Where and how a workflow, state, dictionary or queue is stored.
+struct open_options {
+    /// A directory or s3://bucket/prefix. Empty: the folder and the fencing token of the job, under `peerd submit`.
+    std::string_view location{};
+    /// A fencing token. One that is lower than the journal has seen is refused. 0: none, which is never refused.
+    std::uint64_t token = 0;
+    /// How often a failed write is repeated, after pauses that double from 10 ms up to 5 s.
+    unsigned write_retries = 10;
+    /// The log is compacted when it is larger than both this and the last snapshot. Each commit counts as at least 4 KiB.
+    std::size_t compact_bytes = std::size_t{1} << 20;
+    /// Skips damaged commits at the end of the log instead of throwing storage::corrupt. Their contents are lost.
+    bool discard_damaged_tail = false;
+};
+static_assert(std::is_trivially_destructible_v<open_options>);
+
+/// Options of a step, or of each input of a map.
+struct step_options {
+    /// How often a failed attempt is repeated. Within an attempt, a call whose peer is lost is repeated as by `remote`.
+    unsigned retries = 0;
+    /// The pause before the first retry. It doubles up to `max_backoff`.
+    duration backoff = std::chrono::milliseconds(100);
+    duration max_backoff = std::chrono::minutes(1);  ///< the longest pause between attempts
+    /// Selects the failures to retry. Null: all.
+    bool (*retry_if)(const std::exception& failure) = nullptr;
+    /// The limit of one attempt, including its wait for a worker. Zero: none.
+    duration timeout{};
+    /// What the call takes of its peer, and where it may run; see call_options. @{
+    double gpus = 0;
+    double cores = 0;
+    std::uint32_t memory_mib = 0;
+    std::string_view resources{};
+    std::string_view where{};
+    /// @}
+    /// Counts as part of the function. Raise it when a change of the body makes recorded results invalid.
+    std::uint32_t version = 0;
+    /// Records a final failure, so that a restart throws it again instead of retrying. Set it if the workflow catches the failure.
+    bool record_failure = false;
+    /// The maximum number of concurrent calls of a map. 0: as for covey::map.
+    std::size_t in_flight = 0;
+};
+static_assert(std::is_trivially_destructible_v<step_options>);
+
+/// Options of a volume.
+struct volume_options {
+    /// A directory or s3://bucket/prefix. Empty: the storage of the cluster and the fencing token of the job, under `peerd submit`.
+    std::string_view location{};
+    /// The local directory in which the mount creates its folder. Empty: that for temporary files.
+    std::string_view scratch{};
+};
+static_assert(std::is_trivially_destructible_v<volume_options>);
+
+}  // namespace covey::durable
