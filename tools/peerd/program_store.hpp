@@ -4,9 +4,11 @@
 #include <covey/core/detail/descriptor.hpp>
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -32,8 +34,31 @@ private:
 /// Throws std::system_error when it cannot be read.
 std::string hash_of_file(const std::string& path);
 
-/// A folder that only its owner may enter. What is in it is never believed: a program is hashed again before each use. Thread-safe; several processes may
-/// share the folder.
+/// Returns true for 64 lowercase hex digits.
+bool is_hash(std::string_view text);
+
+/// Removes a tree without following links, even if its directories are read-only.
+void remove_tree(const std::string& path);
+
+/// A new directory in `parent` that is removed with the object. Those of dead processes are removed when the next one is made.
+class scratch_directory {
+public:
+    /// Throws std::system_error.
+    explicit scratch_directory(const std::string& parent);
+    ~scratch_directory() { remove_tree(m_path); }
+    scratch_directory(const scratch_directory&) = delete;
+    scratch_directory& operator=(const scratch_directory&) = delete;
+
+    const std::string& path() const noexcept { return m_path; }
+    static void remove_abandoned(const std::string& parent);
+
+private:
+    std::string m_path;
+    covey::detail::descriptor m_lock;
+};
+
+/// A folder that only its owner may enter. A file is hashed before its first use, and again whenever it has been modified. Files with
+/// further hard links are in use and are not evicted. Thread-safe; several processes may share the folder.
 class program_store {
 public:
     /// $XDG_CACHE_HOME/covey/programs, or in ~/.cache.
@@ -46,6 +71,16 @@ public:
     /// The file of the program with that hash; nothing when it is not here. One whose bytes have changed is removed, so that it is sent again.
     std::optional<std::string> find(const std::string& hash);
 
+    /// Returns the absolute path.
+    const std::string& directory() const noexcept { return m_directory; }
+    /// Returns the parent of the scratch directories that link to files of this store.
+    std::string workspaces() const { return m_directory + "/workspaces"; }
+
+    /// As `find`, but does not check the content.
+    std::optional<std::string> peek(const std::string& hash);
+    /// Replaces the set of files that this process does not evict.
+    void pin(std::set<std::string> hashes);
+
     /// A program that is being received. What was not kept leaves nothing behind.
     class arrival {
     public:
@@ -55,7 +90,7 @@ public:
 
         /// Throws std::runtime_error when the disk is full, or for more bytes than were announced.
         void add(std::string_view bytes);
-        /// Throws std::runtime_error unless all has come, and has that hash.
+        /// Throws std::runtime_error unless all has come, and has that hash. Blocks until the file is on disk.
         void keep();
 
     private:
@@ -73,11 +108,25 @@ public:
     arrival receive(const std::string& hash, std::uint64_t bytes);
 
 private:
+    /// The state in which a verified file was left.
+    struct stamp {
+        std::uint64_t inode = 0;
+        std::int64_t bytes = 0;
+        std::int64_t modified_ns = 0;
+        bool operator==(const stamp&) const = default;
+    };
+
     void make_room(std::uint64_t bytes);
+    static std::optional<stamp> stamp_of(const std::string& path);
+    /// Marks the file as used if it is verified. `hashed`: its state before it was found to be intact.
+    bool touch(const std::string& path, const std::optional<stamp>& hashed);
 
     const std::string m_directory;
     const std::uint64_t m_bytes_max;
     std::mutex m_mutex;  // one makes room at a time
+    std::set<std::string> m_pinned;
+    std::mutex m_verified_mutex;
+    std::map<std::string, stamp> m_verified;
 };
 
 }  // namespace peerd
