@@ -1,7 +1,8 @@
 #include <peerd/calls.hpp>
 
 #include <peerd/command_line.hpp>
-#include <peerd/observer.hpp>
+#include <peerd/job_sources.hpp>
+#include <peerd/machines.hpp>
 #include <peerd/output.hpp>
 
 #include <covey/call/chrome_trace.hpp>
@@ -9,6 +10,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <string>
 #include <vector>
@@ -123,48 +125,90 @@ int run_calls(const mesh_options& options) {
     return 0;
 }
 
-int run_why(const mesh_options& options) {
-    observer looking(options, "peerd-why");
-    const std::vector<covey::member> members = looking.view().members;
-    covey::peer& self = looking.self();
-    std::vector<std::vector<std::string>> rows{{"MEMBER", "CALLS", "LONGEST", "FUNCTION", "WAIT"}};
-    nlohmann::json all = nlohmann::json::array();
-    for (const covey::member& m : members) {
-        if (m.role() == covey::member_role::observer) continue;
-        try {
-            looking.wait_for(m.id());
-            for (const covey::waiting_calls& each : self.run(self.why_at(m.id()))) {
-                rows.push_back({m.name(), std::to_string(each.count),
-                                each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", each.function, each.text});
-                all.push_back({{"member", m.name()},
-                               {"function", each.function},
-                               {"calls", each.count},
-                               {"longest_ns", each.longest_ns},
-                               {"why", each.text}});
+namespace {
+
+/// The waiting calls, as a table and as JSON.
+class wait_listing {
+public:
+    /// `job` is empty for a member of the mesh itself.
+    void add(const std::string& job, const std::string& member, const std::vector<covey::waiting_calls>& waits) {
+        for (const covey::waiting_calls& each : waits) {
+            if (each.function.starts_with("peerd::")) continue;
+            m_rows.push_back({job.empty() ? "-" : job, member, std::to_string(each.count),
+                              each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", each.function, each.text});
+            m_json.push_back({{"member", member},
+                              {"function", each.function},
+                              {"calls", each.count},
+                              {"longest_ns", each.longest_ns},
+                              {"why", each.text}});
+            if (!job.empty()) m_json.back()["job"] = job;
+            m_has_jobs = m_has_jobs || !job.empty();
+        }
+    }
+    void add_job(const std::string& job, const mesh_sample& sample) {
+        for (const member_record& m : sample.members) {
+            const auto news = std::find_if(sample.news.begin(), sample.news.end(), [&m](const auto& each) { return each.from == m.id; });
+            if (news != sample.news.end()) {
+                add(job, m.what.name, news->waiting);
+            } else {
+                std::fprintf(stderr, "peerd: job %s: %s does not answer\n", printable(job).c_str(), printable(m.what.name).c_str());
             }
+        }
+    }
+    void print(bool as_json) {
+        if (as_json) return print_json(m_json);
+        if (m_json.empty()) {
+            std::puts("no calls are waiting");
+            return;
+        }
+        for (std::vector<std::string>& row : m_rows) {
+            if (!m_has_jobs) row.erase(row.begin());
+        }
+        print_columns(m_rows);
+    }
+
+private:
+    std::vector<std::vector<std::string>> m_rows{{"JOB", "MEMBER", "CALLS", "LONGEST", "FUNCTION", "WAIT"}};
+    nlohmann::json m_json = nlohmann::json::array();
+    bool m_has_jobs = false;
+};
+
+int run_why(const view_options& options) {
+    one_look look(options, "peerd-why");
+    wait_listing listing;
+    for (const covey::member& m : look.members()) {
+        covey::peer& self = look.client()->self();
+        try {
+            listing.add({}, m.name(), self.run(self.why_at(m.id())));
         } catch (const covey::error& e) {
             std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
         }
     }
-    if (options.json) {
-        print_json(all);
-    } else if (rows.size() == 1) {
-        std::puts("no calls are waiting");
-    } else {
-        print_columns(rows);
-    }
+    look.for_each_job([&listing](const std::string& job, job_reader&, const mesh_sample& sample) { listing.add_job(job, sample); });
+    listing.print(options.mesh.json);
     return 0;
 }
 
-int run_trace(const mesh_options& options) {
-    observer looking(options, "peerd-trace");
-    const std::vector<covey::member> members = looking.view().members;
-    covey::peer& self = looking.self();
+int run_trace(const view_options& options) {
+    one_look look(options, "peerd-trace");
     std::vector<covey::span_list> all;
-    for (const covey::member& m : members) {
-        if (m.role() == covey::member_role::observer) continue;
+    look.for_each_job([&](const std::string& job, job_reader& reader, const mesh_sample& sample) {
+        const std::string shown = printable(job);
+        bool has_spans = false;
+        for (const member_record& m : sample.members) {
+            try {
+                all.push_back(reader.spans_of(look.client(), m.id));
+                all.back().name = m.what.name + " of job " + job;
+                has_spans = has_spans || !all.back().spans.empty();
+            } catch (const std::exception& e) {
+                std::fprintf(stderr, "peerd: job %s: %s: %s\n", shown.c_str(), m.what.name.c_str(), printable(words_of(e)).c_str());
+            }
+        }
+        if (!has_spans) std::fprintf(stderr, "peerd: job %s has recorded no spans; start it with COVEY_TRACE=FILE\n", shown.c_str());
+    });
+    for (const covey::member& m : look.members()) {
+        covey::peer& self = look.client()->self();
         try {
-            looking.wait_for(m.id());
             all.push_back(self.run(self.spans_of(m.id())));
         } catch (const covey::error& e) {
             std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
@@ -174,6 +218,8 @@ int run_trace(const mesh_options& options) {
     return 0;
 }
 
+}  // namespace
+
 void add_calls(command_line& line) {
     auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
     add_mesh_options(command, mesh);
@@ -181,16 +227,16 @@ void add_calls(command_line& line) {
 }
 
 void add_why(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("why", "List waiting calls on all members, and what they wait for", run_why);
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "an array");
+    auto [command, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);
+    add_view_options(command, view);
+    add_json_option(command, view.mesh.json, "an array");
 }
 
 void add_trace(command_line& line) {
-    auto [command, mesh] =
-        line.add<mesh_options>("trace", "Print the recorded spans (COVEY_TRACE) as JSON for https://ui.perfetto.dev", run_trace);
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "always on");
+    auto [command, view] =
+        line.add<view_options>("trace", "Print the recorded spans (COVEY_TRACE) as JSON for https://ui.perfetto.dev", run_trace);
+    add_view_options(command, view);
+    add_json_option(command, view.mesh.json, "always on");
 }
 
 }  // namespace peerd

@@ -28,12 +28,4 @@ std::vector<error_count> errors_of(const covey::call_counts& counts);
 /// when there was no answer.
 int run_calls(const mesh_options& options);
 
-/// Prints what the calls of all members wait for, the longest wait of each member first. Says on standard error who did not answer. Exit code
-/// and exceptions as above.
-int run_why(const mesh_options& options);
-
-/// Prints a trace of the spans that the members of the mesh have kept, for Perfetto. Says on standard error who did not answer. Exit code
-/// and exceptions as above.
-int run_trace(const mesh_options& options);
-
 }  // namespace peerd

@@ -137,13 +137,14 @@ void set_up(httplib::Server& server, const watch& mesh, bool is_local) {
 }
 
 struct dashboard_options {
-    mesh_options mesh;
+    view_options view;
     std::string listen = "127.0.0.1:7480";
+    bool publishes_logs = false;
 };
 
-}  // namespace
-
-int run_dashboard(const mesh_options& options, const std::string& listen) {
+/// Serves until SIGINT or SIGTERM. Throws covey::error for a bad listen address; a mesh that does not answer is no error.
+int run_dashboard(const dashboard_options& options) {
+    const std::string& listen = options.listen;
     covey::endpoint at = covey::endpoint::parse(listen);
     // Before there are threads, which inherit the mask: only the wait below takes these signals.
     sigset_t heeded;
@@ -154,7 +155,8 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     std::setvbuf(stdout, nullptr, _IOLBF, 0);
 
     httplib::Server server;
-    watch mesh(options);
+    const bool shows_logs = at.is_loopback() || options.publishes_logs;
+    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows logs only with --publish-logs");
     set_up(server, mesh, at.is_loopback());
     const std::string host = host_of(to_string(at));
     errno = 0;
@@ -176,10 +178,10 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     while (!server.is_running() && !has_ended) std::this_thread::sleep_for(std::chrono::milliseconds(1));
     std::printf("dashboard at http://%s/, metrics at http://%s/metrics\n", to_string(at).c_str(), to_string(at).c_str());
     if (!at.is_loopback()) {
-        std::fprintf(
-            stderr,
-            "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines and functions (read-only)\n",
-            to_string(at).c_str());
+        std::fprintf(stderr,
+                     "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines, jobs and functions "
+                     "(read-only)\n",
+                     to_string(at).c_str());
     }
     int number = 0;
     sigwait(&heeded, &number);
@@ -190,9 +192,11 @@ int run_dashboard(const mesh_options& options, const std::string& listen) {
     return is_broken ? 1 : 0;
 }
 
+}  // namespace
+
 void add_dashboard(command_line& line) {
-    auto [command, options] = line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C",
-                                                          [](const dashboard_options& o) { return run_dashboard(o.mesh, o.listen); });
+    auto [command, options] =
+        line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C", run_dashboard);
     command.footer(
         "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
         "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
@@ -200,7 +204,8 @@ void add_dashboard(command_line& line) {
         ->type_name("ADDRESS:PORT")
         ->transform(as_address(7480))
         ->capture_default_str();
-    add_mesh_options(command, options.mesh);
+    command.add_flag("--publish-logs", options.publishes_logs, "Show the logs of jobs even if --listen is not a loopback address");
+    add_view_options(command, options.view);
 }
 
 }  // namespace peerd

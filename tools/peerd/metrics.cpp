@@ -1,6 +1,6 @@
 // What a picture of a mesh says to Prometheus. Names and units follow its conventions; gauges of members are left out while nobody answers.
 #include <peerd/calls.hpp>
-#include <peerd/picture.hpp>
+#include <peerd/job_picture.hpp>
 
 #include <covey/core/detail/metric_rules.hpp>
 
@@ -20,21 +20,30 @@
 
 namespace peerd {
 
-namespace {
+/// What one process has registered.
+struct metric_source {
+    std::string job, peer;
+    const covey::metrics::snapshot* values = nullptr;
+    bool is_live = false;
+};
 
-/// The text as it grows; see https://prometheus.io/docs/instrumenting/exposition_formats/
+/// Collects series by family; see https://prometheus.io/docs/instrumenting/exposition_formats/
 class exposition {
 public:
     using labels = std::vector<std::pair<std::string_view, std::string_view>>;
+    /// Prometheus itself sets the label "job".
+    static constexpr std::string_view job_label = "job_id";
 
-    /// The values that follow are of this one.
+    /// The values that follow belong to this family, which may have been begun before.
     void begin(std::string_view name, const char* type, std::string_view help) {
         m_name = name;
+        m_text = &m_families[m_name];
+        if (!m_text->empty()) return;
         for (std::string& each : covey::detail::exported_names(m_name, std::string_view(type) == "histogram"))
             names.insert(std::move(each));
         for (const std::string_view part : {std::string_view("# HELP "), name, std::string_view(" "), help, std::string_view("\n# TYPE "),
                                             name, std::string_view(" "), std::string_view(type), std::string_view("\n")})
-            text += part;
+            *m_text += part;
     }
     void add(const labels& with, std::uint64_t n, std::string_view suffix = {}) { add(with, std::to_string(n), suffix); }
     void add(const labels& with, double x, std::string_view suffix = {}) {
@@ -43,7 +52,9 @@ public:
         add(with, std::string(number), suffix);
     }
 
-    void add(const labels& with, const std::string& number, std::string_view suffix) {
+    void add(labels with, const std::string& number, std::string_view suffix) {
+        if (!job.empty()) with.emplace(with.begin(), job_label, job);
+        std::string& text = *m_text;
         text += m_name;
         text += suffix;
         char before = '{';
@@ -61,23 +72,34 @@ public:
         text += '\n';
     }
 
-    std::string text;
-    std::set<std::string> names;  ///< in use
+    std::string finish() const {
+        std::string text;
+        for (const auto& [name, lines] : m_families) text += lines;
+        return text;
+    }
+
+    std::string job;                        ///< of the values that follow; empty: the mesh itself
+    std::set<std::string> names;            ///< in use
+    std::vector<metric_source> registered;  ///< to be added last
 
 private:
     void add_value(std::string_view value) {
         for (const char c : value) {
             if (c == '\n') {
-                text += "\\n";
+                *m_text += "\\n";
                 continue;
             }
-            if (c == '"' || c == '\\') text += '\\';
-            text += c;
+            if (c == '"' || c == '\\') *m_text += '\\';
+            *m_text += c;
         }
     }
 
+    std::map<std::string, std::string> m_families;
     std::string m_name;
+    std::string* m_text = nullptr;
 };
+
+namespace {
 
 /// Names may be bytes that are no UTF-8, with which Prometheus would take nothing at all.
 std::string clean(const std::string& text) {
@@ -135,7 +157,10 @@ bool add_sample(exposition& out, const std::string& peer, const covey::metrics::
     const bool is_histogram = f.type == covey::metrics::kind::histogram;
     if (covey::detail::metric_fault(s.labels) != nullptr || (is_histogram && s.buckets.size() != f.bounds.size() + 1)) return false;
     exposition::labels with{{"peer", peer}};
-    for (auto& [name, value] : s.labels) with.emplace_back(name, value = clean(value));
+    for (auto& [name, value] : s.labels) {
+        if (name == exposition::job_label && !out.job.empty()) return false;
+        with.emplace_back(name, value = clean(value));
+    }
     if (is_histogram) {
         std::uint64_t count = 0;
         for (std::size_t i = 0; i < s.buckets.size(); ++i) {
@@ -150,20 +175,13 @@ bool add_sample(exposition& out, const std::string& peer, const covey::metrics::
     return true;
 }
 
-/// What one process has registered.
-struct metric_source {
-    std::string peer;
-    const covey::metrics::snapshot* values = nullptr;
-    bool is_live = false;
-};
-
 /// Members may run different programs, and one bad line would make Prometheus refuse the whole text. So conflicts are left out and counted.
-void add_registered(exposition& out, const std::map<std::uint64_t, metric_source>& sources) {
+void add_registered(exposition& out) {
     constexpr const char* dropped_name = "covey_metrics_dropped";
     out.names.insert(dropped_name);
     std::uint64_t dropped = 0;
     std::map<std::string_view, std::vector<std::pair<const metric_source*, const covey::metrics::family*>>> by_name;
-    for (const auto& [process, source] : sources) {
+    for (const metric_source& source : out.registered) {
         dropped += source.values->dropped;
         for (const covey::metrics::family& f : source.values->families) {
             if (source.is_live || f.type != covey::metrics::kind::gauge) by_name[f.name].emplace_back(&source, &f);
@@ -173,20 +191,40 @@ void add_registered(exposition& out, const std::map<std::uint64_t, metric_source
         const covey::metrics::family& first = *all.front().second;
         const bool has_begun = begin_family(out, first);
         for (const auto& [source, f] : all) {
+            out.job = source->job;
             const bool fits = has_begun && f->type == first.type && covey::detail::metric_fault(*f) == nullptr;
             for (const covey::metrics::sample& s : f->samples) {
                 if (!fits || !add_sample(out, source->peer, *f, s)) ++dropped;
             }
         }
     }
+    out.job.clear();
     out.begin(dropped_name, "gauge", "Registrations beyond a process's limit, and series left out for a conflicting name or type.");
     out.add({}, dropped);
 }
 
 }  // namespace
 
-std::string picture::metrics() const {
+std::string metrics_text(const picture* mesh, const std::vector<const job_picture*>& jobs) {
     exposition out;
+    if (mesh != nullptr) mesh->add_metrics(out);
+    for (const job_picture* job : jobs) {
+        out.job = clean(job->id());
+        job->add_metrics(out);
+    }
+    add_registered(out);
+    return out.finish();
+}
+
+void job_picture::add_metrics(exposition& out) const {
+    out.begin("covey_job_info", "gauge", "Always 1; the labels give a job's program, owner and state.");
+    out.add({{"program", clean(first_part().program)}, {"by", clean(first_part().by)}, {"state", m_state}}, std::uint64_t{1});
+    out.begin("covey_job_failures_total", "counter", "Processes of a job that crashed, failed or could not start.");
+    out.add({}, failure_count());
+    m_mesh.add_metrics(out);
+}
+
+void picture::add_metrics(exposition& out) const {
     out.begin("covey_mesh_reachable", "gauge", "Whether a member of the mesh answers.");
     out.add({}, std::uint64_t{!m_why_nobody.has_value()});
     if (!m_why_nobody) {
@@ -223,7 +261,7 @@ std::string picture::metrics() const {
               });
     each_here("covey_member_load_ratio", "Utilization from 0 to 1 in steps of 1/15: workers, queue, memory, GPUs.",
               [&](const std::string& id, const std::string& name, const one_member& m) {
-                  const covey::mesh::load load = m.what.load();
+                  const covey::mesh::load load = load_of(m);
                   const auto add = [&](const char* of, unsigned level) {
                       out.add({{"peer", id}, {"name", name}, {"resource", of}}, static_cast<double>(level) / 15);
                   };
@@ -243,6 +281,20 @@ std::string picture::metrics() const {
                 [](const one_member& m) { return std::uint64_t{m.what.memory_mib()} << 20; });
     each_number("covey_actors", "Named actors on a member.", [](const one_member& m) { return m.actors.size(); });
 
+    const auto each_measured = [&](const char* name, const char* type, const char* help, auto number_of) {
+        for (const auto& [id, m] : m_members) {
+            if (!m.use || m.is != fate::here) continue;
+            out.begin(name, type, help);
+            out.add({{"peer", to_string(id)}, {"name", clean(m.what.name())}}, number_of(m.use->usage));
+        }
+    };
+    each_measured("covey_process_cpu_seconds_total", "counter", "CPU time of a daemon, or of a job's peer and its children.",
+                  [](const process_usage& use) { return static_cast<double>(use.cpu_ns) / 1e9; });
+    each_measured("covey_process_resident_memory_bytes", "gauge", "Resident memory of a daemon, or of a job's peer and its children.",
+                  [](const process_usage& use) { return use.resident_bytes; });
+    each_measured("covey_object_store_bytes", "gauge", "Memory allocated for a process's objects.",
+                  [](const process_usage& use) { return use.object_bytes; });
+
     out.begin("covey_rdma_reads_total", "counter", "Objects that a member fetched over RDMA.");
     for (const auto& [id, m] : m_members) out.add({{"peer", to_string(id)}}, m.rdma.reads);
     out.begin("covey_rdma_read_bytes_total", "counter", "Bytes that a member fetched over RDMA.");
@@ -261,7 +313,7 @@ std::string picture::metrics() const {
     for (const auto& [id, m] : m_members) {
         if (m_why_nobody) break;
         for (const covey::waiting_calls& each : m.waiting) {
-            if (is_own(each.function)) continue;
+            if (is_internal(each.function)) continue;
             wait& sum = waiting[{to_string(id), clean(each.function), name_of(each.why)}];
             sum.calls += each.count;
             sum.longest_ns = std::max(sum.longest_ns, each.longest_ns);
@@ -305,10 +357,9 @@ std::string picture::metrics() const {
     for (const auto& [id, m] : m_members) {
         metric_source& source = sources[m.registered.process];
         const bool is_live = m.is == fate::here && !m_why_nobody;
-        if (source.values == nullptr || (is_live && !source.is_live)) source = {to_string(id), &m.registered, is_live};
+        if (source.values == nullptr || (is_live && !source.is_live)) source = {out.job, to_string(id), &m.registered, is_live};
     }
-    add_registered(out, sources);
-    return std::move(out.text);
+    for (const auto& [process, source] : sources) out.registered.push_back(source);
 }
 
 }  // namespace peerd

@@ -58,6 +58,7 @@ void line_prefixer::finish() {
 }
 
 void line_prefixer::pass_on(std::string_view line) {
+    if (m_reader) m_reader(line);
     m_to->append(m_prefix);
     m_to->append(line);
     m_to->append("\n");
@@ -90,6 +91,17 @@ std::string time_text(std::chrono::nanoseconds t) {
         std::snprintf(text, sizeof text, "%.1f ms", ns / 1e6);
     } else {
         std::snprintf(text, sizeof text, "%.1f s", ns / 1e9);
+    }
+    return text;
+}
+
+std::string bytes_text(std::uint64_t bytes) {
+    const double mib = static_cast<double>(bytes) / (1 << 20);
+    char text[32];
+    if (mib < 1024) {
+        std::snprintf(text, sizeof text, "%.0f MiB", mib);
+    } else {
+        std::snprintf(text, sizeof text, "%.1f GiB", mib / 1024);
     }
     return text;
 }

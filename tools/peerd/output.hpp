@@ -5,6 +5,8 @@
 
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
+#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -48,6 +50,8 @@ public:
     void feed(std::string_view bytes);
     /// Passes on a last line that has no end.
     void finish();
+    /// Also gives each line to `reader`, without the prefix and the newline.
+    void copy_to(std::function<void(std::string_view)> reader) { m_reader = std::move(reader); }
 
 private:
     void pass_on(std::string_view line);
@@ -55,6 +59,7 @@ private:
     std::string m_prefix;
     sink* m_to;
     std::string m_partial;
+    std::function<void(std::string_view)> m_reader;
 };
 
 /// A name as others have it may be anything: control characters become '?', so that a terminal only shows it.
@@ -67,6 +72,8 @@ std::size_t width_of(std::string_view text) noexcept;
 void print_json(const nlohmann::json& what, int indent = 2);
 /// "1.5 ms"
 std::string time_text(std::chrono::nanoseconds t);
+/// "1.5 GiB"
+std::string bytes_text(std::uint64_t bytes);
 /// A line for each row, each column as wide as its widest text.
 std::vector<std::string> align(const std::vector<std::vector<std::string>>& rows);
 /// The same on standard output.

@@ -1,6 +1,7 @@
 #include <peerd/picture.hpp>
 
 #include <peerd/calls.hpp>
+#include <peerd/deploy.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -118,6 +119,7 @@ void picture::see(const covey::mesh::view& seen, const how_ended& ended, time_po
         const bool is_back = !is_new && (one.is == fate::lost || one.is == fate::left);
         const bool changes = !is_new && !is_back && one.what.state() != m.state();
         if (is_new || is_back || changes) one.since = now;
+        if (is_new) one.first_seen = now;
         one.what = m;
         one.is = fate::here;
         if (is_new && !m_is_first) {
@@ -183,7 +185,7 @@ void picture::hear(const member_news& news) {
         // What is heard first may be of days.
         if (!m.is_heard) continue;
         sum.calls.fresh += fresh;
-        if (is_own(f.name)) continue;
+        if (is_internal(f.name)) continue;
         m.served.fresh += fresh;
         m_served.fresh += fresh;
     }
@@ -197,6 +199,35 @@ void picture::hear(const member_news& news) {
     if (news.registered) m.registered = *news.registered;
     m.is_heard = true;
     m_has_news = true;
+}
+
+void picture::set_use(const std::map<covey::peer_id, measured_use>& all) {
+    for (auto& [id, m] : m_members) {
+        const auto at = all.find(id);
+        m.use = at != all.end() ? std::optional(at->second) : std::nullopt;
+    }
+}
+
+void picture::set_use_by_name(const std::map<std::string, measured_use>& all) {
+    std::map<std::string_view, one_member*> newest;
+    for (auto& [id, m] : m_members) {
+        m.use.reset();
+        if (m.is != fate::here) continue;
+        one_member*& known = newest[m.what.name()];
+        if (known == nullptr || known->first_seen < m.first_seen) known = &m;
+    }
+    for (const auto& [name, use] : all) {
+        if (const auto at = newest.find(name); at != newest.end()) at->second->use = use;
+    }
+}
+
+/// A daemon gossips the number of its open calls, which mostly wait. Its load is the measured share of its host's CPUs instead.
+covey::mesh::load picture::load_of(const one_member& m) {
+    covey::mesh::load load = m.what.load();
+    if (!m.what.label(deploy_label)) return load;
+    load.cores = m.use && m.use->cpus != 0 ? covey::mesh::load::level(m.use->cores.value_or(0) / m.use->cpus) : 0;
+    load.queue = 0;
+    return load;
 }
 
 void picture::take_samples(time_point now) {
@@ -233,8 +264,8 @@ void picture::take_samples(time_point now) {
         take(m.served);
         const bool is_known = !m_why_nobody && m.is == fate::here;
         for (std::uint64_t i = 0; i < points; ++i) {
-            push(m.load, is_known ? digits[m.what.load().cores] : '.');
-            push(m.queue, is_known ? digits[m.what.load().queue] : '.');
+            push(m.load, is_known ? digits[load_of(m).cores] : '.');
+            push(m.queue, is_known ? digits[load_of(m).queue] : '.');
         }
     }
 }
@@ -255,12 +286,21 @@ nlohmann::json picture::members_json(time_point now) const {
         nlohmann::json labels = nlohmann::json::object(), resources = nlohmann::json::object();
         for (const auto& [name, value] : m.what.labels()) labels[name] = value;
         for (const auto& [name, n] : m.what.resources()) resources[name] = n;
-        const covey::mesh::load load = m.what.load();
+        const covey::mesh::load load = load_of(m);
         std::string state(to_string(m.what.state()));
         if (m.is == fate::missing) state = "suspect";
         if (m.is == fate::lost) state = "lost";
         if (m.is == fate::left) state = "left";
+        nlohmann::json use;
+        if (m.use) {
+            use = {{"host", m.use->host},
+                   {"pid", m.use->pid},
+                   {"cpu_cores", m.use->cores ? nlohmann::json(*m.use->cores) : nlohmann::json()},
+                   {"resident_bytes", m.use->usage.resident_bytes + m.use->hosted_bytes},
+                   {"object_bytes", m.use->usage.object_bytes}};
+        }
         all.push_back({{"id", to_string(id)},
+                       {"use", std::move(use)},
                        {"name", m.what.name()},
                        {"address", to_string(m.what.address())},
                        {"role", to_string(m.what.role())},
@@ -286,7 +326,7 @@ nlohmann::json picture::calls_json() const {
     // The program's own first, then by how often they were called, then by name.
     std::vector<std::pair<std::pair<bool, std::uint64_t>, entry>> order;
     for (const auto& each : m_functions)
-        order.push_back({{is_own(each.first), ~std::max(each.second.served.calls(), each.second.made.calls())}, &each});
+        order.push_back({{is_internal(each.first), ~std::max(each.second.served.calls(), each.second.made.calls())}, &each});
     std::sort(order.begin(), order.end(),
               [](const auto& a, const auto& b) { return a.first != b.first ? a.first < b.first : a.second->first < b.second->first; });
     if (order.size() > functions_shown_max) order.resize(functions_shown_max);
@@ -299,7 +339,7 @@ nlohmann::json picture::calls_json() const {
             for (const error_count& each : errors_of(*side)) errors[each.what] = std::max(errors[each.what], each.n);
         }
         all.push_back({{"function", e->first},
-                       {"is_own", is_own(e->first)},
+                       {"is_own", is_internal(e->first)},
                        {"calls", f.served.calls()},
                        {"made", f.made.calls()},
                        {"per_second", f.calls.per_second},
@@ -317,7 +357,7 @@ nlohmann::json picture::waiting_json() const {
     nlohmann::json all = nlohmann::json::array();
     for (const auto& [id, m] : m_members) {
         for (const covey::waiting_calls& each : m.waiting) {
-            if (is_own(each.function)) continue;
+            if (is_internal(each.function)) continue;
             if (all.size() == waiting_max) return all;
             all.push_back({{"member", name_of_peer(id)},
                            {"function", each.function},

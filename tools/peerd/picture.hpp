@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/deployments.hpp>
+#include <peerd/job_report.hpp>
 
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>
@@ -41,6 +42,21 @@ struct member_news {
     std::optional<covey::metrics::snapshot> registered{};  ///< likewise
 };
 
+/// What the operating system says of a member's process.
+struct measured_use {
+    std::string host;
+    int pid = 0;
+    std::optional<double> cores;  ///< in use; of a daemon, together with the peers that it hosts
+    process_usage usage;
+    std::uint64_t hosted_bytes = 0;  ///< of a daemon: the resident memory of those peers
+    unsigned cpus = 0;               ///< of a daemon's host
+};
+
+class exposition;
+
+/// Returns true for the functions of covey and peerd.
+inline bool is_internal(std::string_view function) noexcept { return function.starts_with("covey::") || function.starts_with("peerd::"); }
+
 /// Counts of calls only grow: what a member has counted stays in the sums when it goes. Every list has a bound, and what is beyond is left out.
 class picture {
 public:
@@ -70,11 +86,14 @@ public:
     /// Nobody answers.
     void see_nothing(std::string why, time_point now);
     void hear(const member_news& news);
+    /// Both replace all measurements. Of live members with one name, the newest gets it.
+    void set_use(const std::map<covey::peer_id, measured_use>& all);
+    void set_use_by_name(const std::map<std::string, measured_use>& all);
 
     /// For the page. `wall_ms`: the time of day that is `now`, since 1970.
     nlohmann::json state(time_point now, std::int64_t wall_ms) const;
-    /// In the text format of Prometheus.
-    std::string metrics() const;
+    /// Adds the built-in series for Prometheus, and queues those that the members have registered.
+    void add_metrics(exposition& out) const;
 
 private:
     enum class fate { here, missing, lost, left };
@@ -98,6 +117,8 @@ private:
         std::vector<covey::name_info> actors;
         covey::rdma_statistics rdma;
         covey::metrics::snapshot registered;
+        std::optional<measured_use> use;
+        time_point first_seen{};
     };
     struct one_function {
         covey::call_counts made, served;
@@ -110,7 +131,7 @@ private:
     };
 
     static std::uint64_t add_news(covey::call_counts& sum, const covey::call_counts& now, few_numbers& last);
-    static bool is_own(std::string_view function) noexcept { return function.starts_with("covey::"); }
+    static covey::mesh::load load_of(const one_member& m);
     void note(const char* what, const covey::member& who, time_point now);
     void end(one_member& m, fate how, time_point now);
     void forget(time_point now);

@@ -1,57 +1,74 @@
-// Looks at a mesh each second, as long as it lives, and has the answers to who asks it.
+// Polls a mesh and its jobs every second, and keeps the results as text.
 #pragma once
 
-#include <peerd/observer.hpp>
-#include <peerd/picture.hpp>
+#include <peerd/job_sources.hpp>
 
 #include <chrono>
 #include <condition_variable>
+#include <future>
+#include <map>
 #include <memory>
 #include <mutex>
-#include <set>
 #include <string>
 #include <thread>
-#include <vector>
 
 namespace peerd {
 
-/// Thread-safe. Asking it costs the mesh nothing. When the member at `options.address` goes, the others are asked; when nobody answers, it says why
-/// and goes on trying.
+/// Thread-safe. Reading it adds no load to the mesh. When nobody answers, the state says why, and it keeps trying.
 class watch {
 public:
-    /// Throws nothing for a mesh that is not there.
-    explicit watch(const mesh_options& options);
+    static constexpr std::size_t max_jobs = 100;
+
+    /// Throws nothing for a mesh that is not there. `log_refusal`: see job_picture::state.
+    explicit watch(const view_options& options, std::string log_refusal = {});
     ~watch();
     watch(const watch&) = delete;
     watch& operator=(const watch&) = delete;
 
     using text = std::shared_ptr<const std::string>;
-    /// picture::state, as JSON.
+    /// Returns picture::state as JSON, with each job_picture::state in "jobs".
     text state() const;
     text metrics() const;
 
 private:
+    using time_point = picture::time_point;
+
+    struct followed_job {
+        followed_job(const std::string& id, const found_job& job, time_point now)
+            : shown(id, now), reader(id, job), is_local(job.local.has_value()) {}
+        ~followed_job() { reader.stop(); }
+        followed_job(const followed_job&) = delete;
+        followed_job& operator=(const followed_job&) = delete;
+
+        job_picture shown;
+        job_reader reader;
+        bool is_local;
+        time_point last_found{};
+        std::future<mesh_sample> pending;  // on its own thread, so that a silent job does not delay the others
+    };
+
     void run();
-    void look();
-    covey::mesh::view view();
-    covey::mesh::view begin();
-    void ask_all(const covey::mesh::view& seen);
-    void look_through(std::shared_ptr<observer> next);
+    covey::mesh::view look_at_mesh();
+    void look_at_jobs(const covey::mesh::view& seen);
+    void measure_daemons(const job_census& census);
+    void follow(job_census census);
+    void collect_samples();
     void publish();
     bool is_ending() const;
 
-    const mesh_options m_options;
+    const view_options m_options;
+    const std::string m_log_refusal;
     picture m_picture;
-    std::vector<covey::endpoint> m_members;      // where they listen: who answered last first, and who did not at the end
-    std::set<covey::peer_id> m_without_actors;   // they are not asked for them again, for that counts there as a call that was refused
-    std::set<covey::peer_id> m_without_metrics;  // likewise
-    unsigned m_strangers = 0;                    // rounds in a row with a member that the observer has not heard of
-    std::chrono::steady_clock::time_point m_next_asking{};
+    mesh_reader m_reader;
+    bool m_has_mesh = true;  // false: only local jobs are shown
+    bool m_was_reached = false;
+    cpu_meters m_meters;
+    std::map<std::string, followed_job> m_jobs;
+    std::size_t m_jobs_left_out = 0;
 
     mutable std::mutex m_mutex;  // guards what follows
     std::condition_variable m_end;
     bool m_is_ending = false;
-    std::shared_ptr<observer> m_looking;  // replaced by the thread alone, which may read it without the mutex
     text m_state, m_metrics;
     std::thread m_thread;
 };

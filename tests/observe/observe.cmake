@@ -1,0 +1,16 @@
+# Real jobs as `peerd top`, `why`, `trace`, /metrics and the dashboard in Chromium show them.
+find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
+if(NOT Python3_FOUND OR NOT TARGET peerd)
+  add_test(NAME observe COMMAND sh -c "echo 'SKIPPED: the views of jobs are tested with Python 3.10 and peerd'; exit 77")
+  set_tests_properties(observe PROPERTIES LABELS cluster SKIP_RETURN_CODE 77)
+  return()
+endif()
+add_executable(observe_job ${CMAKE_CURRENT_LIST_DIR}/programs/job.cpp)
+target_link_libraries(observe_job PRIVATE covey::compiled)
+covey_test_code(observe_job)
+add_dependencies(covey_tests observe_job peerd)
+foreach(case hosted submitted roles local browser)
+  add_test(NAME observe.${case}
+    COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_LIST_DIR}/views.py ${case} $<TARGET_FILE:peerd> $<TARGET_FILE:observe_job>)
+  set_tests_properties(observe.${case} PROPERTIES LABELS "cluster;test_observe" SKIP_RETURN_CODE 77 TIMEOUT 600)
+endforeach()
