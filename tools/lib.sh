@@ -109,6 +109,9 @@ need_to_build() {
 
 need_to_test() {
     need ccache "caches compilations" have ccache
+    need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
+    need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
+    need bubblewrap "runs jobs in images" have bwrap
     need libsqlite3-dev "stores the studies of covey::tune" have_header sqlite3.h
     need curl "an independent client of covey::http" have curl
     need mold "a fast linker" have mold

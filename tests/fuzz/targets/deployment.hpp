@@ -1,0 +1,71 @@
+// What peerd parses for deployments: cron expressions, ELF files, manifests, records and HTTP. Each input is tried as all.
+#pragma once
+
+#include <peerd/bundle.hpp>
+#include <peerd/cron.hpp>
+#include <peerd/http_tracker.hpp>
+#include <peerd/libraries.hpp>
+#include <peerd/stored_formats.hpp>
+
+#include <fuzz/targets/support.hpp>
+
+#include <filesystem>
+
+namespace covey_fuzz {
+
+inline void check_cron(std::string_view text) {
+#ifdef COVEY_HAVE_CCTZ
+    static const peerd::time_zone zone("Australia/Lord_Howe");
+#else
+    static const peerd::time_zone zone("UTC");
+#endif
+    const peerd::cron_expression cron(text);
+    const auto time = static_cast<std::int64_t>(1'700'000'000 + std::hash<std::string_view>()(text) % 100'000'000);
+    const std::int64_t next = cron.next_after(time, zone);
+    require(next > time && next % 60 == 0, "a firing is not a later minute");
+    require(cron.next_after(next - 1, zone) == next, "a firing depends on when it is asked for");
+    require(cron.last_between(time, next, zone) == next, "the last firing is not the only one");
+}
+
+inline void check_manifest(std::string_view text) {
+    const auto manifest = peerd::bundle_manifest::decode(text);
+    require(peerd::bundle_manifest::decode(manifest.encode()).encode() == manifest.encode(), "a manifest changes when it is written again");
+    for (const auto& each : manifest.files)
+        require((std::filesystem::path("/job") / each.path).lexically_normal().string().starts_with("/job/"), "a path leaves the folder");
+}
+
+inline void check_elf(std::string_view text) {
+    const std::uint64_t tag = peerd::parse_elf(text).absolute_rpath_tag;
+    require(tag == 0 || tag + 16 <= text.size(), "a tag is outside the file");
+}
+
+inline void check_records(std::string_view text) {
+    if (text.starts_with("covey-app")) require(!peerd::decode_app(text).builds.empty(), "an app has no build");
+    const std::string once = peerd::encode_schedule(peerd::decode_schedule(text));
+    require(peerd::encode_schedule(peerd::decode_schedule(once)) == once, "a schedule changes when it is written again");
+}
+
+/// The client's bytes come before a '|', and the server's after it.
+inline void check_tracker(std::string_view text) {
+    const std::string_view requests = text.substr(0, text.find('|'));
+    const std::string_view responses = text.substr(std::min(requests.size() + 1, text.size()));
+    peerd::http_tracker whole;
+    peerd::http_tracker split;
+    whole.from_client(requests);
+    whole.from_server(responses);
+    for (const char& c : requests) split.from_client({&c, 1});
+    for (const char& c : responses) split.from_server({&c, 1});
+    require(whole.is_quiet() == split.is_quiet(), "splits change where a message ends");
+}
+
+inline void deployment(bytes_view bytes) {
+    for (const auto check : {check_cron, check_manifest, check_elf, check_records, check_tracker}) {
+        try {
+            check({reinterpret_cast<const char*>(bytes.data()), bytes.size()});
+        } catch (const std::runtime_error&) {
+            // Rejected. A property that does not hold is a logic_error.
+        }
+    }
+}
+
+}  // namespace covey_fuzz
