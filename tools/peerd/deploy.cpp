@@ -1,5 +1,6 @@
 #include <peerd/deploy.hpp>
 
+#include <peerd/bundle_transfer.hpp>
 #include <peerd/job_host.hpp>
 
 #include <covey/call/expose.hpp>
@@ -56,6 +57,8 @@ private:
 
 }  // namespace
 
+void require_deploy_role(const covey::context& ctx) { host_for(ctx); }
+
 covey::task<bool> has_program(covey::context& ctx, std::string hash) {
     job_host& here = host_for(ctx);
     const auto look = [&] { return here.programs().find(hash).has_value(); };
@@ -69,7 +72,8 @@ covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint6
         if (!piece) break;
         arriving.add(*piece);
     }
-    arriving.keep();
+    const auto keep = [&] { arriving.keep(); };
+    co_await covey::blocking(keep);
 }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
@@ -78,7 +82,19 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     std::optional<std::string> file = co_await covey::blocking(look);
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};  // who wanted it has gone meanwhile
     if (!file) throw std::runtime_error("the program was evicted from the cache; run it again, or raise peerd up --programs-mib");
-    const std::shared_ptr<hosted_job> job = here.start(std::move(order), std::move(*file));
+    launch_options launch;
+    happening failure{happening::what::failed, order.first, 1, {}};
+    try {
+        co_await add_workspace(here.programs(), order.program, launch);
+    } catch (const std::runtime_error& e) {
+        failure.text = e.what();
+    }
+    if (!failure.text.empty()) {
+        co_yield covey::moved(failure);
+        co_return;
+    }
+    if (ctx.stop_token().stop_requested()) throw covey::stopped{};
+    const std::shared_ptr<hosted_job> job = here.start(std::move(order), std::move(*file), std::move(launch));
     const hearer until_then(here, job);
     // Whoever looks after this machine can read who ran what on it.
     const job_part what = job->describe();

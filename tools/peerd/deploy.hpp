@@ -38,10 +38,11 @@ struct happening {
     enum class what : std::uint8_t {
         output,
         error_output,
-        ended,    ///< `text` says how
-        failed,   ///< it could not be started; `text` says why
-        stopped,  ///< somebody else ends the job; `text` says who
-        crashed,  ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
+        ended,      ///< `text` says how
+        failed,     ///< it could not be started; `text` says why
+        stopped,    ///< somebody else ends the job; `text` says who
+        crashed,    ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
+        listening,  ///< `text` is the address of a submitted job's main peer; it is never sent
     };
     what kind = what::output;
     std::uint32_t peer = 0;   ///< its number in the job
@@ -88,6 +89,9 @@ constexpr const char* deploy_label = "deploy";
 
 class job_host;
 
+/// Throws std::runtime_error unless the caller may start programs here.
+void require_deploy_role(const covey::context& ctx);
+
 /// While it lives, this process does what is asked above.
 class deployment {
 public:
@@ -99,6 +103,7 @@ public:
 
     /// Ends all that runs here, which takes some seconds at most, and takes no more. Before the peer leaves, for that waits for what it serves.
     void close();
+    job_host& host() noexcept { return *m_host; }
 
 private:
     explicit deployment(std::unique_ptr<job_host> host);

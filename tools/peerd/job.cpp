@@ -17,6 +17,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <deque>
+#include <filesystem>
 #include <optional>
 #include <string_view>
 #include <system_error>
@@ -129,6 +130,7 @@ private:
 
     const job_options& m_options;
     std::string m_cluster;
+    const std::shared_ptr<job_monitor> m_monitor = job_monitor::for_launcher(m_cluster, m_options.argv[0]);
     job_pause m_pause;
     phase m_phase = phase::starting;
     std::optional<steady::time_point> m_deadline;
@@ -149,6 +151,8 @@ private:
 program job::peer_program(unsigned number) const {
     program p;
     p.argv = m_options.argv;
+    p.directory = m_options.directory;
+    if (!p.directory.empty()) p.file = std::filesystem::absolute(path_of(p.argv[0]));
     // Nothing of a mesh around this one: a job is a cluster of its own.
     p.environment = {"COVEY_BIND",
                      "COVEY_JOIN",
@@ -190,12 +194,18 @@ void job::start_main() {
 
 void job::start_servers(const std::string& address) {
     m_address = address;
-    m_listing.emplace(address, peer_program(0));
+    m_monitor->on_start(0, m_main->pid());
+    m_listing.emplace(address, peer_program(0), m_options.others != nullptr ? m_options.others->address() : "", m_monitor);
     for (unsigned i = 1; i < m_options.peers; ++i) m_servers.emplace_back(server_program(i), i, m_options.max_restarts, m_out, m_err);
+    for (server& s : m_servers) {
+        m_monitor->on_start(s.number, s.process.pid());
+        m_monitor->follow(s.number, s.out, s.err);
+    }
     if (m_options.others != nullptr) {
         for (unsigned i = 0; i < m_options.others->peers(); ++i) m_distant.emplace_back(m_options.peers + i, m_out, m_err);
         say(m_options.others->start(m_cluster, address));
         m_options.others->report_pauses(m_pause);
+        m_options.others->report_processes(m_monitor);
     }
     m_phase = phase::running;
     m_deadline.reset();
@@ -413,6 +423,7 @@ void job::on_server_end(server& s) {
     if (m_phase != phase::running) return;
     const int status = s.process.status();
     const std::optional<crash_report> crash = s.lifecycle.on_end(status, true);
+    m_monitor->on_end(s.number, crash ? describe_crash(*crash) : status != 0 ? describe_status(status) : "");
     if (!crash && status == 0) return;  // the main peer has left, and its process ends at any moment
     if (crash) m_main_lifecycle.notify(*crash);
     s.out.finish();
@@ -448,6 +459,7 @@ void job::restart_servers() {
         const std::string who = "peer " + std::to_string(s.number);
         try {
             s.process = s.lifecycle.start(server_program(s.number));
+            m_monitor->on_start(s.number, s.process.pid());
             say("restarting " + who + " (pid " + std::to_string(s.process.pid()) + ")");
             continue;
         } catch (const start_failure& failure) {

@@ -15,6 +15,7 @@ struct job_options {
     std::string key_file;           ///< empty: what the environment says
     unsigned ready_limit_s = 30;    ///< the main process must listen by then
     std::vector<std::string> argv;  ///< the program and its arguments
+    std::string directory;          ///< in which the processes start; empty: the launcher's
     machines* others = nullptr;     ///< more peers, on other machines; null: none
     unsigned max_restarts = 32;     ///< of one worker in a row
     bool isolate = false;           ///< see covey::peer_config::isolate

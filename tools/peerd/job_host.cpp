@@ -1,6 +1,7 @@
 #include <peerd/job_host.hpp>
 
 #include <peerd/job.hpp>
+#include <peerd/libraries.hpp>
 
 #include <algorithm>
 #include <array>
@@ -25,21 +26,7 @@ namespace {
 using steady = std::chrono::steady_clock;
 
 constexpr std::uint32_t peers_max = 1024;
-
-/// Of this process, about itself: a program that it starts is no part of its mesh. What says how the machine is stays.
-std::vector<std::string> without_own_variables() {
-    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
-                                                      "COVEY_THREADS"};
-    std::vector<std::string> changes;
-    for (char** entry = environ; *entry != nullptr; ++entry) {
-        const std::string_view text = *entry;
-        const std::string_view name = text.substr(0, text.find('='));
-        if (name.starts_with("COVEY_") &&
-            std::find(std::begin(about_the_machine), std::end(about_the_machine), name) == std::end(about_the_machine))
-            changes.emplace_back(name);
-    }
-    return changes;
-}
+constexpr std::size_t first_error_bytes_max = 2000;
 
 /// Returns nothing for a launcher that does not know about restarts.
 std::optional<unsigned> max_restarts_of(const job_order& order) {
@@ -56,13 +43,14 @@ descriptor pidfd_of(const child& process) {
     return end;
 }
 
-program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key) {
+program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main) {
     program p;
     p.argv = order.argv;
     p.file = file;
     p.environment = without_own_variables();
     p.environment.insert(p.environment.end(), order.environment.begin(), order.environment.end());
-    p.environment.push_back("COVEY_ROLE=serve");
+    p.environment.emplace_back(is_main ? "COVEY_ROLE=main" : "COVEY_ROLE=serve");
+    if (is_main) p.environment.push_back("COVEY_PEERS=" + std::to_string(order.peers));
     p.environment.push_back("COVEY_BIND=" + order.bind);
     p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key));
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
@@ -74,9 +62,24 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
 
 }  // namespace
 
+std::vector<std::string> without_own_variables() {
+    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
+                                                      "COVEY_THREADS"};
+    std::vector<std::string> changes;
+    for (char** entry = environ; *entry != nullptr; ++entry) {
+        const std::string_view text = *entry;
+        const std::string_view name = text.substr(0, text.find('='));
+        if (name.starts_with("COVEY_") &&
+            std::find(std::begin(about_the_machine), std::end(about_the_machine), name) == std::end(about_the_machine))
+            changes.emplace_back(name);
+    }
+    return changes;
+}
+
 // ---- hosted_job
 
-hosted_job::hosted_job(job_order order, std::string file) : m_order(std::move(order)), m_file(std::move(file)) {
+hosted_job::hosted_job(job_order order, std::string file, launch_options launch)
+    : m_order(std::move(order)), m_file(std::move(file)), m_launch(std::move(launch)) {
     m_pause.set_paused(false);
     m_order.environment.push_back(m_pause.variable());
     for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
@@ -124,6 +127,7 @@ std::uint64_t hosted_job::log_end() const {
 }
 
 void hosted_job::add(happening what) {
+    m_monitor->record(what);
     {
         const std::lock_guard lock(m_mutex);
         if (what.kind == happening::what::output || what.kind == happening::what::error_output) {
@@ -196,10 +200,10 @@ void job_host::wake() noexcept {
     static_cast<void>(!write(m_wake.get(), &one, sizeof one));
 }
 
-std::shared_ptr<hosted_job> job_host::start(job_order order, std::string file) {
+std::shared_ptr<hosted_job> job_host::start(job_order order, std::string file, launch_options launch) {
     if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max)
         throw std::runtime_error("a job without a program or peers, or with more than " + std::to_string(peers_max) + " on one machine");
-    auto job = std::make_shared<hosted_job>(std::move(order), std::move(file));
+    auto job = std::make_shared<hosted_job>(std::move(order), std::move(file), std::move(launch));
     {
         const std::lock_guard lock(m_mutex);
         if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
@@ -286,6 +290,7 @@ bool job_host::look_around() {
         // What it says before its end stands before that.
         for (auto& process : job->m_processes) read_output(*job, process, false);
         heed_wish(*job);
+        read_ready(*job);
         apply_state(*job);
         reap(*job);
         is_idle = is_idle && job->m_processes.empty();
@@ -298,27 +303,69 @@ bool job_host::look_around() {
 
 void job_host::begin(hosted_job& job) {
     job.m_has_begun = true;
+    start_peers(job, job.m_launch.has_main ? 1 : job.m_order.count);
+}
+
+child job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
+    const bool is_main = job.m_launch.has_main && number == 0;
+    program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main);
+    pipe_ends ready;
+    if (is_main) {
+        ready = make_pipe();
+        set_non_blocking(ready.read.get());
+        job.m_ready = std::move(ready.read);
+        p.ready_fd = ready.write.get();
+        p.environment.push_back("COVEY_READY_FD=" + std::to_string(p.ready_fd));
+    }
+    for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
+    child process = lifecycle.start(std::move(p));
+    job.m_monitor->on_start(number, process.pid());
+    return process;
+}
+
+void job_host::start_peers(hosted_job& job, std::uint32_t until) {
     const job_order& order = job.m_order;
-    std::uint32_t i = 0;
     try {
-        job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
-        for (; i < order.count; ++i) {
-            supervisor lifecycle(order.first + i, max_restarts_of(order).value_or(0));
-            child process = lifecycle.start(program_of(order, job.m_file, i, job.m_key.get()));
+        if (!job.m_key) job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
+        for (; job.m_started < until; ++job.m_started) {
+            const std::uint32_t number = order.first + job.m_started;
+            supervisor lifecycle(number, job.m_launch.has_main && number == 0 ? 0 : max_restarts_of(order).value_or(0));
+            child process = start_process(job, lifecycle, number);
             descriptor end = pidfd_of(process);
-            job.m_processes.push_back({order.first + i, std::move(process), std::move(end), std::move(lifecycle)});
+            job.m_processes.push_back({number, std::move(process), std::move(end), std::move(lifecycle)});
         }
         return;
     } catch (const start_failure& failure) {
-        happening h{happening::what::failed, order.first + i, failure.exit_code, failure.what};
+        happening h{happening::what::failed, order.first + job.m_started, failure.exit_code, failure.what};
         job.add(std::move(h));
     } catch (const std::exception& failure) {
-        happening h{happening::what::failed, order.first + i, 1, failure.what()};
+        happening h{happening::what::failed, order.first + job.m_started, 1, failure.what()};
         job.add(std::move(h));
     }
-    for (; i < order.count; ++i) job.forget(order.first + i);
-    const std::lock_guard lock(job.m_mutex);
-    job.m_wish = hosted_job::wish::kill;
+    forget_unstarted(job);
+    end(job, true, true);
+}
+
+void job_host::forget_unstarted(hosted_job& job) {
+    job.m_ready.reset();
+    for (; job.m_started < job.m_order.count; ++job.m_started) job.forget(job.m_order.first + job.m_started);
+}
+
+void job_host::read_ready(hosted_job& job) {
+    if (!job.m_ready) return;
+    std::array<char, 256> bytes;  // an address is far shorter
+    const ssize_t n = read(job.m_ready.get(), bytes.data(), bytes.size());
+    if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (n > 0) job.m_ready_text.append(bytes.data(), static_cast<std::size_t>(n));
+    const std::size_t line_end = job.m_ready_text.find('\n');
+    if (line_end == std::string::npos && n > 0 && job.m_ready_text.size() < bytes.size()) return;
+    job.m_ready.reset();
+    if (line_end == std::string::npos || job.m_done != hosted_job::wish::go_on) return;
+    const std::string address = job.m_ready_text.substr(0, line_end);
+    job.m_order.environment.push_back("COVEY_JOIN=" + address);
+    job.m_monitor->set_address(address);
+    job.add({happening::what::listening, 0, 0, address});
+    start_peers(job, job.m_order.count);
 }
 
 void job_host::heed_wish(hosted_job& job) {
@@ -330,6 +377,7 @@ void job_host::heed_wish(hosted_job& job) {
     if (job.m_done == hosted_job::wish::end && steady::now() >= job.m_kill_at) wanted = hosted_job::wish::kill;
     if (wanted <= job.m_done) return;
     job.m_done = wanted;
+    job.m_monitor->on_stop();
     job.m_kill_at = steady::now() + grace;
     for (const auto& each : job.m_processes) {
         each.process.signal(wanted == hosted_job::wish::kill ? SIGKILL : SIGTERM);
@@ -354,6 +402,7 @@ void job_host::read_output(hosted_job& job, hosted_job::peer_process& of, bool t
             h.kind = from == &of.process.out ? happening::what::output : happening::what::error_output;
             h.peer = of.number;
             h.text.assign(bytes.data(), static_cast<std::size_t>(n));
+            if (from == &of.process.err) of.first_errors.append(h.text, 0, first_error_bytes_max - of.first_errors.size());
             job.add(std::move(h));
         }
     }
@@ -363,9 +412,16 @@ void job_host::reap(hosted_job& job) {
     job.m_processes.remove_if([&](hosted_job::peer_process& each) {
         if (supervise(job, each)) return false;
         job.forget(each.number);
+        if (job.m_launch.has_main && each.number == 0) {
+            forget_unstarted(job);
+            end(job, false, true);
+        }
         return true;
     });
-    if (job.m_processes.empty()) job.m_key.reset();
+    if (!job.m_processes.empty()) return;
+    job.m_launch.adjustments.clear();
+    job.m_key.reset();
+    job.m_monitor->finish();
 }
 
 bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
@@ -379,7 +435,11 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
         read_output(job, peer, true);
         peer.end.reset();
         const std::optional<crash_report> crash = peer.lifecycle.on_end(status, may_restart);
+        const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
+        if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
         if (crash) why = describe_crash(*crash) + (peer.lifecycle.has_given_up() ? ", and it has reached --max-restarts" : "");
+        const hosted_job::peer_process& main = job.m_processes.front();
+        if (crash && job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
         if (crash && max_restarts_of(job.m_order)) {
             covey::byte_buffer encoded;
             covey::wire::encode(encoded, *crash);
@@ -389,12 +449,12 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
     if (const std::optional<steady::time_point> due = peer.lifecycle.restart_time(); due && may_restart) {
         if (*due > steady::now()) return true;
         try {
-            peer.process = peer.lifecycle.start(program_of(job.m_order, job.m_file, peer.number - job.m_order.first, job.m_key.get()));
+            peer.process = start_process(job, peer.lifecycle, peer.number);
             peer.end = pidfd_of(peer.process);
             return true;
         } catch (const start_failure& failure) {
             why = "it cannot be restarted: " + failure.what;
-        } catch (const std::system_error& failure) {
+        } catch (const std::runtime_error& failure) {
             why = std::string("it cannot be restarted: ") + failure.what();
         }
     }
@@ -419,6 +479,7 @@ void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& a
     };
     for (const auto& job : all) {
         const bool is_full = job->is_full();
+        fds.push_back({job->m_ready.get(), POLLIN, 0});
         for (const auto& each : job->m_processes) {
             fds.push_back({each.end.get(), POLLIN, 0});
             if (const auto due = each.lifecycle.restart_time()) wake_at(*due);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/deploy.hpp>
+#include <peerd/job_monitor.hpp>
 #include <peerd/pause.hpp>
 #include <peerd/process.hpp>
 #include <peerd/supervisor.hpp>
@@ -31,10 +32,13 @@ struct launch_options {
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
 };
 
+/// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
+std::vector<std::string> without_own_variables();
+
 /// A job's part on this machine. Thread-safe, but for what is the host's.
 class hosted_job {
 public:
-    hosted_job(job_order order, std::string file);
+    hosted_job(job_order order, std::string file, launch_options launch);
 
     const std::string& id() const noexcept { return m_order.job; }
     job_part describe() const;
@@ -62,6 +66,7 @@ private:
         child process;
         descriptor end;  // a pidfd; empty while the peer waits for its restart
         supervisor lifecycle;
+        std::string first_errors = {};  // for the loader's message
     };
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
@@ -72,7 +77,9 @@ private:
     bool is_full() const;
 
     job_order m_order;  // does not change, but for the key, which is gone when the peers have it
+    const std::shared_ptr<job_monitor> m_monitor = job_monitor::for_order(m_order);
     const std::string m_file;
+    launch_options m_launch;  // its adjustments are released when the processes have ended
     const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
     covey::event m_changed;
 
@@ -93,6 +100,9 @@ private:
     std::list<peer_process> m_processes;
     descriptor m_key;  // for restarts
     bool m_has_begun = false;
+    std::uint32_t m_started = 0;  // how many of its peers were started or given up
+    descriptor m_ready;           // on which the main peer reports its address
+    std::string m_ready_text;
     wish m_done = wish::go_on;
     std::chrono::steady_clock::time_point m_kill_at{};
     job_pause m_pause;
@@ -113,7 +123,7 @@ public:
     bool wants_certificate() const noexcept { return m_wants_certificate; }
 
     /// `file`: the program. Throws std::runtime_error for an order that cannot be carried out.
-    std::shared_ptr<hosted_job> start(job_order order, std::string file);
+    std::shared_ptr<hosted_job> start(job_order order, std::string file, launch_options launch = {});
     /// The one that was started last; null: there is none.
     std::shared_ptr<hosted_job> find(const std::string& id) const;
     std::vector<std::shared_ptr<hosted_job>> jobs() const;
@@ -136,6 +146,11 @@ private:
     /// Does what there is to do; false: nothing will be any more.
     bool look_around();
     void begin(hosted_job& job);
+    void start_peers(hosted_job& job, std::uint32_t until);
+    static child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
+    /// Gives up the peers that have not been started.
+    static void forget_unstarted(hosted_job& job);
+    void read_ready(hosted_job& job);
     static void apply_state(hosted_job& job);
     void heed_wish(hosted_job& job);
     void read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end);

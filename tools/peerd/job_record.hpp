@@ -45,7 +45,7 @@ struct job_spec {
 /// The peers of a job on one daemon.
 struct job_share {
     daemon_id daemon = 0;
-    std::uint64_t boot = 0;  ///< the daemon's peer id when the share was assigned
+    std::uint64_t boot = 0;  ///< how often the daemon had started when the share was assigned
     std::string name;        ///< of the daemon
     std::uint32_t lease_ms = 0;
     std::uint32_t first = 0;  ///< peer number; 0 is the main peer
@@ -80,6 +80,9 @@ const char* phase_name(job_phase phase) noexcept;
 void check_job_spec(const job_spec& spec);
 /// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit.
 void check_job_id(const std::string& id);
+
+/// Throws std::runtime_error for "NAME" or "NAME=value" if the daemon sets that variable.
+void check_job_variable(const std::string& variable);
 
 std::string encode_job(const job_record& job);
 /// Throws std::runtime_error for a newer format, and covey::error for damage.

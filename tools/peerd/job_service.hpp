@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/job_host.hpp>
+#include <peerd/job_log.hpp>
 #include <peerd/job_record.hpp>
 #include <peerd/record_store.hpp>
 
@@ -30,7 +31,7 @@ public:
     /// Call it before the peer exists.
     job_service(const up_options& options, job_host& host, covey::peer_config& config);
     ~job_service();
-    /// Returns the service of this process. Throws std::runtime_error without --state-dir.
+    /// Returns the service of this process. Throws covey::errc::unreachable without --state-dir.
     static job_service& here();
     /// The same for a remote function whose caller needs the deploy role.
     static job_service& for_deployer(const covey::context& ctx);
@@ -65,11 +66,15 @@ private:
 /// Each record below this prefix holds hashes, separated by spaces, that the voters keep and pin as they do the files of active jobs.
 inline constexpr const char* pinned_files_prefix = "pin/";
 
+/// Returns the milliseconds since 1970.
+std::int64_t wall_ms();
+
 // ---- Remote functions. They need the deploy role.
 
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
+covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
 /// Open to every role, so it leaves out arguments, environment, extras and a failure's output.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
 

@@ -1,9 +1,12 @@
 #include <peerd/jobs.hpp>
 
+#include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
 #include <peerd/job.hpp>
+#include <peerd/log_printer.hpp>
 #include <peerd/machines.hpp>
 #include <peerd/output.hpp>
+#include <peerd/submit.hpp>
 #include <peerd/supervisor.hpp>
 
 #include <covey/call/remote.hpp>
@@ -20,6 +23,8 @@
 #include <exception>
 #include <functional>
 #include <map>
+#include <numeric>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -35,8 +40,10 @@ using namespace std::chrono_literals;
 struct known_job {
     job_part first;
     std::vector<std::pair<std::string, std::vector<std::uint32_t>>> machines;
+    std::optional<job_record> submitted;
 
     bool is_running() const {
+        if (submitted) return submitted->phase == job_phase::running;
         return std::any_of(machines.begin(), machines.end(), [](const auto& m) { return !m.second.empty(); });
     }
 };
@@ -82,50 +89,8 @@ std::string text_of(const known_job& job) {
     return text;
 }
 
-/// Prints what peers have said, as `peerd run` does, or as an object for each line.
-class printer {
-public:
-    explicit printer(bool json) : m_json(json) {}
-
-    void print(const happening& what) {
-        const bool is_error = what.kind == happening::what::error_output;
-        const who from{what.peer, is_error};
-        if (m_json) {
-            std::string& text = m_parts[from];
-            text += what.text;
-            for (std::size_t end; (end = text.find('\n')) != std::string::npos; text.erase(0, end + 1))
-                print_line(from, text.substr(0, end));
-            return;
-        }
-        sink& to = is_error ? m_err : m_out;
-        m_lines.try_emplace(from, "[" + std::to_string(what.peer) + "] ", to).first->second.feed(what.text);
-        to.flush(-1);
-    }
-    void finish() {
-        for (auto& [from, text] : m_parts) {
-            if (!text.empty()) print_line(from, text);
-        }
-        for (auto& [from, lines] : m_lines) lines.finish();
-        m_out.flush(-1);
-        m_err.flush(-1);
-    }
-
-private:
-    using who = std::pair<std::uint32_t, bool>;
-
-    static void print_line(const who& from, const std::string& text) {
-        print_json({{"peer", from.first}, {"stream", from.second ? "error" : "output"}, {"line", text}}, -1);
-    }
-
-    const bool m_json;
-    sink m_out{STDOUT_FILENO};
-    sink m_err{STDERR_FILENO};
-    std::map<who, line_prefixer> m_lines;
-    std::map<who, std::string> m_parts;  // lines whose end has not come
-};
-
 /// On the one thread of an observer, as all that print together. Gives whether the machine knew of that job.
-covey::task<bool> print_log(covey::member from, std::string job, bool follows, printer& to) {
+covey::task<bool> print_log(covey::member from, std::string job, bool follows, log_printer& to) {
     bool is_known = false;
     std::string why;
     try {
@@ -134,7 +99,7 @@ covey::task<bool> print_log(covey::member from, std::string job, bool follows, p
             const std::optional<happening> next = co_await all.next();
             if (!next) break;
             is_known = true;
-            to.print(*next);
+            to.print(next->peer, next->kind == happening::what::error_output, next->text);
         }
     } catch (const std::exception& e) {
         why = words_of(e);
@@ -143,7 +108,7 @@ covey::task<bool> print_log(covey::member from, std::string job, bool follows, p
     co_return is_known;
 }
 
-covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string job, bool follows, printer& to) {
+covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string job, bool follows, log_printer& to) {
     bool is_known = false;
     if (follows) {
         std::vector<covey::task<bool>> all;
@@ -166,6 +131,58 @@ struct jobs_options {
     bool follows = false;    ///< logs: until the job has ended
 };
 
+/// The record of a submitted job replaces what the machines remember of its starts. Returns false if the records cannot be read.
+bool add_submitted(observer& looking, std::map<std::string, known_job>& all, bool with_ended) {
+    try {
+        for (job_record& record : list_submitted(looking, with_ended)) {
+            known_job& job = all[record.spec.id] = {};
+            job.first = {record.spec.id, record.spec.argv.at(0), record.spec.by, record.submitted_ms / 1000, record.spec.peers, {}};
+            for (const job_share& share : record.shares) {
+                std::vector<std::uint32_t> peers(record.phase == job_phase::running ? share.count : 0);
+                std::iota(peers.begin(), peers.end(), share.first);
+                if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
+            }
+            job.submitted = std::move(record);
+        }
+        return true;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "peerd: cannot list submitted jobs: %s\n", words_of(e).c_str());
+        return false;
+    }
+}
+
+nlohmann::json details_of(const job_record& job) {
+    nlohmann::json gpus = nlohmann::json::object();
+    for (const job_share& share : job.shares) {
+        if (job.phase == job_phase::running && !share.gpus.empty()) gpus[share.name] = share.gpus;
+    }
+    return {{"state", phase_name(job.phase)},
+            {"reason", job.reason},
+            {"exit_code", job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json()},
+            {"priority", job.spec.priority},
+            {"restarts", job.restarts},
+            {"requeues", job.requeues},
+            {"token", job.token},
+            {"gpus", std::move(gpus)}};
+}
+
+std::string state_text(const known_job& job) {
+    if (!job.submitted) return job.is_running() ? "running" : "ended";
+    const std::string& reason = job.submitted->reason;
+    if (job.submitted->phase == job_phase::stopped) return printable(reason);
+    return phase_name(job.submitted->phase) + (reason.empty() ? "" : ": " + printable(reason));
+}
+
+/// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
+std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
+    try {
+        return command();
+    } catch (const covey::remote_error& e) {
+        if (id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
+        throw std::runtime_error(e.message());
+    }
+}
+
 int run_ps(const jobs_options& options) {
     observer looking(options.mesh, "peerd-ps");
     std::map<std::string, known_job> all;
@@ -177,6 +194,7 @@ int run_ps(const jobs_options& options) {
         }
     });
     if (!options.shows_all) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
+    const int code = add_submitted(looking, all, options.shows_all) ? worked : failed;
     if (options.mesh.json) {
         nlohmann::json list = nlohmann::json::array();
         for (const auto& [id, job] : all) {
@@ -189,23 +207,29 @@ int run_ps(const jobs_options& options) {
                             {"peers", job.first.peers},
                             {"running", job.is_running()},
                             {"machines", std::move(machines)}});
+            if (job.submitted) list.back().update(details_of(*job.submitted));
         }
         print_json(list);
-        return 0;
+        return code;
     }
     if (all.empty()) {
-        std::puts("no jobs are running");
-        return 0;
+        if (code == worked) std::puts("no jobs are running");
+        return code;
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
-    for (const auto& [id, job] : all)
+    const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
+    if (has_states) rows[0].emplace_back("STATE");
+    for (const auto& [id, job] : all) {
         rows.push_back({id, job.first.program, job.first.by, time_since(job.first.since), std::to_string(job.first.peers), text_of(job)});
+        if (has_states) rows.back().push_back(state_text(job));
+    }
     print_columns(rows);
-    return 0;
+    return code;
 }
 
 int run_stop(const jobs_options& options) {
     observer looking(options.mesh, "peerd-stop");
+    if (const auto code = try_submitted(options.job, [&] { return stop_submitted(looking, options.mesh, options.job); })) return *code;
     std::vector<std::string> machines;
     const std::string by = own_name();
     for_each_machine(looking, [&](const covey::member& m) {
@@ -226,7 +250,9 @@ int run_stop(const jobs_options& options) {
 
 int run_logs(const jobs_options& options) {
     observer looking(options.mesh, "peerd-logs");
-    printer to(options.mesh.json);
+    const auto print_submitted = [&] { return print_submitted_log(looking, options.mesh, options.job, options.follows); };
+    if (const auto code = try_submitted(options.job, print_submitted)) return *code;
+    log_printer to(options.mesh.json);
     const bool is_known = looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
     to.finish();
     if (is_known) return 0;
@@ -303,12 +329,14 @@ void add_run(command_line& line) {
                     "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
         ->type_name("NAME=VALUE")
         ->allow_extra_args(false);
+    add_bundle_options(command, across.bundle);
+    for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");
     command.add_option("--key-file", job.key_file, "The cluster key (default: COVEY_KEY_FILE, else none)")->type_name("FILE");
     add_certificate_options(command, across.mesh);
 }
 
 void add_jobs(command_line& line) {
-    auto [ps, listed] = line.add<jobs_options>("ps", "List the jobs that run on the machines of a mesh (peerd run --address)", run_ps);
+    auto [ps, listed] = line.add<jobs_options>("ps", "List the jobs of a mesh (peerd submit, peerd run --address)", run_ps);
     ps.footer(
         "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
         "and not listed.");
@@ -316,14 +344,16 @@ void add_jobs(command_line& line) {
     add_json_option(ps, listed.mesh.json, "a JSON array");
     add_mesh_options(ps, listed.mesh);
 
-    const char* const which = "Job id: 8 hex digits, as shown by `peerd ps`";
+    const char* const which = "Job id, as shown by `peerd ps`";
     auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
     ends.add_option("JOB", ended.job, which)->required();
     add_json_option(ends, ended.mesh.json, "a JSON object");
     add_mesh_options(ends, ended.mesh);
 
     auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
-    logs.footer("Each machine keeps the last 256 KiB of a job. Peers on the launching machine print to its terminal.");
+    logs.footer(
+        "Each machine keeps up to 8 MiB of a submitted job on disk, and the last 256 KiB of any other job.\n"
+        "Peers on the machine of a `peerd run` print to its terminal.");
     logs.add_option("JOB", shown.job, which)->required();
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
     add_json_option(logs, shown.mesh.json, "one object per line");

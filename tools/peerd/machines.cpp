@@ -1,5 +1,7 @@
 #include <peerd/machines.hpp>
 
+#include <peerd/bundle_transfer.hpp>
+#include <peerd/job_relay.hpp>
 #include <peerd/supervisor.hpp>
 
 #include <covey/call/remote.hpp>
@@ -31,8 +33,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::size_t piece_bytes = std::size_t{64} << 10;
-
 /// What the program of a peer has to be told by its launcher here, and would otherwise be as it is on the other machine.
 constexpr const char* variables_of_a_job[] = {"COVEY_ALLOW_UNENCRYPTED_RDMA", "COVEY_LOG", "COVEY_PROFILE", "COVEY_MEMBERSHIP",
                                               "COVEY_BUSY_POLL"};
@@ -43,7 +43,8 @@ std::string host_of(const covey::endpoint& e) {
     return text.substr(0, text.rfind(':'));
 }
 
-/// As exec finds it. Throws start_failure.
+}  // namespace
+
 std::string path_of(const std::string& program) {
     std::string found;
     if (program.find('/') != std::string::npos) {
@@ -63,21 +64,21 @@ std::string path_of(const std::string& program) {
     return found;
 }
 
-/// A file, piece by piece.
-covey::stream<std::string> pieces_of(std::string path) {
-    const descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!file) throw std::system_error(errno, std::generic_category(), path);
-    for (;;) {
-        std::string piece(piece_bytes, '\0');
-        const ssize_t n = read(file.get(), piece.data(), piece.size());
-        if (n < 0) throw std::system_error(errno, std::generic_category(), path);
-        if (n == 0) co_return;
-        piece.resize(static_cast<std::size_t>(n));
-        co_yield covey::moved(piece);
+std::vector<std::string> job_environment(const std::vector<std::string>& given) {
+    std::vector<std::string> all;
+    for (const char* const name : variables_of_a_job) {
+        if (const char* const value = std::getenv(name)) all.push_back(std::string(name) + "=" + value);
     }
+    for (const std::string& each : given) {
+        const char* const value = each.find('=') == std::string::npos ? std::getenv(each.c_str()) : nullptr;
+        if (value != nullptr) {
+            all.push_back(each + "=" + value);
+        } else if (each.find('=') != std::string::npos) {
+            all.push_back(each);
+        }
+    }
+    return all;
 }
-
-}  // namespace
 
 std::string own_name() {
     char host[256] = "";
@@ -167,37 +168,26 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers,
     m_order.threads = threads;
     m_order.peers = peers;
     m_order.by = own_name();
-    for (const char* const name : variables_of_a_job) {
-        if (const char* const value = std::getenv(name)) m_order.environment.push_back(std::string(name) + "=" + value);
-    }
-    for (const std::string& each : m_options.environment) {
-        const char* const value = each.find('=') == std::string::npos ? std::getenv(each.c_str()) : nullptr;
-        if (value != nullptr) {
-            m_order.environment.push_back(each + "=" + value);
-        } else if (each.find('=') != std::string::npos) {
-            m_order.environment.push_back(each);
-        }
-    }
+    m_order.environment = job_environment(m_options.environment);
     if (!m_all.empty()) send_program(path, peer_name(argv[0], 0));
     return here;
 }
 
 void machines::send_program(const std::string& path, const std::string& name) {
-    m_order.program = hash_of_file(path);
+    const bundle files = collect_bundle(path, m_options.bundle);
     std::vector<covey::task<void>> all;
-    for (const machine& m : m_all) all.push_back(bring(m, path, name.substr(0, name.rfind('-'))));
+    for (machine& m : m_all) all.push_back(bring(m, files, name.substr(0, name.rfind('-'))));
     const auto run_all = [](std::vector<covey::task<void>> each) -> covey::task<void> { co_await covey::when_all(std::move(each)); };
     m_looking.self().run(run_all(std::move(all)));
 }
 
-covey::task<void> machines::bring(machine to, std::string path, std::string name) {
+covey::task<void> machines::bring(machine& to, const bundle& what, std::string name) {
     std::string why;
     try {
-        const bool is_there = co_await covey::remote(covey::on(to.id), has_program, m_order.program);
-        if (is_there) co_return;
-        const std::uint64_t bytes = std::filesystem::file_size(path);
-        covey::stream<std::string> pieces = pieces_of(path);
-        co_await covey::remote(covey::on(to.id), take_program, m_order.program, bytes, std::move(pieces));
+        const sent_bundle sent = co_await send_bundle(to.id, what);
+        to.program = sent.hash;
+        const std::uint64_t bytes = sent.bytes;
+        if (bytes == 0) co_return;
         std::fprintf(stderr, "peerd: sent %s (%.1f MiB) to %s\n", name.c_str(), static_cast<double>(bytes) / (1 << 20), to.name.c_str());
         co_return;
     } catch (const std::exception& e) {
@@ -227,6 +217,7 @@ std::string machines::start(const std::string& cluster, const std::string& main_
     std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
     for (const machine& m : m_all) {
         job_order own = m_order;
+        own.program = m.program;
         own.bind = m.address + ":0";
         own.first = m.first;
         own.count = m.count;
@@ -234,6 +225,11 @@ std::string machines::start(const std::string& cluster, const std::string& main_
         line += ", " + std::to_string(m.count) + " on " + m.name;
     }
     return line;
+}
+
+void machines::report_processes(const std::shared_ptr<job_monitor>& monitor) {
+    constexpr std::size_t copies = 2;
+    for (std::size_t i = 0; i < std::min(m_all.size(), copies); ++i) m_calls.spawn(report_to_daemon(m_all[i].id, monitor));
 }
 
 void machines::report_pauses(const job_pause& pause) {
@@ -312,6 +308,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
         job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0, job.threads);
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
         job.others = &others;
+        job.directory = where.bundle.working_directory;
         if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
         return run_job(job);
     } catch (const start_failure& failure) {

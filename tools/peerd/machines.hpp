@@ -1,8 +1,10 @@
 // The other machines of a job: who takes how many of its peers, and what happens to them there.
 #pragma once
 
+#include <peerd/bundle.hpp>
 #include <peerd/deploy.hpp>
 #include <peerd/job.hpp>
+#include <peerd/job_monitor.hpp>
 #include <peerd/observer.hpp>
 #include <peerd/pause.hpp>
 #include <peerd/process.hpp>
@@ -21,6 +23,7 @@ namespace peerd {
 struct across_options {
     mesh_options mesh;                     ///< `address`: of a member; empty: the job runs on this machine alone
     std::vector<std::string> environment;  ///< "NAME=value", for the peers on other machines; "NAME": as it is here
+    bundle_options bundle;
 };
 
 /// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
@@ -44,6 +47,10 @@ public:
     void add_to(std::vector<std::string>& environment) const;
     /// `cluster`, `main_address`: of the job's own mesh. Gives a line that says what runs where.
     std::string start(const std::string& cluster, const std::string& main_address);
+    /// Returns the address of the member that was asked.
+    const std::string& address() const noexcept { return m_options.mesh.address; }
+    /// After `start`: lets observers of the daemons see the processes that run here.
+    void report_processes(const std::shared_ptr<job_monitor>& monitor);
     /// After `start`: keeps the daemons informed of the job's pauses.
     void report_pauses(const job_pause& pause);
     /// Null before that.
@@ -66,11 +73,12 @@ private:
         std::string address;  // without a port
         unsigned first = 0;
         unsigned count = 0;
+        std::string program;  // the hash of what it has been sent
     };
 
     std::vector<machine> find_all(bool& is_taken_here);
     void send_program(const std::string& path, const std::string& name);
-    covey::task<void> bring(machine to, std::string path, std::string name);
+    covey::task<void> bring(machine& to, const bundle& what, std::string name);
     covey::task<void> follow(machine on, job_order order);
     covey::task<void> pass_on(happening what);
     covey::task<void> ask_to_end(covey::peer_id who, bool now);
@@ -91,6 +99,11 @@ private:
 
 /// `peerd run --address`. `is_count_given`: else there is one peer on each machine. As run_job.
 int run_across(job_options job, const across_options& where, bool is_count_given);
+
+/// Finds a program as exec does. Throws start_failure.
+std::string path_of(const std::string& program);
+/// Returns "NAME=value" for the local settings that a job inherits, and for `given`, where "NAME" stands for the local value.
+std::vector<std::string> job_environment(const std::vector<std::string>& given);
 
 /// "ann@laptop", for people who look who does what.
 std::string own_name();

@@ -1,4 +1,5 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
+#include <peerd/app_commands.hpp>
 #include <peerd/calls.hpp>
 #include <peerd/certs.hpp>
 #include <peerd/command_line.hpp>
@@ -10,7 +11,10 @@
 #include <peerd/keys.hpp>
 #include <peerd/mesh.hpp>
 #include <peerd/names.hpp>
+#include <peerd/schedules.hpp>
+#include <peerd/secrets.hpp>
 #include <peerd/stack.hpp>
+#include <peerd/submit.hpp>
 #include <peerd/top.hpp>
 
 #include <covey/core/config.hpp>
@@ -35,6 +39,7 @@ constexpr const char* footer = R"(examples:
                                          a process on each machine whose peerd up has --deploy
   export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
                                          then the commands that query a mesh need no options:
+  peerd submit --id nightly ./app        a job that outlives this command; needs peerd up --state-dir
   peerd top                              members, load and calls, live
   peerd members                          list the members; --json for scripts
   peerd calls                            call statistics by function
@@ -50,7 +55,7 @@ exit codes:
   1  failure; the reason is on standard error
   2  invalid command line; nothing was done
   3  no member answers at that address; a retry may succeed
-  peerd run: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
+  peerd run, submit, wait: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
 
 /// What is wrong, and whose --help tells more.
 std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
@@ -79,7 +84,11 @@ int run(int argc, char** argv) {
     line.app.require_subcommand(1);
     line.app.failure_message(say_misuse);
     peerd::add_run(line);
+    peerd::add_submit(line);
     peerd::add_jobs(line);
+    peerd::add_apps(line);
+    peerd::add_schedules(line);
+    peerd::add_secrets(line);
     peerd::add_up(line);
     peerd::add_members(line);
     peerd::add_top(line);
@@ -115,6 +124,8 @@ int main(int argc, char** argv) {
     } catch (const covey::error& e) {
         std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
         if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
+    } catch (const covey::remote_error& e) {
+        std::fprintf(stderr, "peerd: %s\n", e.message().c_str());
     } catch (const std::exception& e) {
         std::fprintf(stderr, "peerd: %s\n", e.what());
     }

@@ -1,10 +1,17 @@
 #include <peerd/mesh.hpp>
 
+#include <peerd/app_host.hpp>
+#include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
 #include <peerd/deploy.hpp>
+#include <peerd/job_relay.hpp>
+#include <peerd/job_service.hpp>
 #include <peerd/jobs.hpp>
 #include <peerd/observer.hpp>
 #include <peerd/output.hpp>
+#include <peerd/schedules.hpp>
+#include <peerd/secrets.hpp>
+#include <peerd/submit.hpp>
 
 #include <covey/covey.hpp>
 #include <covey/mesh/settings.hpp>
@@ -203,8 +210,25 @@ int run_up(const up_options& options) {
     config.memory_mib = options.memory_mib;
     config.profile = options.profile;
     config.settings = options.settings;
-    const std::unique_ptr<deployment> programs = deployment::begin(options.deploying, config);
+    const bool has_state = !options.state.directory.empty();
+    deploy_options deploying = options.deploying;
+    if (has_state) {
+        make_state_directory(options.state.directory);
+        deploying.takes_programs = true;
+        if (deploying.directory.empty()) deploying.directory = options.state.directory + "/programs";
+    }
+    const std::unique_ptr<deployment> programs = deployment::begin(deploying, config);
+    std::optional<job_service> jobs;
+    if (has_state) {
+        jobs.emplace(options, programs->host(), config);
+        install_secrets(*jobs);
+        install_workspaces(*jobs);
+        install_schedules(*jobs);
+        install_apps(*jobs);
+    }
+    job_relay relay(!config.certificate_files().empty());
     covey::peer self(config);
+    if (jobs) jobs->start(self);
     const bool json = options.mesh.json;
     if (json) {
         print_line({{"event", "up"},
@@ -233,7 +257,9 @@ int run_up(const up_options& options) {
     } else {
         std::puts("leaving");
     }
+    if (jobs) jobs->close();
     if (programs != nullptr) programs->close();
+    relay.close();
     self.leave();
     teller.join();
     return 0;
@@ -314,6 +340,8 @@ void add_up(command_line& line) {
             covey::mesh::change(numbers, text);
         }));
     add_deploy_options(command, up.deploying);
+    add_state_options(command, up.state);
+    add_secrets_key_option(command);
     add_trust_options(command, up.mesh);
     add_json_option(command, up.mesh.json, "one object per line");
 }

@@ -52,7 +52,13 @@ start_failure describe_exec_error(const std::string& program, int error) {
     if (what.detached && what.inherited_fd >= 0) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
 #endif
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
+    if (what.ready_fd >= 0) fcntl(what.ready_fd, F_SETFD, 0);
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
+    if (!what.directory.empty() && chdir(what.directory.c_str()) != 0) {
+        constexpr char message[] = "peerd: cannot enter the working directory\n";
+        [[maybe_unused]] const ssize_t n = write(STDERR_FILENO, message, sizeof message - 1);
+        _exit(126);
+    }
     const char* const file = what.file.empty() ? argv[0] : what.file.c_str();
     execvpe(file, argv, env);
     // A program that was written a moment ago is busy while a process that another thread has forked meanwhile still has its file.

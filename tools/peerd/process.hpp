@@ -37,12 +37,14 @@ descriptor secret_file(const std::string& text, secret whose);
 struct program {
     std::vector<std::string> argv;  ///< [0] is looked up in PATH when it has no slash
     std::string file;               ///< what to execute instead of argv[0]; empty: that
+    std::string directory;          ///< to start in; empty: that of this process
     /// Changes to this process's environment: "NAME=value" sets, "NAME" removes.
     std::vector<std::string> environment;
     /// True: a process group of its own, nothing on its standard input, output and errors into pipes.
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
     int inherited_fd = -1;  ///< one more descriptor that the program gets, under the same number
+    int ready_fd = -1;      ///< the same for the pipe on which a main peer reports its address
     int launcher_fd = -1;   ///< the same for its end of the launcher socket
 };
 

@@ -7,6 +7,7 @@
 #include <covey/mesh/member.hpp>
 #include <covey/task/task.hpp>
 
+#include <chrono>
 #include <memory>
 #include <optional>
 #include <string>
@@ -30,6 +31,7 @@ struct store_status {
     std::uint64_t term = 0;
     covey::peer_id leader;  ///< may be out of date; null: unknown
     bool is_leader = false;
+    bool may_create = false;
     std::vector<daemon_id> voters;
 };
 
@@ -39,12 +41,16 @@ public:
     /// Opens the state directory, and adds the label and the remembered seeds to `config`. Throws std::runtime_error.
     record_store(const state_options& options, covey::peer_config& config);
     ~record_store();
-    /// Returns the store of this process, for remote functions. Throws std::runtime_error without --state-dir.
+    /// Returns the store of this process, for remote functions. Throws covey::errc::unreachable without --state-dir.
     static record_store& here();
 
-    /// Runs the protocol until stop is requested.
-    covey::task<void> run();
+    /// Call `attach` first, then `tick` at its interval, and `close` last.
     void attach(covey::peer& self);
+    covey::task<void> tick();
+    std::chrono::milliseconds tick_interval() const;
+    covey::task<void> close();
+    /// Creates the store if this is the first daemon and none exists. A write does that by itself.
+    covey::task<void> create_if_first();
     covey::peer& self() const;
 
     /// Returns `done`, `conflict` or `unknown`. Waits ten seconds for a leader, and then throws covey::errc::unreachable. Throws
@@ -59,6 +65,8 @@ public:
     covey::task<bool> put(std::string key, std::uint64_t expected_version, std::optional<std::string> value);
 
     daemon_id id() const noexcept;
+    /// Returns how often a daemon has started with this state directory.
+    std::uint64_t boot() const noexcept;
     store_status status() const;
     /// Returns this daemon's own copy, which may be stale or unacknowledged. It is empty unless the daemon is or was a voter.
     record_map local_copy(const std::string& prefix) const;
@@ -73,8 +81,14 @@ private:
     std::unique_ptr<state> m_state;
 };
 
+/// Creates it if it is missing. Throws std::runtime_error if other users have access to it.
+void make_state_directory(const std::string& directory);
 /// Returns 0 for a member without a state directory.
 daemon_id daemon_id_of(const covey::member& member);
 store_status tell_store(covey::context& ctx);
+std::string hex_of_id(std::uint64_t id);
+/// Never returns 0.
+std::uint64_t random_id();
+std::chrono::milliseconds steady_ms();
 
 }  // namespace peerd

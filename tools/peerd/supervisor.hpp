@@ -34,6 +34,8 @@ public:
     void cancel_restart() noexcept { m_restart_time.reset(); }
     /// Returns true for a replacement that may not have joined yet.
     bool was_just_restarted() const noexcept { return m_restarts != 0 && clock::now() < m_started + std::chrono::seconds(1); }
+    /// Valid after `on_end`.
+    bool has_run_peer() const noexcept { return m_has_run_peer; }
     /// Returns true if the last crash was one too many.
     bool has_given_up() const noexcept { return m_has_given_up; }
 

@@ -1,0 +1,161 @@
+// `peerd submit`, `wait`, `ps`, `logs` and `stop` against real daemons.
+#include <jobs/processes/daemons.hpp>
+
+#include <filesystem>
+
+namespace covey_test_job_commands {
+
+using namespace covey_test;
+using namespace std::chrono_literals;
+using Catch::Contains;
+
+/// A shell job that runs `first`, and then waits for a file.
+words gated(const std::string& gate, const std::string& first = ":") {
+    return {"sh", "-c", first + "; until [ -e \"$0\" ]; do sleep 0.1; done", gate};
+}
+
+TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remembers it across a restart") {
+    add({"--job-lease", "120"});
+    CHECK(run(0, "ps").out == "no jobs are running\n");
+    const words job{"--id",
+                    "a",
+                    "--env",
+                    "A=b",
+                    "sh",
+                    "-c",
+                    "echo $COVEY_JOB_ID $A $COVEY_JOB_STORAGE; echo ran >> \"$0\"; exit 7",
+                    files.file("runs")};
+    const finished first = run(0, "submit", job);
+    INFO(first.err);
+    CHECK(first.code == 7);
+    CHECK(first.out == "a b " + files.file("storage") + "\n");
+    kill(0);
+    start(0);
+    const finished again = run(0, "submit", job);
+    CHECK(again.code == 7);
+    CHECK_THAT(again.err, Contains("attached to job a"));
+    CHECK(run(0, "wait", {"a"}).code == 7);
+    CHECK(run(0, "logs", {"a"}).out == first.out);
+    CHECK(read_file(files.file("runs")) == "ran\n");
+    CHECK_THAT(listing(0, "a"), Contains("failed"));
+    CHECK_THAT(run(0, "submit", {"--id", "a", "true"}).err, Contains("another program"));
+
+    CHECK_THAT(run(0, "wait", {"b"}).err, Contains("no job b"));
+    CHECK(run(0, "submit", {"--id", "../a", "true"}).code == 2);
+    CHECK(run(0, "submit", {"--env", "CUDA_VISIBLE_DEVICES=0", "true"}).code == 2);
+    CHECK(run(0, "submit", {"./no-such-program"}).code == 127);
+    const finished broken = run(0, "submit", {"--restarts", "5", "--no-such-option"});
+    CHECK(broken.code == 2);
+    process second = peerd({"up", "--bind", "127.0.0.1:0", "--key-file", key, "--state-dir", files.file("d0")});
+    CHECK(second.wait() == 1);
+    CHECK_THAT(second.err(), Contains("another daemon uses it"));
+}
+
+TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, unless it is suspended or stopped") {
+    add({"--job-lease", "120"});
+    const finished failing = run(0, "submit", {"--restarts", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN; exit 3"});
+    CHECK(failing.code == 3);
+    REQUIRE(std::count(failing.out.begin(), failing.out.end(), '\n') == 2);
+    CHECK(std::stoull(failing.out) < std::stoull(failing.out.substr(failing.out.find('\n'))));
+
+    const finished suspended = run(0, "submit", {"--id", "s", "--restarts", "3", "sh", "-c", "echo once; exit 75"});
+    CHECK(suspended.code == 75);
+    CHECK(suspended.out == "once\n");
+    CHECK(run(0, "submit", {"--id", "s", "--resume", "true"}).code == 0);
+
+    CHECK(run(0, "submit", words{"-d", "--id", "long", "--restarts", "3"} + gated(files.file("gate"), "echo pid $$")).out == "long\n");
+    process logs = begin(0, "logs", {"-f", "long"});
+    logs.expect("pid ", 60s);
+    daemons[0].running->signal(SIGTERM);
+    CHECK(daemons[0].running->wait(60s) == 0);
+    start(0);
+    const pid_t pid = std::stoi(logs.expect("pid ", 90s));
+    CHECK(run(0, "stop", {"long"}).code == 0);
+    CHECK(run(0, "wait", {"long"}).code == 143);
+    CHECK_FALSE(is_running(pid));
+    CHECK(logs.wait(60s) == 0);
+}
+
+TEST_CASE_METHOD(state_cluster, "submitted jobs queue by priority for GPUs, and never share one") {
+    add({"--gpus", "2", "--job-lease", "120"});
+    const auto submit = [&](const std::string& id, const std::string& priority) {
+        const words options{"-d", "--id", id, "--gpus", "1", "--priority", priority};
+        REQUIRE(run(0, "submit", options + gated(files.file(id), "echo gpu $CUDA_VISIBLE_DEVICES")).code == 0);
+    };
+    const auto gpu_of = [&](const std::string& id) { return begin(0, "logs", {"-f", id}).expect("gpu ", 60s); };
+    submit("a", "0");
+    submit("b", "0");
+    const std::string of_a = gpu_of("a");
+    const std::string of_b = gpu_of("b");
+    CHECK(of_a != of_b);
+    submit("low", "-1");
+    submit("high", "1");
+    CHECK(is_listed(0, "low", "queued: waits behind job high"));
+    files.write("b", "");
+    CHECK(gpu_of("high") == of_b);
+    CHECK(is_listed(0, "low", "queued: waits for capacity"));
+    CHECK(run(0, "stop", {"low"}).code == 0);
+    CHECK(run(0, "wait", {"low"}).code == 143);
+    CHECK(run(0, "submit", {"sh", "-c", "echo \"[$CUDA_VISIBLE_DEVICES]\""}).out == "[]\n");
+}
+
+TEST_CASE_METHOD(state_cluster, "a queued job and its program outlive all daemons that first kept them") {
+    const words options{"--job-lease", "10", "--replace-after", "3"};
+    for (int i = 0; i < 3; ++i) add(options);
+    REQUIRE(has_three_voters(0));
+    REQUIRE(run(0, "submit", {"-d", "--id", "a", "--where", "late=yes", "sh", "-c", "echo survived"}).code == 0);
+    for (std::size_t lost = 0; lost < 3; ++lost) {
+        add(options + words{"--join", daemons.back().address});
+        kill(lost);
+        REQUIRE(has_three_voters(lost + 3));
+        const std::string cache = files.file("d" + std::to_string(lost + 3) + "/programs");
+        REQUIRE(comes_true([&] {
+            const std::filesystem::directory_iterator all(cache);
+            return std::any_of(std::filesystem::begin(all), std::filesystem::end(all),
+                               [](const auto& file) { return file.path().filename().string().size() == 64; });
+        }));
+    }
+    add(options + words{"--join", daemons.back().address, "--label", "late=yes"});
+    CHECK(run(3, "wait", {"a"}).code == 0);
+    CHECK(run(3, "logs", {"a"}).out == "survived\n");
+}
+
+TEST_CASE_METHOD(state_cluster, "a lone survivor refuses jobs until it is told to recover") {
+    for (int i = 0; i < 3; ++i) add({});
+    REQUIRE(has_three_voters(0));
+    REQUIRE(run(0, "submit", {"--id", "a", "false"}).code == 1);
+    REQUIRE(has(run(0, "state").out, "d0    leader"));
+    kill(1);
+    kill(2);
+    CHECK_THAT(run(0, "submit", {"--id", "b", "true"}).err, Contains("majority"));
+    kill(0);
+    start(0, {"--recover"});
+    CHECK_THAT(listing(0, "a"), Contains("failed"));
+    CHECK(run(0, "submit", {"--id", "b", "true"}).code == 0);
+}
+
+TEST_CASE_METHOD(state_cluster, "with certificates, jobs need the deploy role and daemons need to be named") {
+    const std::string ca = files.file("ca");
+    REQUIRE(peerd({"certs", "authority", ca}).wait() == 0);
+    const auto issue = [&](const std::string& name, const std::string& role) {
+        REQUIRE(peerd({"certs", "issue", ca, name, "--role", role}).wait() == 0);
+        return words{"--certificate", ca + "/" + name + ".crt", "--private-key", ca + "/" + name + ".key",
+                     "--authority",   ca + "/authority.crt"};
+    };
+    const words trusted{"--trust-daemon", "d0,d1", "--job-lease", "120"};
+    add(issue("d0", "peer") + trusted);
+    add(issue("d1", "peer") + trusted + words{"--label", "second=yes"});
+    add(issue("stranger", "peer") + trusted + words{"--label", "stranger=yes"});
+    const words deployer = issue("ann", "deploy");
+    CHECK(run(0, "submit", deployer + words{"--id", "a", "--where", "second=yes", "echo", "private"}).out == "private\n");
+    REQUIRE(run(0, "submit", deployer + words{"-d", "--id", "b", "--where", "stranger=yes", "true"}).code == 0);
+    CHECK(comes_true([&] { return has(run(0, "ps", deployer).out, "the daemons cannot run"); }));
+    for (const words& other : {issue("viewer", "call"), issue("member", "peer")}) {
+        CHECK_THAT(run(0, "submit", other + words{"true"}).err, Contains("role deploy"));
+        CHECK_THAT(run(0, "logs", other + words{"a"}).err, Contains("role deploy"));
+        CHECK_THAT(run(0, "stop", other + words{"b"}).err, Contains("role deploy"));
+        CHECK_THAT(run(0, "ps", other + words{"--all", "--json"}).out, Contains("succeeded") && !Contains("private"));
+    }
+}
+
+}  // namespace covey_test_job_commands

@@ -1,0 +1,95 @@
+#include <peerd/job_scheduler.hpp>
+
+#include <catch2/catch.hpp>
+
+namespace covey_test_job_scheduler {
+
+using namespace peerd;
+using namespace std::chrono_literals;
+
+/// Two daemons with two GPUs each.
+struct scene {
+    scene() {
+        for (const daemon_id id : {1u, 2u}) hosts.push_back({id, 1, "d" + std::to_string(id), 4000, false, {}, {"0", "1"}, {}, {}});
+    }
+    void submit(const std::string& id, std::uint32_t peers, std::uint32_t gpus, std::int32_t priority = 0) {
+        job_record job;
+        job.spec.id = id;
+        job.spec.peers = peers;
+        job.spec.needs.gpus = gpus;
+        job.spec.priority = priority;
+        job.spec.max_restarts = 1;
+        job.submitted_ms = ++now_ms;
+        active[active_jobs_prefix + id] = {1, encode_job(job)};
+        plan();
+    }
+    void exit(const std::string& id, int code) {
+        const job_record& job = jobs[id];
+        hosts[job.shares[0].daemon - 1].attempts.push_back({id, job.token, attempt_report::outcome::exited, code, "it ended", {}, {}});
+        plan();
+    }
+    void plan() {
+        for (const host_report& host : hosts) scheduler.hear(host, std::chrono::milliseconds(now_ms));
+        for (const record_write& write : scheduler.plan(active, std::chrono::milliseconds(now_ms), now_ms).writes) {
+            if (!write.value) active.erase(write.key);
+            if (write.value && active.contains(write.key)) active[write.key].value = *write.value;
+            if (write.value) jobs[write.key.substr(write.key.find('/') + 1)] = decode_job(*write.value);
+        }
+    }
+
+    job_scheduler scheduler{0ms};
+    std::vector<host_report> hosts;
+    record_map active;
+    std::map<std::string, job_record> jobs;
+    std::int64_t now_ms = 0;
+};
+
+TEST_CASE_METHOD(scene, "queued jobs start by priority, and a large one does not starve") {
+    submit("first", 3, 1);
+    CHECK(jobs["first"].shares.size() == 2);
+    submit("impossible", 1, 3, 100);
+    CHECK(jobs["impossible"].reason == "the daemons cannot run 1 peer with gpus=3, even when idle");
+    submit("large", 2, 2);
+    CHECK(jobs["large"].reason == "waits for capacity for 2 peers with gpus=2");
+    submit("small", 1, 1);
+    CHECK(jobs["small"].reason == "waits behind job large");
+    submit("without-gpus", 1, 0);
+    CHECK(jobs["without-gpus"].phase == job_phase::running);
+    submit("urgent", 1, 1, 5);
+    CHECK(jobs["urgent"].shares.at(0).gpus == std::vector<std::string>{"1"});
+    exit("first", 0);
+    CHECK(jobs["small"].phase == job_phase::queued);
+    exit("urgent", 0);
+    CHECK(jobs["large"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(scene, "a failed job restarts after a pause and within its limit, and a suspended one does not") {
+    submit("a", 1, 0);
+    const std::uint64_t token = jobs["a"].token;
+    exit("a", 3);
+    CHECK(jobs["a"].phase == job_phase::queued);
+    now_ms += 250;
+    plan();
+    CHECK(jobs["a"].token > token);
+    exit("a", 4);
+    CHECK(jobs["a"].phase == job_phase::failed);
+    CHECK(jobs["a"].exit_code == 4);
+    submit("b", 1, 0);
+    exit("b", suspended_exit_code);
+    CHECK(jobs["b"].phase == job_phase::suspended);
+}
+
+TEST_CASE_METHOD(scene, "a job leaves a silent daemon only after its lease and the margin") {
+    submit("a", 1, 0);
+    REQUIRE(jobs["a"].shares.at(0).daemon == 1);
+    hosts.erase(hosts.begin());
+    now_ms += 5000;
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 1);
+    ++now_ms;
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK(jobs["a"].restarts == 0);
+}
+
+}  // namespace covey_test_job_scheduler
