@@ -1,0 +1,6 @@
+file(GLOB sources CONFIGURE_DEPENDS *.cpp)
+covey_add_test(test_durable unit ${sources} ../cluster/process.cpp ENVIRONMENT COVEY_TEST_DURABLE_DIR=${CMAKE_CURRENT_SOURCE_DIR})
+target_link_libraries(test_durable PRIVATE covey::durable)
+if(TARGET nightly)
+  add_dependencies(test_durable nightly)
+endif()
