@@ -20,7 +20,7 @@ class Browser:
         # Chromium reads descriptor 3 and writes descriptor 4.
         self.process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh", program, *flags, "about:blank"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0, start_new_session=True)
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0, preexec_fn=os.setpgrp)
         self.unread, self.number, self.session, self.errors = b"", 0, {}, []
 
     def open(self, url):
