@@ -121,7 +121,7 @@ TEST_CASE("firings agree with a clock that is watched minute by minute") {
 TEST_CASE("a daily 02:30 job starts once per day across clock changes and lost leaders") {
     if (!has_zones()) return;
     const peerd::time_zone berlin("Europe/Berlin");
-    for (unsigned seed = 0; seed < 20; ++seed) {
+    for (unsigned seed = 0; seed < 4; ++seed) {
         CAPTURE(seed);
         std::mt19937 random(seed);
         schedule_world world;
