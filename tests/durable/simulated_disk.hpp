@@ -77,6 +77,15 @@ struct simulated_disk {
         for (const auto& [key, value] : unsynced) apply(synced, key, value);
         unsynced.clear();
     }
+    /// Returns whether a power loss could take the slot before this one out of the log.
+    bool follows_unsynced_slot(const std::string& key) const {
+        if (!key.starts_with("log-")) return false;
+        const auto at = visible.lower_bound(key);
+        if (at == visible.begin()) return false;
+        const std::string& before = std::prev(at)->first;
+        const auto snapshot = synced.lower_bound("snapshot" + before.substr(3));
+        return !synced.contains(before) && (snapshot == synced.end() || !snapshot->first.starts_with("snapshot"));
+    }
     /// Keeps a random prefix of the unsynchronized changes, and may tear its last write.
     void lose_power(covey::random_source& dice) {
         unsynced.resize(dice.below(unsynced.size() + 1));
@@ -94,7 +103,7 @@ struct simulated_disk {
     defect flaw = defect::none;
     double failure_rate = 0;
     covey::time_point full_until{};
-    unsigned boots = 0, torn_writes = 0, refused_writes = 0, ambiguous_writes = 0, snapshots = 0;
+    unsigned boots = 0, torn_writes = 0, refused_writes = 0, ambiguous_writes = 0, snapshots = 0, premature_writes = 0;
 
 private:
     static void apply(std::map<std::string, blob>& to, const std::string& key, const std::optional<blob>& value) {
@@ -179,6 +188,7 @@ private:
     task<bool> write(std::string key, covey::bytes_view value, bool replaces) {
         const covey::storage::bytes data(value.begin(), value.end());
         co_await delay();
+        if (m_disk.follows_unsynced_slot(key)) ++m_disk.premature_writes;
         if (m_clock.now() < m_disk.full_until) {
             ++m_disk.refused_writes;
             throw covey::storage::storage_error("no space left on device");

@@ -291,6 +291,7 @@ void survives_faults() {
         INFO("replay with COVEY_DURABLE_SEED=" << seed);
         INFO(w.violation);
         REQUIRE(w.violation.empty());
+        REQUIRE(w.disk.premature_writes == 0);
         totals["acknowledged"] += w.acknowledged;
         totals["power losses"] += w.disk.boots;
         totals["torn writes"] += w.disk.torn_writes;

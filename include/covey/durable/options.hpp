@@ -33,7 +33,7 @@ struct step_options {
     /// The pause before the first retry. It doubles up to `max_backoff`.
     duration backoff = std::chrono::milliseconds(100);
     duration max_backoff = std::chrono::minutes(1);  ///< the longest pause between attempts
-    /// Selects the failures to retry. Null: all.
+    /// Selects the failures to retry. Null: all. It must not block.
     bool (*retry_if)(const std::exception& failure) = nullptr;
     /// The limit of one attempt, including its wait for a worker. Zero: none.
     duration timeout{};

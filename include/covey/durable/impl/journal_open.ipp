@@ -84,10 +84,12 @@ private:
             } catch (const storage::corrupt& e) {
                 m_log_damage = e.what();
                 m_history.skip_damaged();
+                m_tail.clear();
                 continue;
             }
             if (!stored) co_return;
             m_history.read_next(*stored, name_of(key));
+            m_tail = std::move(*stored);
         }
     }
 
@@ -115,6 +117,11 @@ private:
                 co_await read_to_end();
                 check_may_claim();
             }
+            if (!m_tail.empty()) {
+                // The last slot may be visible but not yet durable. Writing it again makes it so, before anything depends on it.
+                const bool is_kept = co_await write_slot(&m_io, m_history.last, m_tail, m_options.write_retries);
+                if (!is_kept) co_return false;
+            }
             const byte_buffer record = m_history.make_claim(writer, m_options.token);
             const bool is_won = co_await write_slot(&m_io, m_history.last + 1, record, m_options.write_retries);
             if (is_won) {
@@ -128,6 +135,7 @@ private:
     journal_io& m_io;
     const journal_options& m_options;
     history m_history;
+    storage::bytes m_tail;  // the last slot, if it was read from the log
     std::set<std::uint64_t> m_snapshots;
     std::uint64_t m_listed_last = 0;
     std::uint64_t m_loaded = 0;

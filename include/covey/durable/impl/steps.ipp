@@ -191,8 +191,15 @@ task<std::string> steps::step(step_request request) {
     const std::string fingerprint = fingerprint_of(step_kind, request);
     std::optional<std::string> outcome = replay(request.name, fingerprint);
     if (!outcome) {
-        outcome = co_await execute(&request, std::nullopt, nullptr);
-        co_await record(request.name, fingerprint + *outcome);
+        // As control work, so that the result is recorded at once even if other steps hold every worker.
+        const auto run = [](steps* self, const step_request* what, std::string prefix) -> task<std::string> {
+            std::string result = co_await self->execute(what, std::nullopt, nullptr);
+            co_await self->record(what->name, prefix + result);
+            co_return result;
+        };
+        const task_context& context = co_await get_context();
+        task<std::string> running = starts_on(context.scheduler->control(), run(this, &request, fingerprint));
+        outcome = co_await std::move(running);
     }
     name.keep();
     co_return result_of(std::move(*outcome));
