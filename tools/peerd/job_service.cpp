@@ -167,7 +167,7 @@ covey::task<void> job_service::state::report() {
     const std::chrono::milliseconds sent = steady_ms();
     const covey::call_options to_leader = covey::on(leader, {.deadline = lease() / 4});
     host_report own = runner->report();
-    const std::optional<std::vector<job_assignment>> assigned = co_await covey::remote(to_leader, report_to_scheduler, std::move(own));
+    const std::optional<std::vector<job_assignment>> assigned = co_await covey::remote(to_leader, report_to_scheduler, covey::moved(own));
     if (assigned) runner->apply(*assigned, sent);
 }
 

@@ -184,7 +184,7 @@ void record_store::state::publish() {
 
 covey::task<void> record_store::state::send(covey::peer_id to, replica_message message) {
     try {
-        co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, std::move(message));
+        co_await covey::remote(covey::on(to, {.deadline = 10s}), deliver_to_replica, covey::moved(message));
     } catch (...) {
         // The protocol tolerates lost messages.
     }
