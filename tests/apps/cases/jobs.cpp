@@ -70,7 +70,7 @@ TEST_CASE("secrets, schedules and apps need the deploy role") {
     REQUIRE(covey_test::peerd({"certs", "issue", authority, "ann", "--role", "deploy"}).wait() == 0);
     const auto proof_of = [&](const std::string& name) {
         return words{"--certificate", authority + "/" + name + ".crt", "--private-key", authority + "/" + name + ".key",
-                     "--authority",   authority + "/authority.crt"};
+                     "--authority",   authority + "/authority.crt",    "--key-file",    mesh.files.file("key")};
     };
     mesh.proof = proof_of("node");
     mesh.start("a");
