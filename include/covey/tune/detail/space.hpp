@@ -1,0 +1,53 @@
+// Arithmetic on distributions and objectives that samplers, schedulers and reports share.
+#pragma once
+
+#include <covey/core/random.hpp>
+#include <covey/tune/options.hpp>
+#include <covey/tune/record.hpp>
+
+#include <span>
+
+namespace covey::tune::detail {
+
+inline constexpr double max_integer = 0x1p52;  ///< so that a double holds the size of any range exactly
+inline constexpr std::size_t max_parameters = 4096;
+/// By trial_state. Part of the file format.
+inline constexpr std::array<std::string_view, 6> state_names{"waiting", "running", "paused", "complete", "pruned", "failed"};
+
+/// Throws errc::bad_argument for an empty name, or a range that is empty or not finite.
+void check_parameter(std::string_view name, const distribution& range);
+/// Throws errc::bad_argument.
+void check_options(const options& how);
+
+inline bool is_discrete(const distribution& range) noexcept { return range.kind >= distribution::type::integer; }
+inline bool is_finished(trial_state state) noexcept { return state >= trial_state::complete; }
+/// Returns the value such that lower is better.
+inline double as_loss(double value, direction goal) noexcept { return goal == maximize ? -value : value; }
+
+/// Returns the number of values, or 0 for a continuum. `points` above 0 turns a continuum into a grid.
+std::uint64_t size_of(const distribution& range, std::size_t points) noexcept;
+/// Convert between a value and its position in [0, 1]. A discrete value lies in the middle of its interval. @{
+double to_unit(const distribution& range, double value) noexcept;
+double from_unit(const distribution& range, double unit) noexcept;
+/// @}
+/// Convert between a value and its index below `size_of`. @{
+std::uint64_t to_index(const distribution& range, std::uint64_t size, double value) noexcept;
+double from_index(const distribution& range, std::uint64_t size, std::uint64_t index) noexcept;
+/// @}
+
+/// Hashes a name, a kind and any alternatives, but not the ends of a range.
+std::uint64_t identity_of(std::string_view name, const distribution& range) noexcept;
+/// Returns the generator for one decision about one trial.
+inline random_source random_for(std::uint64_t seed, std::size_t trial, std::uint64_t purpose) noexcept {
+    return random_source(hash_combine(hash_combine(mix64(seed), trial), purpose));
+}
+
+/// Returns true if the losses `a` are nowhere higher than `b`, and somewhere lower.
+bool dominates(std::span<const double> a, std::span<const double> b) noexcept;
+
+/// Returns the shortest text that reads back as the same number, or with `digits` above 0, at most that many significant digits.
+std::string format_number(double value, int digits = 0);
+/// As parameter::text, but with four significant digits for a real range.
+std::string short_text(const parameter& shown);
+
+}  // namespace covey::tune::detail

@@ -1,0 +1,150 @@
+#pragma once
+
+#include <covey/call/service_host.hpp>
+#include <covey/tune/impl/coordinator.hpp>
+
+#include <cstdlib>
+#include <filesystem>
+
+namespace covey::tune::detail {
+
+namespace {
+
+class temporary_directory {
+public:
+    temporary_directory() : m_path((std::filesystem::temp_directory_path() / "covey-tune-XXXXXX").string()) {
+        if (::mkdtemp(m_path.data()) == nullptr) throw study_error("tune: cannot create " + m_path + "; set `study` or `checkpoints`");
+    }
+    ~temporary_directory() {
+        std::error_code ignored;
+        std::filesystem::remove_all(m_path, ignored);
+    }
+    temporary_directory(const temporary_directory&) = delete;
+    temporary_directory& operator=(const temporary_directory&) = delete;
+
+    const std::string& path() const noexcept { return m_path; }
+
+private:
+    std::string m_path;
+};
+
+}  // namespace
+
+std::string to_hex(std::uint64_t number) {
+    std::string digits(16, '0');
+    for (std::size_t i = digits.size(); i-- > 0; number >>= 4) digits[i] = "0123456789abcdef"[number & 15];
+    return digits;
+}
+
+coordinator::coordinator(const options& how, std::uint64_t id)
+    : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()), m_has_file(!how.study.empty()) {
+    const std::string path(how.study);
+    stored_study contents{to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
+    if (m_has_file) m_database.emplace(path, contents);
+    if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
+    m_is_resumed = !contents.trials.empty();
+    m_study.emplace(how, std::move(contents.trials));
+    if (m_has_file) m_writer = std::thread([this] { write_changes(); });
+}
+
+task<void> coordinator::flush() {
+    std::shared_ptr<event> written;
+    {
+        const std::lock_guard lock(m_mutex);
+        if (!m_has_file || m_is_closing) co_return;
+        if (m_written == nullptr) m_written = std::make_shared<event>();
+        written = m_written;
+    }
+    m_writer_wake.notify_one();
+    co_await written->wait();
+}
+
+void coordinator::write_changes() noexcept {
+    std::unique_lock lock(m_mutex);
+    for (bool is_last = false, is_broken = false; !is_last;) {
+        m_writer_wake.wait_for(lock, write_interval, [this] { return m_written != nullptr || m_is_closing; });
+        is_last = m_is_closing;
+        const std::shared_ptr<event> written = std::move(m_written);
+        const study_changes changes = m_study->take_changes();
+        const std::vector<std::string> garbage = m_study->take_garbage();
+        lock.unlock();
+        try {
+            if (!is_broken) m_database->write(changes);
+        } catch (...) {
+            is_broken = true;  // later changes would not make sense without these
+            fail(std::current_exception());
+        }
+        if (written != nullptr) written->set();
+        lock.lock();
+        if (!is_broken) m_garbage.insert(m_garbage.end(), garbage.begin(), garbage.end());
+    }
+    lock.unlock();
+    m_database.reset();
+}
+
+void coordinator::close() noexcept {
+    {
+        const std::lock_guard lock(m_mutex);
+        if (std::exchange(m_is_closing, true)) return;
+    }
+    m_writer_wake.notify_one();
+    if (m_writer.joinable()) m_writer.join();
+}
+
+std::string coordinator::checkpoints(bool create) {
+    const std::lock_guard lock(m_mutex);
+    if (m_checkpoints.empty() && create) {
+        const auto made = std::make_shared<temporary_directory>();
+        m_checkpoints = made->path();
+        m_temporary_directory = made;
+    }
+    return m_checkpoints;
+}
+
+std::vector<std::string> coordinator::take_garbage() {
+    const std::lock_guard lock(m_mutex);
+    return m_has_file ? std::exchange(m_garbage, {}) : m_study->take_garbage();
+}
+
+results coordinator::to_results() {
+    const std::lock_guard lock(m_mutex);
+    std::vector<trial_record> trials;
+    trials.reserve(m_study->size());
+    for (std::size_t i = 0; i < m_study->size(); ++i) trials.push_back((*m_study)[i]);
+    return {m_directions, std::move(trials), m_checkpoints, m_temporary_directory};
+}
+
+void coordinator::fail(std::exception_ptr why) noexcept {
+    {
+        const std::lock_guard lock(m_mutex);
+        if (m_failure == nullptr) m_failure = std::move(why);
+    }
+    wake.set();
+}
+
+bool coordinator::has_failed() {
+    const std::lock_guard lock(m_mutex);
+    return m_failure != nullptr;
+}
+
+void coordinator::rethrow_failure() {
+    const std::lock_guard lock(m_mutex);
+    if (m_failure != nullptr) std::rethrow_exception(m_failure);
+}
+
+void study_registry::add(std::uint64_t run, const std::shared_ptr<coordinator>& added) {
+    const std::lock_guard lock(m_mutex);
+    std::erase_if(m_studies, [](const auto& each) { return each.second.expired(); });
+    m_studies[run] = added;
+}
+
+std::shared_ptr<coordinator> study_registry::find(const task_context& here, std::uint64_t run) {
+    study_registry& all = *service_host::of(here).get<study_registry>();
+    const std::lock_guard lock(all.m_mutex);
+    const auto found = all.m_studies.find(run);
+    std::shared_ptr<coordinator> alive = found != all.m_studies.end() ? found->second.lock() : nullptr;
+    if (alive == nullptr) throw study_error("tune: the study has ended");
+    return alive;
+}
+
+}  // namespace covey::tune::detail

@@ -1,0 +1,275 @@
+// Launches the trials of a study and records how they end.
+#pragma once
+
+#include <covey/call/crash.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/scope.hpp>
+#include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
+#include <covey/tune/detail/launcher.hpp>
+#include <covey/tune/detail/table.hpp>
+#include <covey/tune/impl/errors.hpp>
+#include <covey/tune/impl/files.hpp>
+#include <covey/tune/impl/placement.hpp>
+
+#include <atomic>
+
+namespace covey::tune::detail {
+
+/// Runs until it is cancelled, and so holds the resources of its call.
+inline task<void> hold_cores(std::uint64_t run) {
+    study_registry::find(co_await get_context(), run)->cores_held.set();
+    event never_set;
+    co_await never_set.wait();
+}
+
+namespace {
+
+/// Options that own their strings.
+class owned_options {
+public:
+    explicit owned_options(const options& from) : m_options(from) {
+        std::size_t i = 0;
+        for (std::string_view* view : {&m_options.resources, &m_options.where, &m_options.study, &m_options.checkpoints, &m_options.report})
+            *view = m_strings.at(i++).assign(*view);
+    }
+    owned_options(const owned_options&) = delete;
+    owned_options& operator=(const owned_options&) = delete;
+
+    const options& get() const noexcept { return m_options; }
+
+private:
+    options m_options;
+    std::array<std::string, 5> m_strings;
+};
+
+task<void> wait_for(event* signal) { co_await signal->wait(); }
+task<void> sleep_for(duration time) { co_await schedule_after(time); }
+
+class driver {
+public:
+    driver(call_service& calls, const options& how, launcher starts, std::shared_ptr<coordinator> shared, std::uint64_t run)
+        : m_calls(calls), m_how(how), m_starts(std::move(starts)), m_shared(std::move(shared)), m_run(run), m_placement(calls, how) {}
+
+    /// Runs trials until none is left. No attempt outlives the task.
+    task<void> run() {
+        try {
+            m_tasks.spawn(maintain());
+            co_await dispatch();
+        } catch (...) {
+            m_shared->fail(std::current_exception());
+        }
+        m_tasks.request_stop();
+        co_await m_tasks.join();
+        co_await release_own_cores();
+    }
+
+private:
+    static constexpr duration maintenance_interval = std::chrono::milliseconds(200);
+    /// The study gives up when launches fail and no trial has run for this long.
+    static constexpr duration launch_timeout = std::chrono::seconds(90);
+
+    task<void> dispatch() {
+        for (;;) {
+            m_shared->wake.reset();
+            m_shared->rethrow_failure();
+            m_placement.refresh();
+            if (m_placement.avoids_self()) m_has_had_workers = true;
+            if (m_starts.start_team && m_placement.avoids_self()) {
+                co_await reserve_own_cores();
+            } else if (m_reservation) {
+                co_await release_own_cores();
+            }
+            while (launch_one()) continue;
+            if (m_shared->with_study([](study& state) { return state.is_done(); })) co_return;
+            co_await m_shared->wake.wait();
+        }
+    }
+
+    bool launch_one() {
+        bool is_alone = false;
+        const std::optional<attempt_id> next = m_shared->with_study([&](study& state) {
+            const std::optional<attempt_id> found = state.active().size() < m_placement.capacity() ? state.next() : std::nullopt;
+            is_alone = found && state.should_run_alone(found->trial);
+            return found;
+        });
+        if (!next) return false;
+        const assignment what{m_calls.self(), m_run, *next, m_how.seed, m_how.checkpoints.empty() ? "" : m_shared->checkpoints(false)};
+        task<outcome> call = m_starts.start_team ? m_starts.start_team(team_of_trial(), what)
+                                                 : m_starts.start_call(m_placement.options_for(is_alone, next->launch), what);
+        if (m_how.timeout != duration::zero()) call = timeout(std::move(call), m_how.timeout);
+        m_tasks.spawn(supervise(*next, std::move(call)));
+        return true;
+    }
+
+    team_options team_of_trial() const noexcept {
+        return {.least = m_how.ranks,
+                .most = m_how.ranks,
+                .gpus = m_how.gpus,
+                .cores = m_how.cores,
+                .memory_mib = m_how.memory_mib,
+                .resources = m_how.resources,
+                .where = m_how.where};
+    }
+
+    task<void> supervise(attempt_id attempt, task<outcome> call) {
+        const task_context& here = co_await get_context();
+        const time_point start = m_calls.env().now();
+        outcome how;
+        std::exception_ptr thrown;
+        try {
+            how = co_await std::move(call);
+        } catch (...) {
+            thrown = std::current_exception();
+        }
+        const time_point now = m_calls.env().now();
+        const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt.trial); });
+        if (now >= here.deadline) m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
+        const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
+        if (has_begun) m_last_progress = now;
+        if (thrown != nullptr) how = classify(thrown, has_begun);
+        if (is_ending && how.kind != outcome::type::returned) how.kind = outcome::type::interrupted;
+        if (!has_begun && how.kind == outcome::type::lost) how.kind = outcome::type::interrupted;
+        if (!is_ending && how.kind == outcome::type::interrupted) co_await back_off(thrown, how.error);
+
+        const double seconds = std::chrono::duration<double>(now - start).count();
+        m_shared->with_study([&](study& state) { state.end(attempt, std::move(how), seconds); });
+        m_shared->wake.set();
+    }
+
+    /// Decides whom an exception of a trial's call is charged to.
+    outcome classify(const std::exception_ptr& thrown, bool has_begun) const {
+        outcome how{outcome::type::lost, {}, describe(thrown)};
+        try {
+            std::rethrow_exception(thrown);
+        } catch (const crash_error& crash) {
+            const crash_error::role role = crash.call_role();
+            if (role == crash_error::role::culprit || role == crash_error::role::sent_pointer) how.kind = outcome::type::failed;
+            if (role == crash_error::role::bystander && has_begun) how.kind = outcome::type::bystander;
+        } catch (const stopped&) {
+            how.error = "its peer shut down";
+        } catch (...) {
+            const bool is_late = m_how.timeout != duration::zero() && has_code(thrown, {errc::timed_out});
+            if (is_late) how.error = "it exceeded its timeout";
+            if (has_begun && (is_late || !is_temporary(thrown))) how.kind = outcome::type::failed;
+        }
+        return how;
+    }
+
+    static bool is_temporary(const std::exception_ptr& thrown) noexcept {
+        return is_loss(thrown) || has_code(thrown, {errc::no_such_resources, errc::overloaded, errc::timed_out});
+    }
+
+    /// Pauses after a launch that did not begin, or ends the study if another is unlikely to do better.
+    task<void> back_off(std::exception_ptr thrown, std::string why) {
+        const time_point now = m_calls.env().now();
+        if (m_shared->with_study([](const study& state) { return state.count(trial_state::running) != 0; })) m_last_progress = now;
+        const time_point last = m_last_progress;
+        const bool is_impossible = thrown != nullptr && last == never && !m_has_had_workers && has_code(thrown, {errc::no_such_resources});
+        if (is_impossible || (thrown != nullptr && !is_temporary(thrown) && !is_stop(thrown))) {
+            m_shared->fail(thrown);
+        } else if (now - (last != never ? last : m_start) > launch_timeout) {
+            m_shared->fail(std::make_exception_ptr(error(errc::no_such_resources, "tune::run: no trial can start: " + why)));
+        } else {
+            co_await schedule_after(maintenance_interval);
+        }
+    }
+
+    /// Deletes old checkpoints, and lets the driver notice changes of the membership.
+    task<void> maintain() {
+        for (;;) {
+            co_await schedule_after(maintenance_interval);
+            m_shared->wake.set();
+            co_await collect_garbage(m_shared);
+        }
+    }
+
+    /// A team cannot be told which peers to use, so this peer's cores are taken to keep ranks away.
+    task<void> reserve_own_cores() {
+        if (m_reservation) co_return;
+        m_reservation.emplace(co_await get_context());
+        const std::shared_ptr<const mesh::view> view = m_calls.members();
+        const double cores = view->members.front().threads();
+        if (cores == 0) co_return;
+        m_shared->cores_held.reset();
+        m_reservation->spawn(remote(on(m_calls.self(), {.cores = cores}), fn<hold_cores>, m_run));
+        // Other calls, such as those of another study, may keep the cores for long.
+        static_cast<void>(co_await when_any(wait_for(&m_shared->cores_held), sleep_for(std::chrono::seconds(10))));
+    }
+
+    task<void> release_own_cores() {
+        if (!m_reservation) co_return;
+        m_reservation->request_stop();
+        try {
+            co_await m_reservation->join();
+        } catch (const std::exception&) {
+            // The trials do not depend on the reservation.
+        }
+        m_reservation.reset();
+    }
+
+    call_service& m_calls;
+    const options& m_how;
+    launcher m_starts;
+    std::shared_ptr<coordinator> m_shared;
+    std::uint64_t m_run;
+    placement m_placement;
+    time_point m_start = m_calls.env().now();
+    std::atomic<time_point> m_last_progress{never};  // when a trial was last known to run
+    std::atomic<bool> m_has_had_workers{false};
+    scope m_tasks;
+    std::optional<scope> m_reservation;
+};
+
+task<results> drive_study(std::unique_ptr<const owned_options> owned, std::unique_ptr<launcher> starts) {
+    const options& how = owned->get();
+    check_options(how);
+    if (how.ranks != 1 && !starts->start_team)
+        throw error(errc::bad_argument, "tune::run: with `ranks` above 1, the function must take a team& after its trial&");
+    service_host& host = service_host::of(co_await get_context());
+    const std::uint64_t run = host.calls().env().random();
+    const std::string report(how.report);
+    const auto open = [&] {
+        if (!report.empty()) check_report_path(report);
+        return std::make_shared<coordinator>(how, run);
+    };
+    const std::shared_ptr<coordinator> shared = co_await blocking(open);
+    host.get<study_registry>()->add(run, shared);
+
+    std::optional<live_table> table;
+    driver trials(host.calls(), how, std::move(*starts), shared, run);
+    const auto close = [&] {
+        shared->close();
+        table.reset();
+    };
+    try {
+        co_await sweep_checkpoints(shared);
+        if (!how.quiet) table.emplace(how, [&shared] { return shared->with_study(table_contents::of); });
+        co_await trials.run();
+        co_await shared->flush();
+        shared->rethrow_failure();
+    } catch (...) {
+        close();  // on this thread, because blocking() refuses work after a stop request
+        throw;
+    }
+    try {
+        co_await sweep_checkpoints(shared);
+    } catch (const std::exception&) {
+        // The next run sweeps again.
+    }
+    co_await blocking(close);
+    shared->rethrow_failure();
+    results found = shared->to_results();
+    const auto write = [&] { write_report(report, found); };
+    if (!report.empty()) co_await blocking(write);
+    co_return found;
+}
+
+}  // namespace
+
+task<results> run_study(const options& how, launcher starts) {
+    return drive_study(std::make_unique<const owned_options>(how), std::make_unique<launcher>(std::move(starts)));
+}
+
+}  // namespace covey::tune::detail

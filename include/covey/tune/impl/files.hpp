@@ -1,0 +1,19 @@
+// The files of a study other than its database: old checkpoints and the report.
+#pragma once
+
+#include <covey/tune/impl/coordinator.hpp>
+
+namespace covey::tune::detail {
+
+/// Deletes the checkpoints that were replaced. What cannot be deleted is left to `sweep_checkpoints`.
+task<void> collect_garbage(std::shared_ptr<coordinator> shared);
+/// Deletes all checkpoints that no trial refers to, such as those of a process that died before its commit. No trial may be running.
+/// Throws study_error, before it deletes anything, if an unfinished trial's checkpoint is missing.
+task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared);
+
+/// Throws study_error if a report could not be written to this path. Blocks.
+void check_report_path(const std::string& path);
+/// Replaces the file atomically. Blocks. Only warns of a failure, so that the caller still gets its results.
+void write_report(const std::string& path, const results& found);
+
+}  // namespace covey::tune::detail

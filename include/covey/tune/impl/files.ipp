@@ -1,0 +1,72 @@
+#pragma once
+
+#include <covey/tune/impl/files.hpp>
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+
+namespace covey::tune::detail {
+
+namespace {
+
+task<void> remove_checkpoints(std::string location, std::vector<std::string> keys) {
+    if (keys.empty()) co_return;
+    const storage::store from = storage::store::open(location);
+    for (const std::string& key : keys) {
+        try {
+            co_await from.remove(key);
+        } catch (const std::exception&) {
+            // It only takes space.
+        }
+    }
+}
+
+}  // namespace
+
+task<void> collect_garbage(std::shared_ptr<coordinator> shared) {
+    std::vector<std::string> keys = shared->take_garbage();
+    co_await remove_checkpoints(shared->checkpoints(false), std::move(keys));
+}
+
+task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared) {
+    const std::string location = shared->checkpoints(false);
+    if (location.empty()) co_return;
+    const storage::store in = storage::store::open(location);
+    std::vector<std::string> keys = co_await in.list();
+    shared->with_study([&](const study& state) {
+        for (std::size_t i = 0; i < state.size(); ++i) {
+            const std::string& key = state[i].checkpoint;
+            if (is_finished(state[i].state) || key.empty() || std::binary_search(keys.begin(), keys.end(), key)) continue;
+            throw study_error(("tune: the checkpoint " + key).append(" is missing from ").append(location).append(
+                "; restore it, or set `checkpoints` as in the earlier run"));
+        }
+        std::erase_if(keys, [&state](const std::string& key) { return state.is_referenced(key); });
+    });
+    co_await remove_checkpoints(location, std::move(keys));
+}
+
+void check_report_path(const std::string& path) {
+    const std::filesystem::path file = std::filesystem::absolute(path);
+    std::error_code ignored;
+    const bool is_regular = !std::filesystem::exists(file, ignored) || std::filesystem::is_regular_file(file, ignored);
+    if (!is_regular || ::access(file.parent_path().c_str(), W_OK) != 0)
+        throw study_error("tune: cannot write the report " + path + "; name a regular file in a writable directory");
+}
+
+void write_report(const std::string& path, const results& found) {
+    const std::string page = found.html();
+    const auto now = std::chrono::system_clock::now().time_since_epoch().count();
+    const std::string temporary = path + "." + to_hex(static_cast<std::uint64_t>(now));
+    std::FILE* const file = std::fopen(temporary.c_str(), "wxe");
+    if (file != nullptr) {
+        const bool is_whole = std::fwrite(page.data(), 1, page.size(), file) == page.size();
+        if (std::fclose(file) == 0 && is_whole && std::rename(temporary.c_str(), path.c_str()) == 0) return;
+    }
+    std::perror(("covey: tune: cannot write the report " + path).c_str());
+    if (file != nullptr) std::remove(temporary.c_str());
+}
+
+}  // namespace covey::tune::detail

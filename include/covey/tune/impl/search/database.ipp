@@ -1,0 +1,244 @@
+#pragma once
+
+#include <covey/core/error.hpp>
+#include <covey/tune/detail/database.hpp>
+#include <covey/tune/impl/search/sqlite.hpp>
+
+#include <algorithm>
+#include <cmath>
+
+namespace covey::tune::detail {
+
+namespace {
+
+constexpr std::int64_t application_id = 0x63767475;  // "cvtu"
+constexpr std::array<std::string_view, 2> direction_names{"minimize", "maximize"};
+constexpr std::array<std::string_view, 4> kind_names{"uniform", "log_uniform", "integer", "choice"};
+
+constexpr const char* schema = R"(
+PRAGMA application_id = 1668707445;
+PRAGMA user_version = 1;
+CREATE TABLE study (id TEXT NOT NULL, checkpoints TEXT NOT NULL);
+CREATE TABLE objectives (objective INTEGER PRIMARY KEY, direction TEXT NOT NULL);
+CREATE TABLE trials (trial INTEGER PRIMARY KEY, state TEXT NOT NULL, error TEXT NOT NULL, restarts INTEGER NOT NULL,
+    seconds REAL NOT NULL, checkpoint TEXT NOT NULL, checkpoint_step INTEGER NOT NULL, checkpoint_value REAL, is_suspect INTEGER NOT NULL);
+CREATE TABLE results (trial INTEGER, objective INTEGER, value REAL NOT NULL, PRIMARY KEY (trial, objective)) WITHOUT ROWID;
+CREATE TABLE parameters (trial INTEGER, position INTEGER, name TEXT NOT NULL, kind TEXT NOT NULL, low REAL NOT NULL, high REAL NOT NULL,
+    value REAL NOT NULL, unperturbed REAL, PRIMARY KEY (trial, position)) WITHOUT ROWID;
+CREATE TABLE alternatives (trial INTEGER, position INTEGER, ordinal INTEGER, text TEXT NOT NULL, number REAL,
+    PRIMARY KEY (trial, position, ordinal)) WITHOUT ROWID;
+CREATE TABLE reports (trial INTEGER, step INTEGER, value REAL, PRIMARY KEY (trial, step)) WITHOUT ROWID;
+CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, donor INTEGER NOT NULL,
+    PRIMARY KEY (trial, position)) WITHOUT ROWID;
+)";
+
+std::int64_t query_integer(const sqlite::connection& file, const char* sql) {
+    sqlite::statement query(file, sql);
+    return query.next() ? query.integer(0) : 0;
+}
+
+std::string describe(std::span<const direction> directions) {
+    std::string text;
+    for (const direction each : directions) text.append(text.empty() ? "" : ", ").append(direction_names[static_cast<std::size_t>(each)]);
+    return text;
+}
+
+/// Reads the tables, and checks everything that the rest of the library relies on.
+class study_reader {
+public:
+    explicit study_reader(const sqlite::connection& file) noexcept : m_file(file) {}
+
+    stored_study read() && {
+        if (query_integer(m_file, "PRAGMA application_id") != application_id) m_file.refuse("is not a study; name another file");
+        const std::int64_t found = query_integer(m_file, "PRAGMA user_version");
+        if (found > database::version) {
+            m_file.refuse("has format version " + std::to_string(found) + ", but this program reads only up to " +
+                          std::to_string(database::version) + "; use a newer covey");
+        }
+        read_header();
+        read_trials();
+        read_parameters();
+        read_values();
+        for (const stored_trial& each : m_study.trials) check(each);
+        return std::move(m_study);
+    }
+
+private:
+    void require(bool holds, const char* table) const {
+        if (!holds) m_file.refuse(std::string("is damaged: the table ") + table + " has an invalid or missing row");
+    }
+    template <class Enum>
+    Enum parse(std::span<const std::string_view> names, const std::string& name, const char* table) const {
+        const auto found = std::find(names.begin(), names.end(), name);
+        require(found != names.end(), table);
+        return static_cast<Enum>(found - names.begin());
+    }
+    /// Returns the trial that the row's first column names.
+    stored_trial& trial_of(const sqlite::statement& row) {
+        require(row.index(0) < m_study.trials.size(), "trials");
+        return m_study.trials[row.index(0)];
+    }
+
+    void read_header() {
+        sqlite::statement header(m_file, "SELECT id, checkpoints FROM study");
+        require(header.next(), "study");
+        m_study.id = header.text(0);
+        m_study.checkpoints = header.text(1);
+        require(!m_study.id.empty() && m_study.id.find_first_not_of("0123456789abcdef") == std::string::npos, "study");
+        for (sqlite::statement row(m_file, "SELECT direction FROM objectives ORDER BY objective"); row.next();)
+            m_study.directions.push_back(parse<direction>(direction_names, row.text(0), "objectives"));
+        require(!m_study.directions.empty(), "objectives");
+    }
+
+    void read_trials() {
+        sqlite::statement row(m_file,
+                              "SELECT trial, state, error, restarts, seconds, checkpoint, checkpoint_step, checkpoint_value, is_suspect "
+                              "FROM trials ORDER BY trial");
+        while (row.next()) {
+            require(row.index(0) == m_study.trials.size() && row.integer(6) >= 0, "trials");
+            trial_record record{.number = row.index(0),
+                                .state = parse<trial_state>(state_names, row.text(1), "trials"),
+                                .error = row.text(2),
+                                .restarts = static_cast<std::uint32_t>(row.integer(3)),
+                                .seconds = row.real(4),
+                                .checkpoint = row.text(5)};
+            m_study.trials.push_back({std::move(record), {row.integer(6), row.real(7)}, {}, row.integer(8) != 0});
+        }
+    }
+
+    void read_parameters() {
+        sqlite::statement row(m_file, "SELECT trial, position, name, kind, low, high, value, unperturbed FROM parameters ORDER BY 1, 2");
+        while (row.next()) {
+            stored_trial& trial = trial_of(row);
+            require(row.index(1) == trial.record.parameters.size(), "parameters");
+            const auto kind = parse<distribution::type>(kind_names, row.text(3), "parameters");
+            trial.record.parameters.push_back({row.text(2), {kind, row.real(4), row.real(5)}, row.real(6)});
+            if (!row.is_null(7)) trial.unperturbed.push_back(row.real(7));
+        }
+        for (sqlite::statement each(m_file, "SELECT trial, position, text, number FROM alternatives ORDER BY 1, 2, ordinal"); each.next();) {
+            std::vector<parameter>& parameters = trial_of(each).record.parameters;
+            require(each.index(1) < parameters.size(), "parameters");
+            parameters[each.index(1)].range.alternatives.push_back({each.text(2), !each.is_null(3), each.is_null(3) ? 0 : each.real(3)});
+        }
+    }
+
+    void read_values() {
+        for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
+            require(!row.is_null(1), "results");
+            trial_of(row).record.values.push_back(row.real(1));
+        }
+        for (sqlite::statement row(m_file, "SELECT trial, step, value FROM reports ORDER BY trial, step"); row.next();)
+            trial_of(row).record.reports.push_back({row.integer(1), row.real(2)});
+        for (sqlite::statement row(m_file, "SELECT trial, step, donor FROM donors ORDER BY trial, position"); row.next();)
+            trial_of(row).record.donors.push_back({row.integer(1), row.index(2)});
+    }
+
+    void check(const stored_trial& trial) const {
+        const trial_record& record = trial.record;
+        require(record.values.size() == (record.state == trial_state::complete ? m_study.directions.size() : 0), "results");
+        require(record.state != trial_state::paused || !record.checkpoint.empty(), "trials");
+        for (std::size_t i = 0; i < record.parameters.size(); ++i) {
+            const distribution& range = record.parameters[i].range;
+            try {
+                check_parameter(record.parameters[i].name, range);
+            } catch (const error&) {
+                require(false, "parameters");
+            }
+            const auto is_inside = [&range](double value) { return value >= range.low && value <= range.high; };
+            require(is_inside(record.parameters[i].value) && (i >= trial.unperturbed.size() || is_inside(trial.unperturbed[i])), "parameters");
+        }
+    }
+
+    const sqlite::connection& m_file;
+    stored_study m_study;
+};
+
+/// Locks the file, and creates or reads the study.
+sqlite::connection open_study(const std::string& path, stored_study& contents) {
+    sqlite::connection file(path, true);
+    file.execute("PRAGMA trusted_schema = OFF; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE");
+    if (query_integer(file, "SELECT count(*) FROM sqlite_master") == 0) {
+        file.execute(schema);
+        sqlite::statement(file, "INSERT INTO study VALUES (?, ?)").run(contents.id, contents.checkpoints);
+        sqlite::statement objective(file, "INSERT INTO objectives VALUES (?, ?)");
+        for (std::size_t i = 0; i < contents.directions.size(); ++i)
+            objective.run(i, direction_names[static_cast<std::size_t>(contents.directions[i])]);
+    } else {
+        stored_study found = study_reader(file).read();
+        if (found.directions != contents.directions) {
+            file.refuse("has the objectives {" + describe(found.directions) + "}, but the options have {" + describe(contents.directions) +
+                        "}; restore them, or name another file");
+        }
+        contents.id = std::move(found.id);
+        contents.trials = std::move(found.trials);
+        sqlite::statement(file, "UPDATE study SET checkpoints = ?").run(contents.checkpoints);
+    }
+    file.execute("COMMIT; PRAGMA journal_mode = WAL");
+    return file;
+}
+
+}  // namespace
+
+struct database::state {
+    explicit state(sqlite::connection opened) : file(std::move(opened)) {}
+
+    void write(const stored_trial& changed) {
+        const trial_record& record = changed.record;
+        const std::size_t number = record.number;
+        put_trial.run(number, state_names[static_cast<std::size_t>(record.state)], record.error, record.restarts, record.seconds,
+                      record.checkpoint, changed.committed.step, changed.committed.value, changed.is_suspect);
+        for (std::size_t i = 0; i < record.values.size(); ++i) put_result.run(number, i, record.values[i]);
+        for (const measurement& each : record.reports) put_report.run(number, each.step, each.value);
+        for (std::size_t i = 0; i < record.donors.size(); ++i) put_donor.run(number, i, record.donors[i].step, record.donors[i].donor);
+        if (!record.parameters.empty() || !record.donors.empty()) write_parameters(changed);
+    }
+
+    void write_parameters(const stored_trial& changed) {
+        constexpr double null = std::numeric_limits<double>::quiet_NaN();
+        const std::size_t number = changed.record.number;
+        clear_parameters.run(number);
+        clear_alternatives.run(number);
+        for (std::size_t i = 0; i < changed.record.parameters.size(); ++i) {
+            const parameter& each = changed.record.parameters[i];
+            put_parameter.run(number, i, each.name, kind_names[static_cast<std::size_t>(each.range.kind)], each.range.low, each.range.high,
+                              each.value, i < changed.unperturbed.size() ? changed.unperturbed[i] : null);
+            std::size_t ordinal = 0;
+            for (const alternative& offered : each.range.alternatives)
+                put_alternative.run(number, i, ordinal++, offered.text, offered.is_number ? offered.number : null);
+        }
+    }
+
+    sqlite::connection file;
+    sqlite::statement put_trial{file, "REPLACE INTO trials VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"};
+    sqlite::statement put_result{file, "REPLACE INTO results VALUES (?, ?, ?)"};
+    sqlite::statement put_report{file, "REPLACE INTO reports VALUES (?, ?, ?)"};
+    sqlite::statement put_donor{file, "REPLACE INTO donors VALUES (?, ?, ?, ?)"};
+    sqlite::statement clear_parameters{file, "DELETE FROM parameters WHERE trial = ?"};
+    sqlite::statement clear_alternatives{file, "DELETE FROM alternatives WHERE trial = ?"};
+    sqlite::statement put_parameter{file, "INSERT INTO parameters VALUES (?, ?, ?, ?, ?, ?, ?, ?)"};
+    sqlite::statement put_alternative{file, "INSERT INTO alternatives VALUES (?, ?, ?, ?, ?)"};
+};
+
+database::database(const std::string& path, stored_study& contents) : m_state(std::make_unique<state>(open_study(path, contents))) {}
+
+database::~database() = default;
+
+stored_study database::read(const std::string& path) {
+    const sqlite::connection file(path, false);
+    file.execute("PRAGMA trusted_schema = OFF; BEGIN");
+    return study_reader(file).read();
+}
+
+void database::write(const study_changes& changes) {
+    if (changes.trials.empty()) return;
+    m_state->file.execute(changes.has_checkpoints ? "PRAGMA synchronous = FULL; BEGIN" : "PRAGMA synchronous = NORMAL; BEGIN");
+    for (const stored_trial& each : changes.trials) m_state->write(each);
+    m_state->file.execute("COMMIT");
+}
+
+std::string checkpoint_location(const std::string& path, const stored_study& contents) {
+    const std::string root = contents.checkpoints.empty() ? std::filesystem::absolute(path + ".checkpoints").string() : contents.checkpoints;
+    return root + "/" + contents.id;
+}
+
+}  // namespace covey::tune::detail

@@ -1,0 +1,74 @@
+#pragma once
+
+#include <covey/storage/store.hpp>
+#include <covey/tune/detail/database.hpp>
+#include <covey/tune/results.hpp>
+
+#include <algorithm>
+
+namespace covey::tune {
+
+bytes_view detail::state_payload(bytes_view stored, std::uint64_t schema) {
+    byte_reader in(stored);
+    const auto version = in.number<std::uint8_t>();
+    if (version > state_version) throw study_error("tune: a checkpoint has format version " + std::to_string(version) + "; use a newer covey");
+    if (in.number<std::uint64_t>() != schema)
+        throw error(errc::bad_argument, "tune: the checkpoint holds a state of another type; restore the type that was committed");
+    return in.raw(in.left());
+}
+
+task<std::optional<detail::state_bytes>> detail::read_state(std::string location, std::string key) {
+    if (key.empty()) co_return std::nullopt;
+    const storage::store from = storage::store::open(location);
+    std::optional<state_bytes> stored = co_await from.get(key);
+    if (!stored) throw study_error("tune: the checkpoint " + key + " is missing from " + location);
+    co_return std::move(stored);
+}
+
+results results::load(const std::string& study) {
+    detail::stored_study contents = detail::database::read(study);
+    std::vector<trial_record> trials;
+    trials.reserve(contents.trials.size());
+    for (detail::stored_trial& each : contents.trials) trials.push_back(std::move(each.record));
+    return {contents.directions, std::move(trials), detail::checkpoint_location(study, contents)};
+}
+
+std::size_t results::count(trial_state state) const noexcept {
+    const auto matches = [state](const trial_record& each) { return each.state == state; };
+    return static_cast<std::size_t>(std::count_if(m_trials.begin(), m_trials.end(), matches));
+}
+
+const trial_record& results::best(std::size_t objective) const {
+    if (objective >= m_directions.size()) throw error(errc::bad_argument, "tune: the study has no objective " + std::to_string(objective));
+    const auto loss = [&](const trial_record& of) { return detail::as_loss(of.values[objective], m_directions[objective]); };
+    const trial_record* found = nullptr;
+    std::string hint;
+    for (const trial_record& each : m_trials) {
+        if (each.state == trial_state::complete && (found == nullptr || loss(each) < loss(*found))) found = &each;
+        if (each.state == trial_state::failed && hint.empty()) hint.append("; trial " + std::to_string(each.number)).append(" failed: " + each.error);
+    }
+    if (found == nullptr) throw study_error("tune: no trial is complete" + hint);
+    return *found;
+}
+
+std::vector<trial_record> results::pareto_front() const {
+    using candidate = std::pair<std::vector<double>, std::size_t>;  // losses and index
+    std::vector<candidate> sorted;
+    for (std::size_t i = 0; i < m_trials.size(); ++i) {
+        if (m_trials[i].state != trial_state::complete) continue;
+        std::vector<double>& losses = sorted.emplace_back(m_trials[i].values, i).first;
+        for (std::size_t goal = 0; goal < losses.size(); ++goal) losses[goal] = detail::as_loss(losses[goal], m_directions[goal]);
+    }
+    std::sort(sorted.begin(), sorted.end());  // only an earlier one can dominate
+    std::vector<const candidate*> kept;
+    std::vector<trial_record> front;
+    for (const candidate& each : sorted) {
+        if (std::any_of(kept.rbegin(), kept.rend(), [&each](const candidate* other) { return detail::dominates(other->first, each.first); }))
+            continue;
+        kept.push_back(&each);
+        front.push_back(m_trials[each.second]);
+    }
+    return front;
+}
+
+}  // namespace covey::tune

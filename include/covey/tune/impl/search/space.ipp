@@ -1,0 +1,129 @@
+#pragma once
+
+#include <covey/core/error.hpp>
+#include <covey/tune/detail/space.hpp>
+
+#include <algorithm>
+#include <charconv>
+#include <cmath>
+
+namespace covey::tune::detail {
+
+namespace {
+
+/// Returns what is wrong with a range, or null.
+const char* fault_of(const distribution& range) {
+    using enum distribution::type;
+    if (range.kind > choice) return "has an unknown kind";
+    if (range.kind == choice) {
+        if (range.alternatives.empty()) return "needs at least one alternative";
+        if (range.low != 0 || range.high != static_cast<double>(range.alternatives.size() - 1)) return "lacks some of its alternatives";
+        std::vector<std::string_view> texts;
+        texts.reserve(range.alternatives.size());
+        for (const alternative& each : range.alternatives) {
+            if (std::isnan(each.number)) return "has NaN as an alternative";
+            texts.emplace_back(each.text);
+        }
+        std::sort(texts.begin(), texts.end());
+        return std::adjacent_find(texts.begin(), texts.end()) != texts.end() ? "has the same alternative twice" : nullptr;
+    }
+    if (!std::isfinite(range.high - range.low)) return "needs a finite range";
+    if (range.low > range.high) return "has a lower bound above its upper bound";
+    if (range.kind == log_uniform && range.low <= 0) return "is logarithmic, so its lower bound must be above 0";
+    if (range.kind == integer && std::max(-range.low, range.high) >= max_integer) return "must lie between -2^52 and 2^52";
+    return nullptr;
+}
+
+}  // namespace
+
+void check_parameter(std::string_view name, const distribution& range) {
+    if (name.empty()) throw error(errc::bad_argument, "tune: a parameter needs a name");
+    const char* const fault = fault_of(range);
+    if (fault != nullptr) throw error(errc::bad_argument, "tune: the parameter \"" + std::string(name) + "\" " + fault);
+}
+
+void check_options(const options& how) {
+    const auto require = [](bool holds, const char* what) {
+        if (!holds) throw error(errc::bad_argument, std::string("tune::run: ") + what);
+    };
+    require(how.trials != 0, "`trials` must be at least 1");
+    require(how.ranks != 0, "`ranks` must be at least 1");
+    require(how.cores > 0, "`cores` must be above 0");
+    require(how.timeout >= duration::zero(), "`timeout` must not be negative");
+    require(how.sample.kind != sampler::method::grid || (how.sample.points >= 2 && how.sample.points <= 1'000'000),
+            "grid() needs from 2 to 1,000,000 points");
+    if (how.prune.kind == scheduler::method::asha) {
+        require(how.prune.factor >= 2 && how.prune.factor <= 1'000'000, "the factor of asha() must be from 2 to 1,000,000");
+        require(how.prune.first_step >= 1, "the first step of asha() must be at least 1");
+    } else if (how.prune.kind == scheduler::method::pbt) {
+        const pbt_options& population = how.prune.population;
+        require(population.interval >= 1, "the `interval` of pbt() must be at least 1");
+        require(population.fraction > 0 && population.fraction <= 0.5, "the `fraction` of pbt() must be above 0 and at most 0.5");
+        require(population.factor >= 1 && std::isfinite(population.factor), "the `factor` of pbt() must be at least 1");
+        require(population.resample >= 0 && population.resample <= 1, "`resample` of pbt() must be from 0 to 1");
+    }
+}
+
+std::uint64_t size_of(const distribution& range, std::size_t points) noexcept {
+    if (is_discrete(range)) return static_cast<std::uint64_t>(range.high - range.low) + 1;
+    return range.low == range.high ? 1 : points;
+}
+
+double to_unit(const distribution& range, double value) noexcept {
+    if (is_discrete(range)) return (value - range.low + 0.5) / (range.high - range.low + 1);
+    const bool is_log = range.kind == distribution::type::log_uniform;
+    const double width = is_log ? std::log(range.high) - std::log(range.low) : range.high - range.low;
+    if (width == 0) return 0.5;
+    return (is_log ? std::log(value) - std::log(range.low) : value - range.low) / width;
+}
+
+double from_unit(const distribution& range, double unit) noexcept {
+    double value = 0;
+    if (is_discrete(range)) {
+        value = range.low + std::floor(unit * (range.high - range.low + 1));
+    } else if (range.kind == distribution::type::log_uniform) {
+        value = std::exp(std::lerp(std::log(range.low), std::log(range.high), unit));
+    } else {
+        value = std::lerp(range.low, range.high, unit);
+    }
+    return std::clamp(value, range.low, range.high);
+}
+
+std::uint64_t to_index(const distribution& range, std::uint64_t size, double value) noexcept {
+    if (is_discrete(range)) return static_cast<std::uint64_t>(value - range.low);
+    return static_cast<std::uint64_t>(std::llround(to_unit(range, value) * static_cast<double>(size - 1)));
+}
+
+double from_index(const distribution& range, std::uint64_t size, std::uint64_t index) noexcept {
+    if (is_discrete(range)) return range.low + static_cast<double>(index);
+    if (index == 0) return range.low;
+    if (index == size - 1) return range.high;
+    return from_unit(range, static_cast<double>(index) / static_cast<double>(size - 1));
+}
+
+std::uint64_t identity_of(std::string_view name, const distribution& range) noexcept {
+    std::uint64_t hash = hash_combine(fnv1a(name), static_cast<std::uint64_t>(range.kind));
+    for (const alternative& each : range.alternatives) hash = hash_combine(hash, fnv1a(each.text));
+    return hash;
+}
+
+bool dominates(std::span<const double> a, std::span<const double> b) noexcept {
+    bool is_better = false;
+    for (std::size_t i = 0; i < a.size(); ++i) {
+        if (a[i] > b[i]) return false;
+        is_better = is_better || a[i] < b[i];
+    }
+    return is_better;
+}
+
+std::string format_number(double value, int digits) {
+    std::array<char, 40> text{};
+    char* const end = text.data() + text.size();
+    if (digits > 0) return {text.data(), std::to_chars(text.data(), end, value, std::chars_format::general, digits).ptr};
+    if (std::abs(value) < max_integer && value == std::floor(value)) return std::to_string(static_cast<std::int64_t>(value));
+    return {text.data(), std::to_chars(text.data(), end, value).ptr};
+}
+
+std::string short_text(const parameter& shown) { return is_discrete(shown.range) ? shown.text() : format_number(shown.value, 4); }
+
+}  // namespace covey::tune::detail

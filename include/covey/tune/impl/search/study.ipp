@@ -1,0 +1,307 @@
+#pragma once
+
+#include <covey/core/error.hpp>
+#include <covey/tune/detail/population.hpp>
+#include <covey/tune/detail/study.hpp>
+
+#include <algorithm>
+#include <cmath>
+
+namespace covey::tune::detail {
+
+namespace {
+
+/// Moves a value into a range that has changed, because the program has, or a parameter on which the range depends.
+void adapt(parameter& known, distribution range) {
+    const std::vector<alternative>& offered = range.alternatives;
+    const std::string text = known.text();
+    const auto same = std::find_if(offered.begin(), offered.end(), [&text](const alternative& each) { return each.text == text; });
+    const bool is_choice = range.kind == distribution::type::choice;
+    if (range.kind != known.range.kind || (is_choice && same == offered.end()))
+        throw error(errc::bad_argument, "tune: the restarted trial no longer allows its value " + text + " of \"" + known.name + "\"");
+    known.value = is_choice ? static_cast<double>(same - offered.begin()) : std::clamp(known.value, range.low, range.high);
+    known.range = std::move(range);
+}
+
+}  // namespace
+
+study::study(const options& how, std::vector<stored_trial> earlier)
+    : m_limit(how.trials),
+      m_seed(how.seed),
+      m_retries(how.retries),
+      m_objectives(how.objectives),
+      m_scheduler(how.prune),
+      m_suggester(how),
+      m_pruner(how.prune, how.objectives.directions().front()) {
+    for (stored_trial& each : earlier) replay(m_trials.emplace_back(entry{std::move(each)}));
+}
+
+void study::replay(entry& trial) {
+    const trial_record& record = trial.record;
+    ++m_counts[static_cast<std::size_t>(record.state)];
+    trial.stored_reports = record.reports.size();
+    if (!record.checkpoint.empty()) ++m_references[record.checkpoint];
+    m_suggester.replay(record);
+    for (const measurement& each : record.reports)
+        m_pruner.should_prune(trial.progress, each, record.state != trial_state::pruned || &each != &record.reports.back());
+
+    if (is_finished(record.state)) {
+        learn_from(record);
+    } else if (record.state == trial_state::paused) {
+        m_suggester.settle(record);
+        m_paused.insert(record.number);
+    } else if (!trial.is_suspect || restart(trial, "the study's process ended while it ran there")) {
+        set_state(trial, trial_state::waiting);
+        m_waiting.push_back(record.number);
+    }
+}
+
+std::optional<attempt_id> study::next() {
+    if (m_waiting.empty() && m_trials.size() < m_limit && m_suggester.can_start()) {
+        const std::size_t number = m_trials.size();
+        entry& added = m_trials.emplace_back();
+        added.record.number = number;
+        ++m_counts[static_cast<std::size_t>(trial_state::waiting)];
+        mark_changed(added);
+        m_suggester.start(number);
+        m_waiting.push_back(number);
+    }
+    if (m_waiting.empty() && m_active.empty()) start_generation();
+    if (m_waiting.empty()) return std::nullopt;
+
+    entry& trial = m_trials[m_waiting.front()];
+    m_waiting.pop_front();
+    m_active.insert(trial.record.number);
+    trial.launch = ++m_launches;
+    trial.epoch.reset();
+    return attempt_id{trial.record.number, trial.launch, 0};
+}
+
+bool study::is_done() {
+    return m_active.empty() && m_waiting.empty() && m_paused.empty() && (m_trials.size() >= m_limit || !m_suggester.can_start());
+}
+
+bool study::begin(const attempt_id& attempt, bool is_in_this_process) {
+    if (!m_active.contains(attempt.trial)) return false;
+    entry& trial = m_trials[attempt.trial];
+    if (attempt.launch != trial.launch || trial.record.state > trial_state::running) return false;
+    if (trial.epoch && attempt.epoch < *trial.epoch) return false;
+    if (trial.epoch && attempt.epoch > *trial.epoch && !restart(trial, "a rank of its team was lost")) return false;
+    trial.epoch = attempt.epoch;
+    set_state(trial, trial_state::running);
+    trial.is_suspect = trial.is_suspect || is_in_this_process;
+    return true;
+}
+
+bool study::is_current(const attempt_id& attempt) const noexcept {
+    if (attempt.trial >= m_trials.size()) return false;
+    const entry& trial = m_trials[attempt.trial];
+    return trial.record.state == trial_state::running && trial.launch == attempt.launch && trial.epoch == attempt.epoch;
+}
+
+std::optional<double> study::suggest(const attempt_id& attempt, std::string name, distribution range) {
+    if (!is_current(attempt)) return std::nullopt;
+    check_parameter(name, range);
+    entry& trial = m_trials[attempt.trial];
+    std::vector<parameter>& all = trial.record.parameters;
+    auto known = std::find_if(all.begin(), all.end(), [&name](const parameter& each) { return each.name == name; });
+    if (known == all.end()) {
+        if (all.size() == max_parameters) throw error(errc::bad_argument, "tune: a trial can have at most 4,096 parameters");
+        known = all.insert(known, m_suggester.suggest(attempt.trial, std::move(name), std::move(range)));
+    } else if (known->range == range) {
+        return known->value;
+    } else {
+        adapt(*known, std::move(range));
+        trial.unperturbed.clear();
+    }
+    trial.has_new_parameters = true;
+    mark_changed(trial);
+    return known->value;
+}
+
+bool study::report(const attempt_id& attempt, measurement point, const std::string& checkpoint) {
+    if (!is_current(attempt)) {
+        discard(checkpoint);
+        return false;
+    }
+    entry& trial = m_trials[attempt.trial];
+    const bool ends_generation = !checkpoint.empty() && commit(trial, point, checkpoint);
+    mark_changed(trial);
+    if (!trial.unperturbed.empty()) {
+        trial.unperturbed.clear();
+        trial.has_new_parameters = true;
+    }
+    std::vector<measurement>& reports = trial.record.reports;
+    if (reports.empty() || point.step > reports.back().step) {  // a restarted trial repeats steps
+        reports.push_back(point);
+        if (m_pruner.should_prune(trial.progress, point)) finish(trial, trial_state::pruned);
+    }
+    if (ends_generation) {
+        set_state(trial, trial_state::paused);
+        m_suggester.settle(trial.record);
+        m_paused.insert(attempt.trial);
+    }
+    return trial.record.state == trial_state::running;
+}
+
+bool study::commit(entry& trial, measurement point, const std::string& key) {
+    if (key == trial.record.checkpoint) return false;  // the message came twice
+    const bool is_pbt = m_scheduler.kind == scheduler::method::pbt;
+    const std::int64_t previous = trial.committed.step;
+    if (!trial.record.checkpoint.empty() && point.step <= previous) {
+        discard(key);
+        if (!is_pbt) return false;
+        throw error(errc::bad_argument, "tune: with pbt(), a trial must call restore() and continue after step " + std::to_string(previous));
+    }
+    set_checkpoint(trial, key, point);
+    trial.is_suspect = false;
+    return is_pbt && point.step / m_scheduler.population.interval > previous / m_scheduler.population.interval;
+}
+
+std::optional<std::string> study::checkpoint_of(const attempt_id& attempt) const {
+    if (!is_current(attempt)) return std::nullopt;
+    return m_trials[attempt.trial].record.checkpoint;
+}
+
+void study::end(const attempt_id& attempt, outcome how, double seconds) {
+    entry& trial = m_trials.at(attempt.trial);
+    if (attempt.launch != trial.launch || m_active.erase(attempt.trial) == 0) return;
+    if (trial.epoch) trial.record.seconds += seconds;
+    mark_changed(trial);
+    if (trial.record.state > trial_state::running) return;  // it was told to stop
+    switch (how.kind) {
+        case outcome::type::returned: return complete(trial, std::move(how.values));
+        case outcome::type::stopped: return finish(trial, trial_state::pruned);
+        case outcome::type::failed: return fail(trial, std::move(how.error));
+        case outcome::type::bystander:
+            if (trial.free_restarts < max_bystander_restarts) ++trial.free_restarts;
+            [[fallthrough]];
+        case outcome::type::lost:
+            if (!restart(trial, how.error)) return;
+            break;
+        case outcome::type::interrupted: break;
+    }
+    set_state(trial, trial_state::waiting);
+    m_waiting.push_front(attempt.trial);
+}
+
+bool study::restart(entry& trial, const std::string& why) {
+    if (trial.record.restarts >= std::uint64_t{m_retries} + trial.free_restarts) {
+        fail(trial, "no retries left after " + std::to_string(trial.record.restarts) + " restarts: " + why);
+        return false;
+    }
+    ++trial.record.restarts;
+    return true;
+}
+
+void study::complete(entry& trial, std::vector<double> values) {
+    const std::size_t expected = m_objectives.directions().size();
+    if (values.size() != expected) {
+        return fail(trial, "it returned " + std::to_string(values.size()) + " values, but `objectives` lists " + std::to_string(expected));
+    }
+    if (std::any_of(values.begin(), values.end(), [](double value) { return std::isnan(value); })) return fail(trial, "it returned NaN");
+    trial.record.values = std::move(values);
+    // It returned a donor's final state, which the perturbed values never trained.
+    for (std::size_t i = 0; i < trial.unperturbed.size(); ++i) trial.record.parameters[i].value = trial.unperturbed[i];
+    trial.has_new_parameters = trial.has_new_parameters || !trial.unperturbed.empty();
+    trial.unperturbed.clear();
+    finish(trial, trial_state::complete);
+}
+
+void study::fail(entry& trial, std::string why) {
+    trial.record.error = std::move(why);
+    finish(trial, trial_state::failed);
+}
+
+void study::finish(entry& trial, trial_state state) {
+    set_state(trial, state);
+    learn_from(trial.record);
+}
+
+void study::learn_from(const trial_record& finished) {
+    m_suggester.finish(finished);
+    if (finished.state == trial_state::failed) {
+        m_failures.push_back(finished.number);
+        if (m_failures.size() > max_failures) m_failures.pop_front();
+    }
+    if (finished.state != trial_state::complete) return;
+    m_pruner.on_complete(finished.reports);
+    const auto rank = [this](std::size_t trial) { return std::pair(as_loss((*this)[trial].value(), m_objectives.directions()[0]), trial); };
+    const auto is_better = [&rank](std::size_t a, std::size_t b) { return rank(a) < rank(b); };
+    m_leaders.insert(std::upper_bound(m_leaders.begin(), m_leaders.end(), finished.number, is_better), finished.number);
+    if (m_leaders.size() > max_leaders) m_leaders.pop_back();
+}
+
+void study::start_generation() {
+    if (m_paused.empty()) return;
+    if (m_scheduler.kind == scheduler::method::pbt) {
+        std::vector<standing> population;
+        population.reserve(m_paused.size());
+        for (const std::size_t each : m_paused) population.push_back({each, as_loss(m_trials[each].committed.value, m_objectives.directions()[0])});
+        const entry& first = m_trials[*m_paused.begin()];
+        random_source random = random_for(m_seed, first.record.number, static_cast<std::uint64_t>(first.committed.step));
+        for (const exploitation& each : choose_donors(std::move(population), m_scheduler.population.fraction, random))
+            inherit(m_trials[each.trial], m_trials[each.donor]);
+    }
+    for (const std::size_t each : std::exchange(m_paused, {})) {
+        set_state(m_trials[each], trial_state::waiting);
+        m_waiting.push_back(each);
+    }
+}
+
+void study::inherit(entry& trial, const entry& donor) {
+    random_source random = random_for(m_seed, trial.record.number, ~static_cast<std::uint64_t>(trial.committed.step));
+    set_checkpoint(trial, donor.record.checkpoint, donor.committed);
+    trial.record.donors.push_back({donor.committed.step, donor.record.number});
+    trial.record.parameters = donor.record.parameters;
+    trial.unperturbed.clear();
+    for (parameter& each : trial.record.parameters)
+        trial.unperturbed.push_back(std::exchange(each.value, perturb(each, m_scheduler.population, random)));
+    trial.has_new_parameters = true;
+}
+
+void study::set_checkpoint(entry& trial, const std::string& key, measurement committed) {
+    ++m_references[key];
+    const std::string previous = std::exchange(trial.record.checkpoint, key);
+    trial.committed = committed;
+    m_has_new_checkpoints = true;
+    if (previous.empty() || --m_references[previous] != 0) return;
+    m_references.erase(previous);
+    discard(previous);
+}
+
+void study::discard(const std::string& key) {
+    if (!key.empty() && !is_referenced(key)) m_garbage.push_back(key);
+}
+
+void study::set_state(entry& trial, trial_state state) {
+    --m_counts[static_cast<std::size_t>(trial.record.state)];
+    ++m_counts[static_cast<std::size_t>(state)];
+    trial.record.state = state;
+    trial.is_suspect = trial.is_suspect && state == trial_state::running;
+    mark_changed(trial);
+}
+
+void study::mark_changed(entry& trial) {
+    if (!std::exchange(trial.is_changed, true)) m_changed.push_back(trial.record.number);
+}
+
+study_changes study::take_changes() {
+    study_changes changes{{}, std::exchange(m_has_new_checkpoints, false)};
+    changes.trials.reserve(m_changed.size());
+    for (const std::size_t number : std::exchange(m_changed, {})) {
+        entry& trial = m_trials[number];
+        const trial_record& from = trial.record;
+        const auto first_new = from.reports.begin() + static_cast<std::ptrdiff_t>(std::exchange(trial.stored_reports, from.reports.size()));
+        trial_record to{number, from.state, {}, from.values, {first_new, from.reports.end()}, {}, from.error, from.restarts, from.seconds, from.checkpoint};
+        if (std::exchange(trial.has_new_parameters, false)) {
+            to.parameters = from.parameters;
+            to.donors = from.donors;
+        }
+        trial.is_changed = false;
+        changes.trials.push_back({std::move(to), trial.committed, trial.unperturbed, trial.is_suspect});
+    }
+    return changes;
+}
+
+}  // namespace covey::tune::detail

@@ -1,0 +1,170 @@
+#pragma once
+
+#include <covey/tune/detail/table.hpp>
+
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cmath>
+#include <cstdlib>
+
+namespace covey::tune::detail {
+
+namespace {
+
+/// Returns the length of the printable UTF-8 character at the start of the text, or 0.
+std::size_t printable_length(std::string_view text) noexcept {
+    const auto byte = [text](std::size_t i) { return static_cast<unsigned char>(text[i]); };
+    if (byte(0) < 0x80) return byte(0) >= 0x20 && byte(0) != 0x7f ? 1 : 0;
+    const std::size_t length = byte(0) < 0xc2 || byte(0) > 0xf4 ? 0 : byte(0) < 0xe0 ? 2 : byte(0) < 0xf0 ? 3 : 4;
+    if (length == 0 || length > text.size()) return 0;
+    for (std::size_t i = 1; i < length; ++i) {
+        if ((byte(i) & 0xc0) != 0x80) return 0;
+    }
+    return byte(0) == 0xc2 && byte(1) < 0xa0 ? 0 : length;
+}
+
+/// Replaces what is not printable with `?`. The limit counts bytes, because no character is wider than its encoding.
+std::string printable(std::string_view text, std::size_t limit) {
+    std::string shown;
+    while (!text.empty()) {
+        const std::size_t length = printable_length(text);
+        const std::string_view next = length != 0 ? text.substr(0, length) : "?";
+        if (limit != 0 && shown.size() + next.size() > limit) break;
+        shown += next;
+        text.remove_prefix(next.size());
+    }
+    return shown;
+}
+
+std::vector<std::string> cells_of(const trial_record& trial, const std::vector<std::string_view>& names) {
+    std::string values = std::isnan(trial.value()) ? "" : format_number(trial.value(), 6);
+    for (std::size_t i = 1; i < trial.values.size(); ++i) values.append(", ").append(format_number(trial.values[i], 6));
+    std::vector<std::string> cells{std::to_string(trial.number), std::string(to_string(trial.state)), std::move(values),
+                                   trial.reports.empty() ? "" : std::to_string(trial.reports.back().step)};
+    for (const std::string_view name : names) {
+        const parameter* const used = trial.find(name);
+        cells.push_back(used != nullptr ? printable(short_text(*used), 24) : "");
+    }
+    return cells;
+}
+
+std::vector<std::string> align(const std::vector<std::vector<std::string>>& rows) {
+    const auto width_of = [](const std::string& cell) {
+        return static_cast<std::size_t>(std::count_if(cell.begin(), cell.end(), [](char c) { return (c & 0xc0) != 0x80; }));
+    };
+    std::vector<std::string> lines(rows.size());
+    for (std::size_t column = 0; column < rows.front().size(); ++column) {
+        std::size_t width = 0;
+        for (const std::vector<std::string>& row : rows) width = std::max(width, width_of(row[column]));
+        for (std::size_t i = 0; i < rows.size(); ++i) lines[i].append(rows[i][column]).append(width + 2 - width_of(rows[i][column]), ' ');
+    }
+    for (std::string& line : lines) line.erase(line.find_last_not_of(' ') + 1);
+    return lines;
+}
+
+bool is_terminal(std::FILE* output) {
+    const char* const name = std::getenv("TERM");
+    return ::isatty(::fileno(output)) != 0 && (name == nullptr || std::string_view(name) != "dumb");
+}
+
+}  // namespace
+
+table_contents table_contents::of(const study& shown) {
+    constexpr std::size_t max_running = 8;
+    table_contents contents{shown.count(trial_state::complete), shown.count(trial_state::pruned), shown.count(trial_state::failed),
+                            shown.count(trial_state::running)};
+    const auto add = [&](std::size_t number) {
+        const trial_record& from = shown[number];
+        trial_record row{.number = number, .state = from.state, .parameters = from.parameters, .values = from.values, .error = from.error};
+        if (!from.reports.empty()) row.reports.push_back(from.reports.back());
+        contents.rows.push_back(std::move(row));
+    };
+    for (const std::size_t each : shown.leaders()) add(each);
+    for (const std::size_t each : shown.active()) {
+        if (contents.rows.size() == shown.leaders().size() + max_running) break;
+        if (shown[each].state == trial_state::running) add(each);
+    }
+    for (const std::size_t each : shown.failures()) add(each);
+    return contents;
+}
+
+std::vector<std::string> format_table(const table_contents& contents, std::size_t columns) {
+    constexpr std::size_t max_names = 12;
+    std::vector<std::string_view> names;
+    for (const trial_record& trial : contents.rows) {
+        for (const parameter& each : trial.parameters) {
+            if (names.size() < max_names && std::find(names.begin(), names.end(), each.name) == names.end()) names.emplace_back(each.name);
+        }
+    }
+    std::vector<std::vector<std::string>> cells{{"trial", "state", "value", "step"}};
+    for (const std::string_view name : names) cells.front().push_back(printable(name, 24));
+    for (const trial_record& trial : contents.rows) cells.push_back(cells_of(trial, names));
+    std::vector<std::string> lines = contents.rows.empty() ? std::vector<std::string>() : align(cells);
+    for (const trial_record& trial : contents.rows) {
+        if (trial.state == trial_state::failed) lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(trial.error));
+    }
+
+    std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +
+                          std::to_string(contents.failed) + " failed, " + std::to_string(contents.running) + " running";
+    if (contents.complete != 0) summary += "; leading value " + format_number(contents.rows.front().value(), 6);
+    lines.insert(lines.begin(), std::move(summary));
+    for (std::string& line : lines) line = printable(line, columns);
+    return lines;
+}
+
+live_table::live_table(const options& how, unique_function<table_contents()> source)
+    : m_source(std::move(source)),
+      m_output(how.output != nullptr ? how.output : stderr),
+      m_redraws(how.style == progress_style::terminal || (how.style == progress_style::automatic && is_terminal(m_output))),
+      m_earlier(m_source().finished()),
+      m_total(how.trials),
+      m_thread([this] { run(); }) {}
+
+live_table::~live_table() {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_is_ending = true;
+    }
+    m_wake.notify_one();
+    m_thread.join();
+}
+
+void live_table::run() {
+    const std::chrono::milliseconds interval(m_redraws ? 200 : 5000);
+    for (bool is_final = false; !is_final;) {
+        std::unique_lock lock(m_mutex);
+        is_final = m_wake.wait_for(lock, interval, [this] { return m_is_ending; });
+        lock.unlock();
+        draw(is_final);
+    }
+}
+
+void live_table::draw(bool is_final) {
+    winsize window{};
+    if (!m_redraws || ::ioctl(::fileno(m_output), TIOCGWINSZ, &window) != 0 || window.ws_col < 2 || window.ws_row < 3) window = {24, 81, 0, 0};
+    const bool must_fit = m_redraws && !is_final;  // a wrapped or scrolled line could not be redrawn
+    const std::size_t columns = must_fit ? window.ws_col - 1U : 0;
+    const table_contents contents = m_source();
+    std::vector<std::string> lines = format_table(contents, columns);
+    const progress_snapshot progress{.label = "tune",
+                                     .done = contents.finished() - m_earlier,
+                                     .total = std::max(m_total, contents.finished()) - m_earlier,
+                                     .elapsed = std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start),
+                                     .ended = is_final};
+    std::string text = m_drawn_lines != 0 ? "\x1b[" + std::to_string(m_drawn_lines) + "F\x1b[J" : "";
+    if (m_redraws || is_final) {
+        lines.insert(lines.begin(), format_progress(progress, columns));
+        if (must_fit) lines.resize(std::min<std::size_t>(lines.size(), window.ws_row - 1U));
+        for (const std::string& line : lines) text.append(line).append("\n");
+        m_drawn_lines = lines.size();
+    } else if (lines.front() != m_last_summary) {
+        m_last_summary = lines.front();
+        text = format_progress(progress) + "; " + m_last_summary + "\n";
+    }
+    std::fwrite(text.data(), 1, text.size(), m_output);
+    std::fflush(m_output);
+}
+
+}  // namespace covey::tune::detail

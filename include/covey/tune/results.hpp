@@ -1,0 +1,64 @@
+// The results of a study.
+#pragma once
+
+#include <covey/task/task.hpp>
+#include <covey/tune/detail/state_format.hpp>
+#include <covey/tune/error.hpp>
+#include <covey/tune/options.hpp>
+#include <covey/tune/record.hpp>
+
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+namespace covey::tune {
+
+/// All trials of a study. Serializable.
+class results {
+public:
+    /// No trials.
+    results() = default;
+    /// For the library. `lease` keeps a temporary directory of checkpoints alive.
+    results(std::vector<direction> directions, std::vector<trial_record> trials, std::string checkpoints = {},
+            std::shared_ptr<const void> lease = {}) noexcept
+        : m_directions(std::move(directions)), m_trials(std::move(trials)), m_checkpoints(std::move(checkpoints)), m_lease(std::move(lease)) {}
+
+    /// Reads a study that is not running. Blocks. Throws study_error.
+    static results load(const std::string& study);
+
+    /// Returns the direction of each objective.
+    const std::vector<direction>& directions() const noexcept { return m_directions; }
+    /// Returns all trials, by number.
+    const std::vector<trial_record>& trials() const noexcept { return m_trials; }
+    /// Returns the number of trials in a state.
+    std::size_t count(trial_state state) const noexcept;
+    /// Returns the complete trial that is best in one objective; of equal ones, the first. Throws study_error, which quotes a trial's
+    /// error, if none is complete.
+    const trial_record& best(std::size_t objective = 0) const;
+    /// Returns the complete trials that no other beats in one objective without losing in another, best first by the first objective.
+    std::vector<trial_record> pareto_front() const;
+    /// Returns a self-contained HTML page with plots and tables.
+    std::string html() const;
+
+    /// Loads the last state that a trial committed, or returns false if it has none. `state` must outlive the task. Throws
+    /// errc::bad_argument if another type was committed, study_error if the checkpoint is missing, and storage::corrupt.
+    template <wire::serializable State>
+    task<bool> restore(const trial_record& of, State& state) const {
+        return detail::load_state(detail::read_state(m_checkpoints, of.checkpoint), &state);
+    }
+
+    /// Makes it serializable.
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(m_directions, m_trials, m_checkpoints);
+    }
+
+private:
+    std::vector<direction> m_directions;
+    std::vector<trial_record> m_trials;
+    std::string m_checkpoints;
+    std::shared_ptr<const void> m_lease;
+};
+
+}  // namespace covey::tune
