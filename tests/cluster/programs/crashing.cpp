@@ -172,6 +172,14 @@ task<int> isolated_actors() {
     co_return co_await show(fragile.call<&tally::add>(17, "abort"));
 }
 
+task<void> until_a_call_runs(peer* self, peer_id where) {
+    for (;;) {
+        const std::vector<running_call> calls = co_await self->running_at(where);
+        if (!calls.empty()) co_return;
+        co_await schedule_after(1ms);
+    }
+}
+
 task<int> scenario(peer* self) {
     is_main_process = true;
     const std::string name = self->args()[1];
@@ -209,6 +217,7 @@ task<int> scenario(peer* self) {
     }
     if (name == "wait") {
         const future<int> suspended = spawn(worker, fn<honour_deadline>);
+        co_await until_a_call_runs(self, worker.target);  // or the blocked call could take the only thread first
         co_await remote(worker, [] { std::cout << "stream\n"; });
         const future<int> blocked = spawn(worker, [] { return std::puts("stdio") + ignore_deadline(); });
         co_await blocking([] { std::getchar(); });
