@@ -110,12 +110,13 @@ task<void> computes_and_asks(urgent_source& from, std::size_t& late, std::size_t
     }
 }
 
-/// Pieces of 100 us again, and `late` counts those that begin before what was put off has run.
+/// Pieces of 100 us again, and `late` counts those that begin before what was put off has run. Each comes from the common queue, whose
+/// work the worker times. The start of a join's child comes from the worker's own queue, which goes first by design.
 task<void> computes(const note& put_off, const std::size_t& times, std::size_t& late, std::size_t pieces) {
     for (std::size_t i = 0; i < pieces; ++i) {
+        co_await schedule();
         if (put_off.count != times) ++late;
         compute(100us);
-        co_await schedule();
     }
 }
 task<void> puts_off(pool& on, note& what, std::size_t& times, std::size_t most) {

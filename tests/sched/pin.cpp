@@ -82,7 +82,8 @@ TEST_CASE("workers have names that tools show", "[sched]") {
         // A new thread carries its maker's name for a moment.
         CHECK(wait_until([] { return thread_names("weaver-") == std::multiset<std::string>{"weaver-0", "weaver-1", "weaver-2"}; }));
     }
-    CHECK(thread_names("weaver-").empty());
+    // The kernel lists a thread for a moment after it has been joined.
+    CHECK(wait_until([] { return thread_names("weaver-").empty(); }));
     {
         const pool threads({.threads = 1, .name = "a-name-that-is-too-long"});
         CHECK(wait_until([] { return thread_names("a-name-that-0").size() + thread_names("a-name-that-").size() >= 1; }));
@@ -126,7 +127,7 @@ TEST_CASE("a CPU that is not there is an error, and no thread stays", "[sched]")
             pool threads({.threads = 3, .name = "nowhere", .cpus = given});
             return threads.concurrency();
         }));
-        CHECK(thread_names("nowhere-").empty());
+        CHECK(wait_until([] { return thread_names("nowhere-").empty(); }));
     }
     try {
         const std::vector<unsigned> given{1'000'000u};

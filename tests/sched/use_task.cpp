@@ -204,7 +204,9 @@ TEST_CASE("use_task: errors are thrown, or given with as_tuple", "[use_task]") {
             socket.cancel();
         };
         const auto both = [](task<std::size_t> read, task<void> end) -> task<void> { co_await when_all(std::move(read), std::move(end)); };
-        CHECK(failure(p, both(read_some(w.left), cancel(w.left))) == asio::error::operation_aborted);
+        pool one({.threads = 1});  // a second thread could cancel before the read has started
+        wire own(one);
+        CHECK(failure(one, both(read_some(own.left), cancel(own.left))) == asio::error::operation_aborted);
     }
     SECTION("as_tuple") {
         sync_wait(p, write_text(w.right, "hello"));
@@ -225,7 +227,10 @@ TEST_CASE("use_task: a limit cancels the operation and nothing else on the socke
     CHECK(covey_test::throws_code(errc::timed_out, [&] { return sync_wait(p, timeout(read_some(w.left), 5ms)); }));
     // A composed operation that has had a part.
     sync_wait(p, write_text(w.right, "part"));
-    CHECK(covey_test::throws_code(errc::timed_out, [&] { return sync_wait(p, timeout(read_all(w.left, 1000), 5ms)); }));
+    REQUIRE(covey_test::wait_until([&] { return w.left.available() == 4; }));
+    while (w.left.available() != 0) {  // until one has started before its limit
+        REQUIRE(covey_test::throws_code(errc::timed_out, [&] { return sync_wait(p, timeout(read_all(w.left, 1000), 5ms)); }));
+    }
     // The socket works on.
     const auto [n, nothing] = sync_wait(p, when_all(read_some(w.left), write_text(w.right, "more")));
     static_cast<void>(nothing);
