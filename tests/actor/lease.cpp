@@ -201,14 +201,14 @@ std::vector<peer_id> first_of(const group& peers, std::size_t n) {
     return some;
 }
 
-TEST_CASE("a lease goes from one to the next as soon as it is given back", "[actor][lease]") {
+TEST_CASE("a lease goes from one to the next as soon as it is given back", "[actor][lease][waits]") {
     lease outlives;
     group peers(4);
     const std::vector<peer_id> voters = first_of(peers, 3);
     lease first = peers[3].run(hold_lease("leader", voters));
     CHECK(first.is_held());
     CHECK(first.token() > 0);
-    const outcome refused = outcome_of(peers[0], hold_lease("leader", voters, {.deadline = 300ms}));
+    const outcome refused = outcome_of(peers[0], hold_lease("leader", voters, {.deadline = 3s}));  // the voters must answer in it
     CHECK(refused.code == errc::timed_out);
     CHECK(refused.peer == peers.id(3));
     CHECK(refused.text.find(to_string(peers.id(3)) + " holds it") != std::string::npos);
@@ -231,12 +231,12 @@ TEST_CASE("a lease goes from one to the next as soon as it is given back", "[act
     CHECK(outlives.token() > token);
 }
 
-TEST_CASE("a lease is renewed, and ends with its holder", "[actor][lease]") {
+TEST_CASE("a lease is renewed, and ends with its holder", "[actor][lease][waits]") {
     group peers(4);
     const std::vector<peer_id> voters = first_of(peers, 3);
-    const lease_options options{.length = 1s};
+    const lease_options options{.length = 3s};
     const lease first = peers[3].run(hold_lease("leader", voters, options));
-    CHECK(outcome_of(peers[3], timeout(first.lost(), 2500ms)).code == errc::timed_out);
+    CHECK(outcome_of(peers[3], timeout(first.lost(), 7s)).code == errc::timed_out);
     CHECK(first.is_held());
     peers[3].close();
     const lease second = peers[0].run(hold_lease("leader", voters, options));

@@ -297,11 +297,12 @@ TEST_CASE("an actor is made when it is first called, once for all", "[actor][nam
     CHECK(known == 2);
 }
 
-TEST_CASE("an actor that nobody calls rests, and is as it was when somebody does", "[actor][names]") {
+TEST_CASE("an actor that nobody calls rests, and is as it was when somebody does", "[actor][names][waits]") {
     group peers(2);
     cart::begun.reset();
     cart::ended.reset();
-    const actor<cart> a = peers[0].run(spawn_actor<cart>({.target = peers.id(1), .name = "cart", .rests_after = 50ms}, "cleo"));
+    // It must not rest between two consecutive calls.
+    const actor<cart> a = peers[0].run(spawn_actor<cart>({.target = peers.id(1), .name = "cart", .rests_after = 3s}, "cleo"));
     CHECK(peers[0].run(a.call<&cart::put>("hat")) == 1);
     CHECK(cart::ended.reaches(1));
     CHECK(peers[0].run(a.call<&cart::put>("coat")) == 2);

@@ -59,6 +59,14 @@ task<std::uint64_t> counted(std::uint64_t key, std::uint32_t ms) {
     if (ms != 0) co_await schedule_after(std::chrono::milliseconds(ms));
     co_return key * 3;
 }
+counter links_broken;
+/// Still runs when its link breaks, and normally when the retry arrives.
+task<std::uint64_t> outlasts_link(std::uint64_t key) {
+    all_runs.count(key);
+    while (links_broken.value() == 0) co_await schedule_after(1ms);
+    co_await schedule_after(300ms);
+    co_return key * 3;
+}
 counter started_to_wait;
 counter asked_to_stop;
 task<void> waits(std::uint64_t key) {
@@ -92,10 +100,12 @@ TEST_CASE("a call that must not run twice gives its result over a link that brea
     const auto both = [](peer_id to, bool once) -> task<std::uint64_t> {
         std::vector<task<std::uint64_t>> calls;
         const std::uint64_t key = once ? 1 : 2;
-        calls.push_back(remote({.retries = 3, .target = to, .at_most_once = once}, counted, key, 300u));
+        links_broken.reset();
+        calls.push_back(remote({.retries = 3, .target = to, .at_most_once = once}, fn<outlasts_link>, key));
         calls.push_back([](peer_id other, std::uint64_t k) -> task<std::uint64_t> {
             while (all_runs.of(k) == 0) co_await schedule_after(1ms);
             co_await break_link(other);
+            links_broken.add();
             co_return std::uint64_t{0};
         }(to, key));
         co_return (co_await when_all(std::move(calls)))[0];
@@ -144,10 +154,11 @@ TEST_CASE("a caller that gives up stops the call", "[call][once]") {
     group peers(2);
     started_to_wait.reset();
     asked_to_stop.reset();
-    const outcome late =
-        outcome_of(peers[0], remote({.deadline = 100ms, .retries = 3, .target = peers.id(1), .at_most_once = true}, waits, 10u));
-    CHECK(late.code == errc::timed_out);
-    CHECK(asked_to_stop.reaches(1));
+    for (duration limit = 100ms; started_to_wait.value() == 0; limit *= 2) {  // until one has started before its deadline
+        const call_options once{.deadline = limit, .retries = 3, .target = peers.id(1), .at_most_once = true};
+        REQUIRE(outcome_of(peers[0], remote(once, waits, 10u)).code == errc::timed_out);
+    }
+    CHECK(asked_to_stop.reaches(started_to_wait.value()));
 }
 
 TEST_CASE("what is told at most once goes on when its link is lost, and other told functions stop", "[call][once][tell]") {

@@ -32,6 +32,12 @@ int no_sevens(int n) {
     if (n == 7) throw std::domain_error("seven");
     return n;
 }
+/// Later inputs wait until they are stopped, so they cannot run ahead while the one that fails is delayed.
+task<int> fails_at_seven(int n) {
+    no_sevens(n);
+    if (n > 7) co_await schedule_after(24h);
+    co_return n;
+}
 std::atomic<std::int64_t> total{0};
 void add_to_total(std::int64_t n) { total += n; }
 
@@ -100,12 +106,12 @@ TEST_CASE("an error that no retry cures stops a map", "[call][map]") {
     std::atomic<std::size_t> done{0};
     const outcome o = outcome_of(peers[0], [](std::vector<int> all, std::atomic<std::size_t>* highest) -> task<std::vector<int>> {
         const auto progress = [highest](std::size_t n) { *highest = n; };
-        co_return co_await map(std::move(all), fn<no_sevens>, {.in_flight = 2, .progress = progress});
+        co_return co_await map(std::move(all), fn<fails_at_seven>, {.in_flight = 2, .progress = progress});
     }(numbers(5000), &done));
     CHECK(o.type == "std::domain_error");
     CHECK(o.message == "seven");
-    CHECK(begun.value() < 1000);
-    CHECK(done < 1000);
+    CHECK(begun.value() <= 9);
+    CHECK(done <= 7);
 }
 
 TEST_CASE("try_map gives each input its own end", "[call][map]") {

@@ -125,12 +125,12 @@ TEST_CASE("a peer that dies meanwhile does not hurt the others", "[call][on_ever
     CHECK(each[2].value() == 5);
 }
 
-TEST_CASE("a deadline counts for each peer, a stop for all", "[call][on_every]") {
+TEST_CASE("a deadline counts for each peer, a stop for all", "[call][on_every][waits]") {
     group peers(2);
     trap = peers.id(1).value;
     waiting.reset();
     const std::vector<peer_id> asked{peers.id(1), peers.id(0)};
-    const auto each = peers[0].run(on_every({.deadline = 30ms}, asked, waits_in_the_trap, 5));
+    const auto each = peers[0].run(on_every({.deadline = 3s}, asked, waits_in_the_trap, 5));  // the other one must meet it
     REQUIRE(each.size() == 2);
     try {
         static_cast<void>(each[0].value());

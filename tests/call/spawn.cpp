@@ -76,21 +76,19 @@ TEST_CASE("destroying the future cancels the call, and so does a deadline", "[ca
     }(peers.id(1)));
     CHECK(stopped_there.reaches(1));
 
-    const outcome late = outcome_of(peers[0], [](peer_id to) -> task<void> {
-        auto call = spawn(on(to, {.deadline = 30ms}), waits_for_stop);
+    const auto spawn_and_wait = [](call_options options) -> task<void> {
+        auto call = spawn(options, waits_for_stop);
         co_await std::move(call);
-    }(peers.id(1)));
-    CHECK(late.code == errc::timed_out);
-    const outcome outer = outcome_of(peers[0], [](peer_id to) -> task<void> {
-        co_await timeout(
-            [](peer_id id) -> task<void> {
-                auto call = spawn(on(id), waits_for_stop);
-                co_await std::move(call);
-            }(to),
-            30ms);
-    }(peers.id(1)));
-    CHECK(outer.code == errc::timed_out);
-    CHECK(stopped_there.reaches(3));
+    };
+    const peer_id to = peers.id(1);
+    for (const bool is_own_deadline : {true, false}) {
+        const int before = begun.value();
+        for (duration limit = 30ms; begun.value() == before; limit *= 2) {  // until one has started before its deadline
+            task<void> late = is_own_deadline ? spawn_and_wait(on(to, {.deadline = limit})) : timeout(spawn_and_wait(on(to)), limit);
+            REQUIRE(outcome_of(peers[0], std::move(late)).code == errc::timed_out);
+        }
+        CHECK(stopped_there.reaches(begun.value()));
+    }
     CHECK(peers[0].drain(patience));
 }
 

@@ -191,11 +191,12 @@ TEST_CASE("time that a function takes is in the histograms of both sides", "[cal
     CHECK(when_served(peers[1], expose<slow>::entry, 1).served.latency.longest() >= 30ms);
 }
 
-TEST_CASE("deadlines, stops and peers that are not there count by their reason", "[call][statistics]") {
+TEST_CASE("deadlines, stops and peers that are not there count by their reason", "[call][statistics][waits]") {
     group peers(2);
     const peer_id other = peers.id(1);
     const std::string name = expose<endless>::entry.readable_name();
-    CHECK(outcome_of(peers[0], remote(on(other, {.deadline = 50ms}), endless)).code == errc::timed_out);
+    // The other peer counts the call only if it is sent before its deadline.
+    CHECK(outcome_of(peers[0], remote(on(other, {.deadline = 3s}), endless)).code == errc::timed_out);
     CHECK(outcome_of(peers[0], remote(on(peer_id{12345}), endless)).code == errc::unknown_peer);
     const call_statistics made = peers[0].call_statistics();
     REQUIRE(made.find(name) != nullptr);

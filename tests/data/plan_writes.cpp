@@ -73,6 +73,9 @@ TEST_CASE("a failed write leaves the old output, and a resumed one skips finishe
     CHECK(peers[0].run(data::read<std::int64_t>(out).collect()) == first_numbers(3));
     CHECK_THAT(failure_of(peers[0], plan.limit(9).write_parquet(out, {.overwrite = true, .resume = true})), Contains("resume"));
 
+    // A cancelled partition may still be running on the other peer. This call is read after it.
+    peers[0].run(covey::remote(covey::on(peers.id(1)), [] {}));
+    REQUIRE(peers[1].drain(covey_test_call::patience));
     group other_cluster(1);
     failing_row = -1;
     rows_seen = 0;

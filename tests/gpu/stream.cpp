@@ -8,6 +8,7 @@
 
 #include <atomic>
 #include <chrono>
+#include <future>
 #include <memory>
 #include <numeric>
 #include <string>
@@ -64,25 +65,27 @@ TEST_CASE("an await that is asked to stop waits for the device", "[gpu]") {
     const devices d;
     fake_cuda::stand_still();
     std::atomic<bool> has_ended{false};
-    std::thread later([&has_ended] {
-        std::this_thread::sleep_for(50ms);  // longer than the limit below: by then it has been asked to stop
+    std::promise<void> asked;
+    std::thread later([&has_ended, is_asked = asked.get_future()] {
+        is_asked.wait();
+        std::this_thread::sleep_for(50ms);  // time for a premature end
         CHECK(!has_ended);
         fake_cuda::go_on();
     });
-    const std::error_code code = code_of([](std::atomic<bool>& ended) -> task<void> {
-        co_await timeout(
-            [](std::atomic<bool>& e) -> task<void> {
-                gpu::stream s;
-                const gpu::buffer<int> b = s.allocate<int>(1);
-                try {
-                    co_await s.fill(b, 1);
-                } catch (const stopped&) {
-                    e = true;
-                    throw;
-                }
-            }(ended),
-            1ms);
-    }(has_ended));
+    const auto fill = [](std::promise<void>& was_asked, std::atomic<bool>& ended) -> task<void> {
+        gpu::stream s;
+        const gpu::buffer<int> b = s.allocate<int>(1);
+        const gpu::enqueued filled = s.fill(b, 1);
+        const stop_token stop = co_await get_stop_token();
+        const stop_callback on_stop(stop, [&was_asked] { was_asked.set_value(); });
+        try {
+            co_await filled;
+        } catch (const stopped&) {
+            ended = true;
+            throw;
+        }
+    };
+    const std::error_code code = code_of(timeout(fill(asked, has_ended), 1ms));
     later.join();
     CHECK(code == errc::timed_out);
     CHECK(has_ended);

@@ -18,12 +18,15 @@ using namespace covey_test_call;
 using namespace std::chrono_literals;
 
 counter begun;
+counter taken;
 counter may_end;
 /// Computes for a while, so that it is worth taking, then stays until it may end.
 task<std::uint64_t> compute_and_stay(context& ctx, int) {
     begun.add();
     const auto until = std::chrono::steady_clock::now() + 5ms;
     while (std::chrono::steady_clock::now() < until) {}
+    if (ctx.self() != ctx.caller()) taken.add();
+    static_cast<void>(taken.reaches(1));  // or the caller could start every call before the other peer asks for one
     while (may_end.value() == 0) co_await schedule_after(1ms);
     co_return ctx.self().value;
 }
@@ -39,6 +42,7 @@ TEST_CASE("who leaves finishes the calls that he has taken", "[place]") {
     config.threads = 2;
     group peers(2, config);
     begun.reset();
+    taken.reset();
     may_end.reset();
     constexpr int calls = 60;
     std::vector<std::uint64_t> where;
