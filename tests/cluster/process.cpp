@@ -23,6 +23,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -56,6 +57,28 @@ int left_ms(std::chrono::steady_clock::time_point until) {
 }
 
 int open_pidfd(pid_t pid) { return static_cast<int>(syscall(SYS_pidfd_open, pid, 0)); }
+
+/// Takes an abstract socket name for the port, which this process then keeps. Returns false if a test has it already.
+bool reserve_port(unsigned short port) {
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) throw_errno("socket");
+    sockaddr_un address{};
+    address.sun_family = AF_UNIX;
+    const std::string name = "covey-test-port-" + std::to_string(port);
+    name.copy(address.sun_path + 1, name.size());
+    if (bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0) return true;
+    close_fd(fd);
+    return false;
+}
+
+bool can_bind(unsigned short port, int type) {
+    int fd = socket(AF_INET, type | SOCK_CLOEXEC, 0);
+    if (fd < 0) throw_errno("socket");
+    const sockaddr_in address{AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
+    const bool is_bound = bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
+    close_fd(fd);
+    return is_bound;
+}
 
 }  // namespace
 
@@ -276,17 +299,13 @@ std::string read_file(const std::string& path) {
 }
 
 unsigned short free_port() {
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) throw_errno("socket");
-    sockaddr_in address{};
-    address.sin_family = AF_INET;
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    socklen_t size = sizeof address;
-    const bool known =
-        bind(fd, reinterpret_cast<sockaddr*>(&address), size) == 0 && getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size) == 0;
-    close(fd);
-    if (!known) throw_errno("bind");
-    return ntohs(address.sin_port);
+    constexpr int first = 20'000;  // below Linux's ephemeral ports, which any socket may get at any moment
+    constexpr int count = 12'000;
+    for (int i = 0; i < count; ++i) {
+        const auto port = static_cast<unsigned short>(first + (getpid() + i) % count);
+        if (reserve_port(port) && can_bind(port, SOCK_STREAM) && can_bind(port, SOCK_DGRAM)) return port;
+    }
+    throw std::runtime_error("no port from 20000 to 31999 is free");
 }
 
 }  // namespace covey_test

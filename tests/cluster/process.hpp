@@ -109,7 +109,7 @@ private:
 
 std::string read_file(const std::string& path);
 
-/// A TCP and UDP port of 127.0.0.1 that nobody used a moment ago.
+/// Returns an unused TCP and UDP port of 127.0.0.1 that neither the kernel nor this function hands out again while this process runs.
 unsigned short free_port();
 
 }  // namespace covey_test
