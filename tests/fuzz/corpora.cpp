@@ -11,6 +11,7 @@
 #include <fuzz/targets/handshake.hpp>
 #include <fuzz/targets/hello.hpp>
 #include <fuzz/targets/machine.hpp>
+#include <fuzz/targets/metrics_row.hpp>
 #include <fuzz/targets/packet.hpp>
 #include <fuzz/targets/question.hpp>
 #include <fuzz/targets/settings.hpp>
@@ -82,6 +83,7 @@ TEST_CASE("calls of strangers", "[fuzz]") { run("dispatch", dispatch, 50); }
 TEST_CASE("questions", "[fuzz]") { run("question", question, 200); }
 TEST_CASE("settings", "[fuzz]") { run("settings", covey_fuzz::settings, 200); }
 TEST_CASE("shared pointers", "[fuzz]") { run("shared", covey_fuzz::shared, 200); }
+TEST_CASE("rows of metrics", "[fuzz]") { run("metrics_row", metrics_row, 1000); }
 #ifdef COVEY_TEST_JSON
 TEST_CASE("JSON", "[fuzz]") { run("json", covey_fuzz::json, 200); }
 #endif

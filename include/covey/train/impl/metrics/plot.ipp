@@ -96,7 +96,7 @@ private:
     }
 
     void draw_axes() {
-        const std::vector<detail::axis::tick> y_ticks = m_y.ticks(std::max(4, static_cast<int>((m_bottom - m_top) / 32)));
+        const std::vector<detail::axis::tick> y_ticks = m_y.ticks(std::max(4, static_cast<int>((m_bottom - m_top) / 24)));
         m_left = std::min((m_plot.m_y_label.empty() ? 20 : 38) + widest(y_ticks), m_right - 40);
         std::string grid, frame;
         if (m_empty) {

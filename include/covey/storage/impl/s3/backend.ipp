@@ -1,0 +1,113 @@
+#include <covey/storage/detail/backends.hpp>
+#include <covey/storage/impl/s3/client.hpp>
+
+#include <set>
+#include <utility>
+
+namespace covey::storage::detail::s3 {
+namespace {
+
+class bucket_backend final : public backend {
+public:
+    bucket_backend(std::string bucket, std::string prefix)
+        : m_bucket(std::move(bucket)),
+          m_prefix(prefix.empty() ? "" : std::move(prefix) + "/"),
+          m_url(m_client.config().bucket_url(m_bucket)) {}
+
+    bool write(const std::string& key, bytes_view head, bytes_view body, write_mode mode) override {
+        const std::string action = "write " + uri_of(key);
+        if (head.size() + body.size() > object_bytes_max) {
+            throw storage_error("cannot " + action + ": a blob in S3 is limited to 5 GiB; split it into several blobs");
+        }
+        request upload{.verb = method::put, .url = url_of(key), .head = head, .body = body};
+        const std::string token = random_token();
+        if (mode == write_mode::if_absent) upload.headers = {"If-None-Match: *", writer_header + (": " + token)};
+        const response reply = m_client.send(std::move(upload), action);
+        if (reply.status == 412 && mode == write_mode::if_absent) {
+            // The object may be this call's own, from an attempt whose response was lost.
+            const response found = inspect(key, action);
+            return found.status == 200 && found.writer == token;
+        }
+        if (reply.status / 100 != 2) m_client.fail(reply, action);
+        return true;
+    }
+
+    std::optional<bytes> read(const std::string& key) override {
+        const std::string action = "read " + uri_of(key);
+        response reply = m_client.send({.url = url_of(key), .response_bytes_max = object_bytes_max}, action);
+        if (is_missing_key(reply)) return std::nullopt;
+        if (reply.status != 200) m_client.fail(reply, action);
+        if (reply.body.empty() && !exists(key)) return std::nullopt;  // SeaweedFS serves a folder as an empty object
+        return std::move(reply.body);
+    }
+
+    bool exists(const std::string& key) override { return inspect(key, "look for " + uri_of(key)).status == 200; }
+
+    std::vector<std::string> list(const std::string& prefix) override {
+        const std::string action = "list " + uri_of(prefix);
+        std::vector<std::string> keys;
+        std::set<std::string> tokens;
+        for (std::string token;;) {
+            const response reply = m_client.send({.url = page_url(prefix, token)}, action);
+            if (reply.status != 200) m_client.fail(reply, action);
+            const xml_document page(reply.body);
+            for (const std::string& key : page.all("/ListBucketResult/Contents/Key")) {
+                if (key.starts_with(m_prefix)) keys.push_back(key.substr(m_prefix.size()));
+            }
+            const std::string truncated = page.first("/ListBucketResult/IsTruncated");
+            if (truncated == "false") return keys;
+            token = page.first("/ListBucketResult/NextContinuationToken");
+            if (truncated != "true" || token.empty() || !tokens.insert(token).second) {
+                throw storage_error("cannot " + action + ": the server sent an invalid listing");
+            }
+            if (tokens.size() == pages_max) throw storage_error("cannot " + action + ": there are too many keys; use a longer prefix");
+        }
+    }
+
+    void remove(const std::string& key) override {
+        const std::string action = "remove " + uri_of(key);
+        const response reply = m_client.send({.verb = method::remove, .url = url_of(key)}, action);
+        if (reply.status / 100 != 2 && !is_missing_key(reply)) m_client.fail(reply, action);
+    }
+
+    std::string location() const override {
+        std::string uri = uri_of({});
+        uri.pop_back();
+        return uri;
+    }
+
+private:
+    static constexpr std::size_t pages_max = 100'000;
+
+    /// A missing bucket or a wrong endpoint also gives 404, and must not look like an empty store.
+    static bool is_missing_key(const response& reply) { return reply.status == 404 && error_code_of(reply) == "NoSuchKey"; }
+
+    std::string uri_of(const std::string& key) const { return "s3://" + m_bucket + "/" + m_prefix + key; }
+    std::string url_of(const std::string& key) const { return m_url + "/" + percent_encoded(m_prefix + key, true); }
+    std::string page_url(const std::string& prefix, const std::string& token) const {
+        return m_url + "/?" + (token.empty() ? "" : "continuation-token=" + percent_encoded(token, false) + "&") +
+               "list-type=2&prefix=" + percent_encoded(m_prefix + prefix, false);
+    }
+
+    response inspect(const std::string& key, const std::string& action) {
+        response reply = m_client.send({.verb = method::head, .url = url_of(key)}, action);
+        if (reply.status != 200 && reply.status != 404) m_client.fail(reply, action);
+        return reply;
+    }
+
+    client m_client;
+    std::string m_bucket;
+    std::string m_prefix;  // empty, or ends with a slash
+    std::string m_url;
+};
+
+}  // namespace
+}  // namespace covey::storage::detail::s3
+
+namespace covey::storage::detail {
+
+std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix) {
+    return std::make_shared<s3::bucket_backend>(std::move(bucket), std::move(prefix));
+}
+
+}  // namespace covey::storage::detail

@@ -1,0 +1,122 @@
+// S3 requests with retries.
+#pragma once
+
+#include <covey/storage/detail/keys.hpp>
+#include <covey/storage/impl/s3/connection.hpp>
+#include <covey/storage/impl/s3/xml.hpp>
+
+#include <openssl/evp.h>
+
+#include <array>
+#include <chrono>
+#include <thread>
+
+namespace covey::storage::detail::s3 {
+
+inline std::string percent_encoded(std::string_view text, bool keep_slashes) {
+    constexpr std::string_view unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~";
+    constexpr std::string_view digits = "0123456789ABCDEF";
+    std::string result;
+    for (const char c : text) {
+        const unsigned byte = static_cast<unsigned char>(c);
+        if (unreserved.find(c) != unreserved.npos || (c == '/' && keep_slashes)) {
+            result += c;
+        } else {
+            result += {'%', digits[byte >> 4], digits[byte & 15]};
+        }
+    }
+    return result;
+}
+
+inline std::string error_code_of(const response& reply) { return xml_document(reply.body).first("/Error/Code"); }
+
+/// Thread-safe. In its methods, `action` completes "cannot ..." in error messages.
+class client {
+public:
+    const settings& config() const noexcept { return m_settings; }
+
+    /// Returns the first response that is not a temporary failure.
+    response send(request sent, const std::string& action) const {
+        if (const char* const fault = m_settings.fault()) throw storage_error("cannot " + action + ": " + fault);
+        // libcurl 7.88 does not add this header, but signs the one that it is given.
+        sent.headers.push_back("x-amz-content-sha256: " + payload_hash(sent));
+        if (!m_settings.session_token.empty()) sent.headers.push_back("x-amz-security-token: " + m_settings.session_token);
+        for (long attempt = 1;; ++attempt) {
+            response reply = exchange(sent);
+            if (!is_temporary(reply)) {
+                if (reply.transport != CURLE_OK) fail(reply, action);
+                return reply;
+            }
+            if (attempt == m_settings.attempts) fail(reply, action + " (attempts: " + std::to_string(attempt).append(")"));
+            back_off(attempt);
+        }
+    }
+
+    [[noreturn]] void fail(const response& reply, const std::string& action) const {
+        throw storage_error("cannot " + action + ": " + cause_of(reply));
+    }
+
+private:
+    static std::string payload_hash(const request& sent) {
+        const std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context(EVP_MD_CTX_new(), &EVP_MD_CTX_free);
+        std::array<unsigned char, 32> hash{};
+        if (context == nullptr || EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) != 1 ||
+            EVP_DigestUpdate(context.get(), sent.head.data(), sent.head.size()) != 1 ||
+            EVP_DigestUpdate(context.get(), sent.body.data(), sent.body.size()) != 1 ||
+            EVP_DigestFinal_ex(context.get(), hash.data(), nullptr) != 1) {
+            throw storage_error("cannot sign an S3 request: OpenSSL does not provide SHA-256");
+        }
+        constexpr std::string_view digits = "0123456789abcdef";
+        std::string text;
+        for (const unsigned byte : hash) text += {digits[byte >> 4], digits[byte & 15]};
+        return text;
+    }
+
+    static bool is_temporary(const response& reply) {
+        switch (reply.transport) {
+            case CURLE_OK: break;
+            case CURLE_URL_MALFORMAT:
+            case CURLE_PEER_FAILED_VERIFICATION:
+            case CURLE_SSL_CACERT_BADFILE:
+            case CURLE_WRITE_ERROR: return false;
+            default: return true;
+        }
+        // 409 is the answer to conditional writes that overlap.
+        if (reply.status == 408 || reply.status == 409 || reply.status == 429 || (reply.status >= 500 && reply.status != 501)) return true;
+        return reply.status == 400 && error_code_of(reply) == "RequestTimeout";
+    }
+
+    /// Sleeps for up to 0.1, 0.2, 0.4, ... 6.4 seconds. The clock's low digits spread out peers that failed together.
+    static void back_off(long attempt) {
+        const long half = 50L << std::min(attempt - 1, 6L);
+        const long jitter = std::chrono::steady_clock::now().time_since_epoch() / std::chrono::microseconds(1) % half;
+        std::this_thread::sleep_for(std::chrono::milliseconds(half + jitter));
+    }
+
+    std::string cause_of(const response& reply) const {
+        if (reply.transport == CURLE_WRITE_ERROR) return "the response is too large";
+        if (reply.transport != CURLE_OK) {
+            return std::string(libcurl::get().describe(reply.transport)) + "; check the network and AWS_ENDPOINT_URL";
+        }
+        const xml_document document(reply.body);
+        std::string cause = "HTTP " + std::to_string(reply.status);
+        for (const char* const path : {"/Error/Code", "/Error/Message"}) {
+            const std::string text = printable(m_settings.without_credentials(document.first(path)));
+            if (!text.empty()) cause.append(", ").append(text);
+        }
+        if (reply.status == 301 || reply.status == 307) cause += "; set AWS_REGION to the bucket's region";
+        if (reply.status == 403) cause += "; check the credentials and their permissions";
+        return cause;
+    }
+
+    response exchange(const request& sent) const {
+        std::unique_ptr<connection> link = connection_pool::get().take();
+        response reply = link->exchange(sent, m_settings);
+        connection_pool::get().give_back(std::move(link));
+        return reply;
+    }
+
+    settings m_settings;
+};
+
+}  // namespace covey::storage::detail::s3

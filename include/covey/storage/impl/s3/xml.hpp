@@ -1,0 +1,64 @@
+// Reads the XML of S3's responses with expat.
+#pragma once
+
+#include <covey/core/bytes.hpp>
+
+#include <expat.h>
+
+#include <map>
+#include <memory>
+#include <new>
+#include <string>
+#include <vector>
+
+namespace covey::storage::detail::s3 {
+
+/// The texts of a document's elements by path, such as "/Error/Code". A document that is malformed, is nested deeply or has a document
+/// type, which could define entities, has no elements.
+class xml_document {
+public:
+    explicit xml_document(bytes_view text) : m_parser(XML_ParserCreate(nullptr), &XML_ParserFree) {
+        if (m_parser == nullptr) throw std::bad_alloc();
+        XML_SetUserData(m_parser.get(), this);
+        XML_SetElementHandler(m_parser.get(), &on_start, &on_end);
+        XML_SetCharacterDataHandler(m_parser.get(), &on_text);
+        XML_SetStartDoctypeDeclHandler(m_parser.get(), &on_doctype);
+        if (text.empty() || text.size() > std::size_t{1} << 30) return;
+        if (XML_Parse(m_parser.get(), as_text(text).data(), static_cast<int>(text.size()), 1) != XML_STATUS_OK) m_texts.clear();
+    }
+
+    std::vector<std::string> all(const std::string& path) const {
+        const auto found = m_texts.find(path);
+        return found == m_texts.end() ? std::vector<std::string>() : found->second;
+    }
+    std::string first(const std::string& path) const {
+        const auto found = m_texts.find(path);
+        return found == m_texts.end() ? std::string() : found->second.front();
+    }
+
+private:
+    static void on_start(void* context, const XML_Char* name, const XML_Char**) {
+        auto& self = *static_cast<xml_document*>(context);
+        self.m_path.append("/").append(name);
+        self.m_text.clear();
+        if (self.m_path.size() > 256) XML_StopParser(self.m_parser.get(), XML_FALSE);
+    }
+    static void on_end(void* context, const XML_Char*) {
+        auto& self = *static_cast<xml_document*>(context);
+        self.m_texts[self.m_path].push_back(self.m_text);
+        self.m_text.clear();
+        self.m_path.erase(self.m_path.rfind('/'));
+    }
+    static void on_text(void* context, const XML_Char* text, int size) {
+        static_cast<xml_document*>(context)->m_text.append(text, static_cast<std::size_t>(size));
+    }
+    static void on_doctype(void* context, const XML_Char*, const XML_Char*, const XML_Char*, int) {
+        XML_StopParser(static_cast<xml_document*>(context)->m_parser.get(), XML_FALSE);
+    }
+
+    std::unique_ptr<XML_ParserStruct, void (*)(XML_Parser)> m_parser;
+    std::string m_path, m_text;
+    std::map<std::string, std::vector<std::string>> m_texts;
+};
+
+}  // namespace covey::storage::detail::s3
