@@ -63,7 +63,8 @@ TEST_CASE("a task owns its handle, its key and a moved value", "[storage]") {
     auto replacing = store::open(folder.path()).sub("a").put(std::string(40, 'k'), bytes(100, std::byte{'x'}));
     auto creating = store::open(folder.path()).create("b", bytes(3, std::byte{'y'}));
     sync_wait(std::move(replacing));
-    CHECK(sync_wait(std::move(creating)));
+    const bool created = sync_wait(std::move(creating));
+    CHECK(created);
     CHECK(get(store::open(folder.path()), "a/" + std::string(40, 'k')) == std::string(100, 'x'));
     CHECK(get(store::open(folder.path()), "b") == "yyy");
 }

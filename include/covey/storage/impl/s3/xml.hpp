@@ -24,7 +24,8 @@ public:
         XML_SetCharacterDataHandler(m_parser.get(), &on_text);
         XML_SetStartDoctypeDeclHandler(m_parser.get(), &on_doctype);
         if (text.empty() || text.size() > std::size_t{1} << 30) return;
-        if (XML_Parse(m_parser.get(), as_text(text).data(), static_cast<int>(text.size()), 1) != XML_STATUS_OK) m_texts.clear();
+        const auto* const data = reinterpret_cast<const char*>(text.data());
+        if (XML_Parse(m_parser.get(), data, static_cast<int>(text.size()), 1) != XML_STATUS_OK) m_texts.clear();
     }
 
     std::vector<std::string> all(const std::string& path) const {
