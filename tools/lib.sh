@@ -110,6 +110,9 @@ need_to_build() {
 need_to_test() {
     need ccache "caches compilations" have ccache
     need libsqlite3-dev "stores the studies of covey::tune" have_header sqlite3.h
+    need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
+    need libexpat1-dev "S3 in covey::storage" have_header expat.h
+    need zlib1g-dev "the training examples read compressed files" have_header zlib.h
     need curl "an independent client of covey::http" have curl
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h

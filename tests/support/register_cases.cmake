@@ -10,11 +10,9 @@
 # Called by the output of `<program> --list-for-ctest`, with the arguments of covey_register_cases in scope.
 function(covey_register_case name filter tags)
   set(file "${ARGN}")  # absent in the output of a program that has not been rebuilt
-  # .ci/run leaves models out of its sanitizer runs, and single-threaded protocol tests out of ThreadSanitizer's. .ci/full runs them.
+  # .ci/run leaves models out of its sanitizer runs. .ci/full runs them.
   if(file MATCHES "tests/([a-z]+/model_[a-z_]+|place/stealing)\\.cpp$")
     list(APPEND label model)
-  elseif(file MATCHES "tests/mesh/(machine[a-z_]*|table|exchange)\\.cpp$")
-    list(APPEND label single_threaded)
   endif()
   set(test "${target}: ${name}")
   set(seconds 120)

@@ -1,7 +1,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
-#include <covey/storage.hpp>
+#include <covey/storage/error.hpp>
 #include <covey/train/detail/agreement.hpp>
 #include <covey/train/detail/checkpoint_reader.hpp>
 #include <covey/train/detail/checkpoint_writer.hpp>

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <covey/storage.hpp>
+#include <covey/storage/error.hpp>
 #include <covey/train/detail/manifest.hpp>
 
 #include <algorithm>
