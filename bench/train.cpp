@@ -60,7 +60,9 @@ double milliseconds_in_pytorch(const std::string& python, std::int64_t width, in
     std::array<char, 64> text{};
     require(read(output[0], text.data(), text.size() - 1) > 0, "PyTorch prints its time");
     close(output[0]);
-    return std::strtod(text.data(), nullptr);
+    const double milliseconds = std::strtod(text.data(), nullptr);
+    require(milliseconds > 0, "PyTorch prints a time");
+    return milliseconds;
 }
 
 }  // namespace bench

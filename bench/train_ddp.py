@@ -13,6 +13,8 @@ import torch.distributed as dist
 
 
 def run_rank(rank: int, store: str, width: int, rows: int, steps: int) -> None:
+    result = os.dup(1)
+    os.dup2(2, 1)  # Gloo logs to standard output
     torch.set_num_threads(1)
     dist.init_process_group("gloo", init_method=f"file://{store}", rank=rank, world_size=2)
     layers = [torch.nn.Linear(784, width), torch.nn.ReLU(), torch.nn.Linear(width, width), torch.nn.ReLU(), torch.nn.Linear(width, 10)]
@@ -27,7 +29,7 @@ def run_rank(rank: int, store: str, width: int, rows: int, steps: int) -> None:
         optimizer.step()
         optimizer.zero_grad()
     if rank == 0:
-        print((time.perf_counter() - start) * 1000 / steps)
+        os.write(result, f"{(time.perf_counter() - start) * 1000 / steps}\n".encode())
     dist.barrier()
     dist.destroy_process_group()
 

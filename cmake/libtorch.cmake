@@ -37,3 +37,5 @@ if(NOT TARGET covey_deps::torch)
 endif()
 covey_add_library(libtorch libtorch/impl)
 target_link_libraries(covey_libtorch PUBLIC covey::train covey_deps::torch)
+# At -O2, GCC 12 does not vectorize the sums of all_reduce.
+target_compile_options(covey_libtorch PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fvect-cost-model=dynamic>)

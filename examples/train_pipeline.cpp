@@ -52,7 +52,6 @@ private:
 
 at::Tensor loss_of(const at::Tensor& outputs, const micro_batch& batch) { return at::mse_loss(outputs, batch.targets).div(micro_batches); }
 
-// [stages]
 class first_stage {
 public:
     micro_batch forward(const micro_batch& batch) {
@@ -83,7 +82,6 @@ public:
 private:
     layer m_layer{hidden, 1};
 };
-// [/stages]
 
 // Points of a sine curve.
 micro_batch data(std::int64_t id) {

@@ -5,6 +5,7 @@
 
 #include <ATen/ops/empty.h>
 #include <ATen/ops/mul.h>
+#include <ATen/ops/scalar_tensor.h>
 #include <c10/core/impl/VirtualGuardImpl.h>
 
 namespace covey::libtorch::detail {
@@ -70,7 +71,8 @@ COVEY_INLINE void gradient_bucket::fill(std::size_t index, const at::Tensor& gra
     each.is_filled = true;
     each.is_used = local.defined() && m_weight != 0;
     if (each.is_used) {
-        at::mul_out(each.view, local, m_weight);
+        // With a number instead of a tensor, mul_out would compute into a temporary and copy it.
+        at::mul_out(each.view, local, at::scalar_tensor(m_weight, at::kDouble));
     } else {
         each.view.zero_();
         m_flags[static_cast<std::int64_t>(index)].zero_();
