@@ -14,7 +14,8 @@
 class flags {
 public:
     // `known` has entries such as "--trials N", where N stands for a number. Prints them as the usage if the arguments do not fit.
-    flags(std::span<const std::string> args, std::initializer_list<std::string_view> known) : m_args(args), m_are_valid(args.size() % 2 == 1) {
+    flags(std::span<const std::string> args, std::initializer_list<std::string_view> known)
+        : m_args(args), m_are_valid(args.size() % 2 == 1) {
         for (std::size_t i = 1; m_are_valid && i < args.size(); i += 2) {
             m_are_valid = std::any_of(known.begin(), known.end(), [&](std::string_view each) {
                 return each.substr(0, each.find(' ')) == args[i] && (!each.ends_with(" N") || parse(args[i + 1]));

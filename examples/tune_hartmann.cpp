@@ -12,18 +12,15 @@
 
 namespace tune = covey::tune;
 
-// [objective]
 covey::task<double> evaluate(tune::trial& t) {
     std::array<double, 6> x{};
     for (std::size_t i = 0; i < x.size(); ++i) x[i] = co_await t.uniform("x" + std::to_string(i), 0, 1);
     co_return hartmann(x);
 }
-// [/objective]
 
 covey::task<int> search(covey::peer& self) {
     const flags given(self.args(), {"--trials N", "--seed N", "--concurrency N", "--study FILE", "--report FILE"});
     if (!given.are_valid()) co_return 2;
-    // [run]
     const tune::options options{.trials = given.number("--trials", 300),
                                 .concurrency = given.number("--concurrency", 1),
                                 .seed = given.number("--seed", 0),
@@ -31,7 +28,6 @@ covey::task<int> search(covey::peer& self) {
                                 .report = given.text("--report")};
     const tune::results found = co_await tune::run(options, covey::fn<evaluate>);
     std::printf("best %.6f\n", found.best().value());
-    // [/run]
     co_return 0;
 }
 

@@ -22,7 +22,10 @@ public:
     /// For the library. `lease` keeps a temporary directory of checkpoints alive.
     results(std::vector<direction> directions, std::vector<trial_record> trials, std::string checkpoints = {},
             std::shared_ptr<const void> lease = {}) noexcept
-        : m_directions(std::move(directions)), m_trials(std::move(trials)), m_checkpoints(std::move(checkpoints)), m_lease(std::move(lease)) {}
+        : m_directions(std::move(directions)),
+          m_trials(std::move(trials)),
+          m_checkpoints(std::move(checkpoints)),
+          m_lease(std::move(lease)) {}
 
     /// Reads a study that is not running. Blocks. Throws study_error.
     static results load(const std::string& study);

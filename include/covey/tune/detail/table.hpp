@@ -4,6 +4,7 @@
 #include <covey/core/function.hpp>
 #include <covey/tune/detail/study.hpp>
 
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <mutex>
@@ -34,6 +35,9 @@ public:
     live_table(const live_table&) = delete;
     live_table& operator=(const live_table&) = delete;
 
+    /// Says that the study has ended by itself, even if a grid had fewer trials than were allowed.
+    void set_done() noexcept { m_is_done = true; }
+
 private:
     void run();
     void draw(bool is_final);
@@ -47,6 +51,7 @@ private:
     std::size_t m_drawn_lines = 0;
     std::string m_last_summary;
 
+    std::atomic<bool> m_is_done{false};
     std::mutex m_mutex;
     std::condition_variable m_wake;
     bool m_is_ending = false;

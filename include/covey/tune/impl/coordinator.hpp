@@ -34,7 +34,7 @@ public:
     task<void> flush();
     /// Writes the last changes and releases the file. Blocks.
     void close() noexcept;
-    /// Returns true if earlier runs have started trials.
+    /// Returns true if an earlier run created the file.
     bool is_resumed() const noexcept { return m_is_resumed; }
 
     /// Returns the location of the checkpoints. With `create`, a study without files gets a temporary one; otherwise it may be empty.

@@ -42,7 +42,7 @@ coordinator::coordinator(const options& how, std::uint64_t id)
     stored_study contents{to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
     if (m_has_file) m_database.emplace(path, contents);
     if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
-    m_is_resumed = !contents.trials.empty();
+    m_is_resumed = contents.id != to_hex(id);
     m_study.emplace(how, std::move(contents.trials));
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });
 }

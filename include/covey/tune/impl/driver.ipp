@@ -125,7 +125,8 @@ private:
         }
         const time_point now = m_calls.env().now();
         const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt.trial); });
-        if (now >= here.deadline) m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
+        if (now >= here.deadline)
+            m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
         if (thrown != nullptr) how = classify(thrown, has_begun);
@@ -249,6 +250,7 @@ task<results> drive_study(std::unique_ptr<const owned_options> owned, std::uniqu
         co_await trials.run();
         co_await shared->flush();
         shared->rethrow_failure();
+        if (table) table->set_done();
     } catch (...) {
         close();  // on this thread, because blocking() refuses work after a stop request
         throw;

@@ -40,8 +40,10 @@ task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared) {
         for (std::size_t i = 0; i < state.size(); ++i) {
             const std::string& key = state[i].checkpoint;
             if (is_finished(state[i].state) || key.empty() || std::binary_search(keys.begin(), keys.end(), key)) continue;
-            throw study_error(("tune: the checkpoint " + key).append(" is missing from ").append(location).append(
-                "; restore it, or set `checkpoints` as in the earlier run"));
+            throw study_error(("tune: the checkpoint " + key)
+                                  .append(" is missing from ")
+                                  .append(location)
+                                  .append("; restore it, or set `checkpoints` as in the earlier run"));
         }
         std::erase_if(keys, [&state](const std::string& key) { return state.is_referenced(key); });
     });

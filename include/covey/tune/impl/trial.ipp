@@ -51,7 +51,8 @@ public:
         check_parameter(name, range);
         const auto known = std::find_if(m_known.begin(), m_known.end(), [&name](const parameter& each) { return each.name == name; });
         if (known != m_known.end()) {
-            if (known->range != range) throw error(errc::bad_argument, "tune: the parameter \"" + name + "\" is defined twice, differently");
+            if (known->range != range)
+                throw error(errc::bad_argument, "tune: the parameter \"" + name + "\" is defined twice, differently");
             co_return known->value;
         }
         const std::optional<double> value = co_await ask<serve_suggest>(m_what.attempt, name, range);

@@ -115,7 +115,8 @@ private:
             trial.record.parameters.push_back({row.text(2), {kind, row.real(4), row.real(5)}, row.real(6)});
             if (!row.is_null(7)) trial.unperturbed.push_back(row.real(7));
         }
-        for (sqlite::statement each(m_file, "SELECT trial, position, text, number FROM alternatives ORDER BY 1, 2, ordinal"); each.next();) {
+        for (sqlite::statement each(m_file, "SELECT trial, position, text, number FROM alternatives ORDER BY 1, 2, ordinal");
+             each.next();) {
             std::vector<parameter>& parameters = trial_of(each).record.parameters;
             require(each.index(1) < parameters.size(), "parameters");
             parameters[each.index(1)].range.alternatives.push_back({each.text(2), !each.is_null(3), each.is_null(3) ? 0 : each.real(3)});
@@ -145,7 +146,8 @@ private:
                 require(false, "parameters");
             }
             const auto is_inside = [&range](double value) { return value >= range.low && value <= range.high; };
-            require(is_inside(record.parameters[i].value) && (i >= trial.unperturbed.size() || is_inside(trial.unperturbed[i])), "parameters");
+            require(is_inside(record.parameters[i].value) && (i >= trial.unperturbed.size() || is_inside(trial.unperturbed[i])),
+                    "parameters");
         }
     }
 
@@ -237,7 +239,8 @@ void database::write(const study_changes& changes) {
 }
 
 std::string checkpoint_location(const std::string& path, const stored_study& contents) {
-    const std::string root = contents.checkpoints.empty() ? std::filesystem::absolute(path + ".checkpoints").string() : contents.checkpoints;
+    const std::string root =
+        contents.checkpoints.empty() ? std::filesystem::absolute(path + ".checkpoints").string() : contents.checkpoints;
     return root + "/" + contents.id;
 }
 

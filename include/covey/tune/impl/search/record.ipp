@@ -54,7 +54,8 @@ double trial_record::real(std::string_view name) const {
 
 std::int64_t trial_record::integer(std::string_view name) const {
     const double found = real(name);
-    if (found != std::floor(found) || std::abs(found) >= detail::max_integer) refuse_parameter(*this, name, "is not an integer; use real()");
+    if (found != std::floor(found) || std::abs(found) >= detail::max_integer)
+        refuse_parameter(*this, name, "is not an integer; use real()");
     return static_cast<std::int64_t>(found);
 }
 

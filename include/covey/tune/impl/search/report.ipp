@@ -52,7 +52,8 @@ public:
                     m_parameters.push_back(&used);
             }
         }
-        std::sort(m_ranked.begin(), m_ranked.end(), [this](const trial_record* a, const trial_record* b) { return rank_of(*a) < rank_of(*b); });
+        std::sort(m_ranked.begin(), m_ranked.end(),
+                  [this](const trial_record* a, const trial_record* b) { return rank_of(*a) < rank_of(*b); });
     }
 
     std::string write() && {
@@ -200,7 +201,8 @@ private:
         m_page += "<th>step</th><th>seconds</th><th>notes</th></tr>\n";
         for (std::size_t i = 0; i < std::min(rows.size(), max_rows); ++i) write_row(*rows[i]);
         m_page += "</table>\n";
-        if (rows.size() > max_rows) m_page.append("<p>").append(std::to_string(rows.size() - max_rows)).append(" more are not shown.</p>\n");
+        if (rows.size() > max_rows)
+            m_page.append("<p>").append(std::to_string(rows.size() - max_rows)).append(" more are not shown.</p>\n");
     }
 
     void write_row(const trial_record& trial) {

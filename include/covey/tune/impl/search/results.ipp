@@ -11,7 +11,8 @@ namespace covey::tune {
 bytes_view detail::state_payload(bytes_view stored, std::uint64_t schema) {
     byte_reader in(stored);
     const auto version = in.number<std::uint8_t>();
-    if (version > state_version) throw study_error("tune: a checkpoint has format version " + std::to_string(version) + "; use a newer covey");
+    if (version > state_version)
+        throw study_error("tune: a checkpoint has format version " + std::to_string(version) + "; use a newer covey");
     if (in.number<std::uint64_t>() != schema)
         throw error(errc::bad_argument, "tune: the checkpoint holds a state of another type; restore the type that was committed");
     return in.raw(in.left());
@@ -45,7 +46,8 @@ const trial_record& results::best(std::size_t objective) const {
     std::string hint;
     for (const trial_record& each : m_trials) {
         if (each.state == trial_state::complete && (found == nullptr || loss(each) < loss(*found))) found = &each;
-        if (each.state == trial_state::failed && hint.empty()) hint.append("; trial " + std::to_string(each.number)).append(" failed: " + each.error);
+        if (each.state == trial_state::failed && hint.empty())
+            hint.append("; trial " + std::to_string(each.number)).append(" failed: " + each.error);
     }
     if (found == nullptr) throw study_error("tune: no trial is complete" + hint);
     return *found;
@@ -63,7 +65,8 @@ std::vector<trial_record> results::pareto_front() const {
     std::vector<const candidate*> kept;
     std::vector<trial_record> front;
     for (const candidate& each : sorted) {
-        if (std::any_of(kept.rbegin(), kept.rend(), [&each](const candidate* other) { return detail::dominates(other->first, each.first); }))
+        if (std::any_of(kept.rbegin(), kept.rend(),
+                        [&each](const candidate* other) { return detail::dominates(other->first, each.first); }))
             continue;
         kept.push_back(&each);
         front.push_back(m_trials[each.second]);

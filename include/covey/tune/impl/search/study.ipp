@@ -151,7 +151,8 @@ bool study::commit(entry& trial, measurement point, const std::string& key) {
     if (!trial.record.checkpoint.empty() && point.step <= previous) {
         discard(key);
         if (!is_pbt) return false;
-        throw error(errc::bad_argument, "tune: with pbt(), a trial must call restore() and continue after step " + std::to_string(previous));
+        throw error(errc::bad_argument,
+                    "tune: with pbt(), a trial must call restore() and continue after step " + std::to_string(previous));
     }
     set_checkpoint(trial, key, point);
     trial.is_suspect = false;
@@ -237,7 +238,8 @@ void study::start_generation() {
     if (m_scheduler.kind == scheduler::method::pbt) {
         std::vector<standing> population;
         population.reserve(m_paused.size());
-        for (const std::size_t each : m_paused) population.push_back({each, as_loss(m_trials[each].committed.value, m_objectives.directions()[0])});
+        for (const std::size_t each : m_paused)
+            population.push_back({each, as_loss(m_trials[each].committed.value, m_objectives.directions()[0])});
         const entry& first = m_trials[*m_paused.begin()];
         random_source random = random_for(m_seed, first.record.number, static_cast<std::uint64_t>(first.committed.step));
         for (const exploitation& each : choose_donors(std::move(population), m_scheduler.population.fraction, random))
@@ -293,7 +295,8 @@ study_changes study::take_changes() {
         entry& trial = m_trials[number];
         const trial_record& from = trial.record;
         const auto first_new = from.reports.begin() + static_cast<std::ptrdiff_t>(std::exchange(trial.stored_reports, from.reports.size()));
-        trial_record to{number, from.state, {}, from.values, {first_new, from.reports.end()}, {}, from.error, from.restarts, from.seconds, from.checkpoint};
+        trial_record to{number,     from.state,    {},           from.values,    {first_new, from.reports.end()}, {},
+                        from.error, from.restarts, from.seconds, from.checkpoint};
         if (std::exchange(trial.has_new_parameters, false)) {
             to.parameters = from.parameters;
             to.donors = from.donors;

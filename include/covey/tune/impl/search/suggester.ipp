@@ -42,7 +42,12 @@ void suggester::finish(const trial_record& trial) {
 void suggester::replay(const trial_record& trial) {
     can_start();
     start(trial.number);
-    for (const parameter& each : trial.parameters) record(trial.number, each, reveal(position_of(trial.number), each));
+    for (const parameter& each : trial.parameters) {
+        random_source random = random_for(m_seed, trial.number, fnv1a(each.name));
+        // Restores the plan for the parameters that the trial has yet to ask for.
+        if (m_model && trial.state <= trial_state::running) m_model->propose(trial.number, each.name, each.range, random);
+        record(trial.number, each, reveal(position_of(trial.number), each));
+    }
 }
 
 std::uint64_t suggester::reveal(configuration_tree::position at, const parameter& next) {

@@ -103,7 +103,8 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
     for (const trial_record& trial : contents.rows) cells.push_back(cells_of(trial, names));
     std::vector<std::string> lines = contents.rows.empty() ? std::vector<std::string>() : align(cells);
     for (const trial_record& trial : contents.rows) {
-        if (trial.state == trial_state::failed) lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(trial.error));
+        if (trial.state == trial_state::failed)
+            lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(trial.error));
     }
 
     std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +
@@ -143,14 +144,15 @@ void live_table::run() {
 
 void live_table::draw(bool is_final) {
     winsize window{};
-    if (!m_redraws || ::ioctl(::fileno(m_output), TIOCGWINSZ, &window) != 0 || window.ws_col < 2 || window.ws_row < 3) window = {24, 81, 0, 0};
+    if (!m_redraws || ::ioctl(::fileno(m_output), TIOCGWINSZ, &window) != 0 || window.ws_col < 2 || window.ws_row < 3)
+        window = {24, 81, 0, 0};
     const bool must_fit = m_redraws && !is_final;  // a wrapped or scrolled line could not be redrawn
     const std::size_t columns = must_fit ? window.ws_col - 1U : 0;
     const table_contents contents = m_source();
     std::vector<std::string> lines = format_table(contents, columns);
     const progress_snapshot progress{.label = "tune",
                                      .done = contents.finished() - m_earlier,
-                                     .total = std::max(m_total, contents.finished()) - m_earlier,
+                                     .total = std::max(m_is_done ? 0 : m_total, contents.finished()) - m_earlier,
                                      .elapsed = std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start),
                                      .ended = is_final};
     std::string text = m_drawn_lines != 0 ? "\x1b[" + std::to_string(m_drawn_lines) + "F\x1b[J" : "";

@@ -45,6 +45,9 @@ double draw_student(random_source& random) noexcept {
     return radius * std::cos(2 * std::numbers::pi * random.uniform());
 }
 
+/// Adds two numbers that are given as logarithms.
+double log_sum(double a, double b) noexcept { return std::max(a, b) + std::log1p(std::exp(-std::abs(a - b))); }
+
 /// A mixture of a uniform prior and one kernel per point. A kernel is a product over the axes: for a number of a t distribution, whose
 /// tails keep each axis from converging too early, and for a choice of keeping the alternative or drawing any.
 class parzen_density {
@@ -64,6 +67,14 @@ public:
         m_switch = std::max(0.1, 1 / (count + 1));
         m_widths.reserve(axes.size());
         for (std::size_t axis = 0; axis < axes.size(); ++axis) m_widths.push_back(width_of(axis));
+    }
+
+    /// Makes the kernels half as wide as those of another density over the same axes, with the same height.
+    void narrow_to(const parzen_density& other) {
+        for (std::size_t axis = 0; axis < m_widths.size(); ++axis) {
+            m_widths[axis] = other.m_widths[axis] / 2;
+            for (double& weight : m_weights) weight /= m_axes[axis].is_choice ? 1 : 2;
+        }
     }
 
     /// Draws the axes that are NaN in `x`.
@@ -95,8 +106,7 @@ public:
             multiply_axis(axis, x[axis]);
             if (axis % 8 == 7) log_scale += normalize();
         }
-        const double kernels = log_scale + std::log(std::accumulate(m_terms.begin(), m_terms.end(), 0.0));
-        return std::max(kernels, 0.0) + std::log1p(std::exp(-std::abs(kernels)));  // adds the prior, whose density is 1
+        return log_sum(0, log_scale + std::log(std::accumulate(m_terms.begin(), m_terms.end(), 0.0)));  // the prior's density is 1
     }
 
 private:
@@ -152,14 +162,15 @@ private:
 };
 
 /// Returns the candidate with the highest ratio of the densities, among those that agree with `fixed` where it is not NaN.
-std::vector<double> best_candidate(parzen_density& good, parzen_density& bad, const std::vector<double>& fixed, random_source& random) {
+std::vector<double> best_candidate(parzen_density& good, parzen_density& bad, parzen_density& running, const std::vector<double>& fixed,
+                                   random_source& random) {
     std::vector<double> best;
     std::vector<double> candidate;
     double best_score = -infinity;
     for (std::size_t i = 0; i < tpe_model::candidates; ++i) {
         candidate = fixed;
         good.draw(candidate, random);
-        const double score = good.log_at(candidate) - bad.log_at(candidate);
+        const double score = good.log_at(candidate) - log_sum(bad.log_at(candidate), running.log_at(candidate));
         if (best.empty() || score > best_score) {
             best = candidate;
             best_score = score;
@@ -193,11 +204,12 @@ void tpe_model::plan(std::size_t trial, std::uint64_t wanted, std::size_t uses, 
     if (points.size() < 2) return;
     const std::size_t good_count = std::min({uses / 8 + 1, max_good, usable, points.size() / 2});
 
+    std::vector<const point*> lies;
     std::size_t looked_at = 0;
     for (auto other = m_pending.rbegin(); other != m_pending.rend() && looked_at < max_liars; ++other, ++looked_at) {
         const point& lie = other->second.planned;
         const auto is_known = [&lie](const coordinate& axis) { return find_in(lie, axis.parameter) != nullptr; };
-        if (other->first != trial && std::all_of(axes.begin(), axes.end(), is_known)) points.push_back(&lie);
+        if (other->first != trial && std::all_of(axes.begin(), axes.end(), is_known)) lies.push_back(&lie);
     }
 
     pending& mine = m_pending[trial];
@@ -209,8 +221,10 @@ void tpe_model::plan(std::size_t trial, std::uint64_t wanted, std::size_t uses, 
     }
     parzen_density good(axes, std::span(points).first(good_count), 4);
     parzen_density bad(axes, std::span(points).subspan(good_count), 0);
-    const std::vector<double> best = best_candidate(good, bad, fixed, random);
-    m_operations += m_history.size() + candidates * points.size() * axes.size();
+    parzen_density running(axes, lies, 0);
+    running.narrow_to(good);  // repels candidates from running trials, but not from their whole region
+    const std::vector<double> best = best_candidate(good, bad, running, fixed, random);
+    m_operations += m_history.size() + candidates * (points.size() + lies.size()) * axes.size();
     for (std::size_t i = 0; i < axes.size(); ++i) set_in(mine.planned, {axes[i].parameter, best[i], axes[i].cell, axes[i].is_choice});
 }
 
@@ -268,7 +282,8 @@ void tpe_model::rank_by_dominance() {
         const double extent = front.back()->losses[goal] - front.front()->losses[goal];
         front.front()->rank[2] = front.back()->rank[2] = -infinity;
         if (!std::isfinite(extent) || extent == 0) continue;
-        for (std::size_t i = 1; i + 1 < front.size(); ++i) front[i]->rank[2] -= (front[i + 1]->losses[goal] - front[i - 1]->losses[goal]) / extent;
+        for (std::size_t i = 1; i + 1 < front.size(); ++i)
+            front[i]->rank[2] -= (front[i + 1]->losses[goal] - front[i - 1]->losses[goal]) / extent;
     }
 }
 
