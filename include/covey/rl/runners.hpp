@@ -76,7 +76,8 @@ using stored_argument = std::conditional_t<std::is_convertible_v<const T&, const
 template <environment E, policy P, class... Args>
     requires wire::serializable<P> && std::constructible_from<E, detail::stored_argument<Args>...>
 task<runners> spawn_runners(runner_options options, const P& first, const Args&... args) {
-    return detail::start_runners(options, detail::pack_environment<E, detail::stored_argument<Args>...>(args...), detail::pack_policy(first));
+    return detail::start_runners(options, detail::pack_environment<E, detail::stored_argument<Args>...>(args...),
+                                 detail::pack_policy(first));
 }
 
 }  // namespace covey::rl

@@ -47,7 +47,8 @@ public:
         declared.validate();
         m_is_discrete = declared.is_discrete();
         if (m_is_discrete ? !discrete_environment<E> : !continuous_environment<E>)
-            throw error(errc::bad_argument, "an environment's step() must take an int for discrete actions, and a span for continuous ones");
+            throw error(errc::bad_argument,
+                        "an environment's step() must take an int for discrete actions, and a span for continuous ones");
         return declared;
     }
     void reset(std::uint64_t seed, std::span<float> observation) override { m_simulator.reset(seed, observation); }

@@ -52,7 +52,7 @@ transitions replay_buffer::contents() const {
 }
 
 void replay_buffer::copy_row(const transitions& from, std::size_t row, transitions& to, std::size_t target) const {
-    const auto copy = [&](std::vector<float> transitions::*field, std::size_t width) {
+    const auto copy = [&](std::vector<float> transitions::* field, std::size_t width) {
         std::copy_n(&(from.*field)[row * width], width, &(to.*field)[target * width]);
     };
     copy(&transitions::observations, m_spaces.observation_size);

@@ -16,8 +16,9 @@ inline std::size_t count_endings(std::span<const ending> endings) {
 }  // namespace detail
 
 void rollout::validate(const spaces& expected) const {
-    detail::require(size() != 0 && endings.size() == size() && log_probabilities.size() == size() && endings.back() != ending::none,
-                    "a rollout needs at least one transition, a log-probability and an entry in endings for each, and an ending at the last");
+    detail::require(
+        size() != 0 && endings.size() == size() && log_probabilities.size() == size() && endings.back() != ending::none,
+        "a rollout needs at least one transition, a log-probability and an entry in endings for each, and an ending at the last");
     detail::require(observations.size() == size() * expected.observation_size && actions.size() == size() * expected.action_size() &&
                         final_observations.size() == detail::count_endings(endings) * expected.observation_size,
                     "the rollout does not fit the spaces; use those of its environment");

@@ -27,16 +27,16 @@ struct optimizer_options {
 
 /// Options of `ppo`. The defaults are those of Stable-Baselines3.
 struct ppo_options {
-    std::uint64_t seed = 0;          ///< determines the initial parameters and the minibatches
-    double discount = 0.99;          ///< from 0 to 1
-    double lambda = 0.95;            ///< of the advantage estimates; from 0 to 1
-    double clip = 0.2;               ///< how far the probability ratio may leave 1; positive
-    std::uint32_t epochs = 10;       ///< passes over each rollout
-    std::uint32_t batch_size = 64;   ///< transitions in a gradient step
-    double value_weight = 0.5;       ///< of the mean squared error of values
-    double entropy_weight = 0;       ///< of the entropy bonus
-    optimizer_options optimizer{};   ///< see there
-    mlp_options mlp{};               ///< unused if a network is supplied
+    std::uint64_t seed = 0;         ///< determines the initial parameters and the minibatches
+    double discount = 0.99;         ///< from 0 to 1
+    double lambda = 0.95;           ///< of the advantage estimates; from 0 to 1
+    double clip = 0.2;              ///< how far the probability ratio may leave 1; positive
+    std::uint32_t epochs = 10;      ///< passes over each rollout
+    std::uint32_t batch_size = 64;  ///< transitions in a gradient step
+    double value_weight = 0.5;      ///< of the mean squared error of values
+    double entropy_weight = 0;      ///< of the entropy bonus
+    optimizer_options optimizer{};  ///< see there
+    mlp_options mlp{};              ///< unused if a network is supplied
 };
 
 /// Options of `impala`, which takes one gradient step for each rollout.
@@ -54,18 +54,19 @@ struct impala_options {
 
 /// Options of `dqn`.
 struct dqn_options {
-    std::uint64_t seed = 0;                  ///< determines the initial parameters and the minibatches
-    double discount = 0.99;                  ///< from 0 to 1
-    std::uint32_t replay_capacity = 100'000;  ///< transitions kept
-    std::uint32_t batch_size = 64;           ///< transitions in a gradient step
-    std::uint64_t warmup_steps = 1000;       ///< transitions before the first gradient step
-    std::uint32_t train_interval = 4;        ///< transitions for each gradient step
-    std::uint32_t target_interval = 250;     ///< gradient steps between copies to the target network
-    double epsilon_final = 0.05;             ///< the probability of a random action in the end
+    std::uint64_t seed = 0;                    ///< determines the initial parameters and the minibatches
+    double discount = 0.99;                    ///< from 0 to 1
+    std::uint32_t replay_capacity = 100'000;   ///< transitions kept
+    std::uint32_t batch_size = 64;             ///< transitions in a gradient step
+    std::uint64_t warmup_steps = 1000;         ///< transitions before the first gradient step
+    std::uint32_t train_interval = 4;          ///< transitions for each gradient step
+    std::uint32_t target_interval = 250;       ///< gradient steps between copies to the target network
+    double epsilon_final = 0.05;               ///< the probability of a random action in the end
     std::uint64_t exploration_steps = 10'000;  ///< transitions over which that probability falls from 1
-    bool is_double = true;                   ///< the current network chooses the next action, and the target network values it
-    optimizer_options optimizer{};           ///< see there
-    mlp_options mlp{};                       ///< unused if a network is supplied
+    double huber_delta = 1;                    ///< the loss is quadratic up to this error, and linear beyond it
+    bool is_double = true;                     ///< the current network chooses the next action, and the target network values it
+    optimizer_options optimizer{};             ///< see there
+    mlp_options mlp{};                         ///< unused if a network is supplied
 };
 static_assert(std::is_trivially_destructible_v<ppo_options> && std::is_trivially_destructible_v<impala_options> &&
               std::is_trivially_destructible_v<dqn_options>);

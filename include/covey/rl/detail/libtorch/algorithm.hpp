@@ -10,6 +10,17 @@
 
 namespace covey::rl::detail {
 
+/// The loss of an actor-critic method. Its policy term is the sum of the log-probabilities times constant weights.
+struct actor_critic_loss {
+    const model::outputs& predicted;
+    at::Tensor log_probabilities;
+    at::Tensor weights;
+    double policy_loss = 0;  ///< for the statistics
+    at::Tensor targets;
+    double value_weight = 0;
+    double entropy_weight = 0;
+};
+
 class algorithm {
 public:
     template <class Options>
@@ -31,9 +42,7 @@ protected:
     std::uint64_t gradient_steps() const noexcept { return m_gradient_steps; }
     /// Takes a gradient step. The losses are for the statistics.
     void minimize(const at::Tensor& loss, double policy_loss, double value_loss);
-    /// Takes a gradient step on the weighted sum of an actor-critic method's losses.
-    void minimize(const at::Tensor& policy_loss, const model::outputs& predicted, const at::Tensor& targets, double value_weight,
-                  double entropy_weight);
+    void minimize(const actor_critic_loss& terms);
 
 private:
     /// The batch is valid, and `steps` does not include it yet.

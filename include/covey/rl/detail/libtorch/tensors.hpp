@@ -30,6 +30,12 @@ inline at::Tensor to_tensor(std::span<const float> values, std::size_t width = 1
     return rows;
 }
 
+inline at::Tensor to_scalar(double value) {
+    at::Tensor single = at::empty({}, at::kFloat);
+    elements(single)[0] = static_cast<float>(value);
+    return single;
+}
+
 /// Returns a copy of the listed rows.
 inline at::Tensor select_rows(std::span<const float> values, std::size_t width, std::span<const std::size_t> indexes) {
     at::Tensor rows = empty_rows(indexes.size(), width);

@@ -5,6 +5,7 @@
 #include <covey/rl/detail/libtorch/tensors.hpp>
 
 #include <ATen/core/grad_mode.h>
+#include <ATen/ops/_fused_adam.h>
 #include <ATen/ops/mse_loss.h>
 #include <ATen/ops/zeros_like.h>
 
@@ -32,36 +33,31 @@ update_statistics algorithm::update(const rollout& batch) {
 }
 
 void algorithm::minimize(const at::Tensor& loss, double policy_loss, double value_loss) {
-    constexpr double first_decay = 0.9;
-    constexpr double second_decay = 0.999;
     const at::Tensor& gradient = m_model.gradient();
     gradient.zero_();
     loss.backward();
-    const double norm = std::sqrt(gradient.dot(gradient).item<double>());
+    const double norm = std::sqrt(elements(gradient.dot(gradient))[0]);
     require(std::isfinite(norm), "update: the gradient is not finite; lower the learning rate, or scale the rewards and observations");
-    const double scale = std::min(1.0, m_optimizer.gradient_norm_max / (norm + 1e-6));
+    const double excess = std::max(1.0, (norm + 1e-6) / m_optimizer.gradient_norm_max);
 
     double rate = m_optimizer.learning_rate;
-    if (m_optimizer.decay_steps != 0) rate *= std::max(0.0, 1 - static_cast<double>(m_steps) / static_cast<double>(m_optimizer.decay_steps));
-    const auto count = static_cast<double>(++m_gradient_steps);
-    const double first_bias = 1 - std::pow(first_decay, count);
-    const double second_bias = std::sqrt(1 - std::pow(second_decay, count));
-    m_first_moments.mul_(first_decay).add_(gradient, (1 - first_decay) * scale);
-    m_second_moments.mul_(second_decay).addcmul_(gradient, gradient, (1 - second_decay) * scale * scale);
-    const at::Tensor denominator = m_second_moments.sqrt().add_(m_optimizer.epsilon * second_bias);
-    m_model.parameters().addcdiv_(m_first_moments, denominator, -rate * second_bias / first_bias);
+    if (m_optimizer.decay_steps != 0)
+        rate *= std::max(0.0, 1 - static_cast<double>(m_steps) / static_cast<double>(m_optimizer.decay_steps));
+    // One operation divides the gradient by the excess and applies Adam.
+    at::_fused_adam_(m_model.parameters(), gradient, m_first_moments, m_second_moments, {},
+                     to_scalar(static_cast<double>(++m_gradient_steps)), rate, 0.9, 0.999, 0, m_optimizer.epsilon, false, false,
+                     to_scalar(excess));
 
     ++m_sums.gradient_steps;
     m_sums.policy_loss += policy_loss;
     m_sums.value_loss += value_loss;
 }
 
-void algorithm::minimize(const at::Tensor& policy_loss, const model::outputs& predicted, const at::Tensor& targets, double value_weight,
-                         double entropy_weight) {
-    const at::Tensor value_loss = at::mse_loss(predicted.values, targets);
-    at::Tensor loss = policy_loss.add(value_loss, value_weight);
-    if (entropy_weight != 0) loss = loss.sub(m_model.entropy(predicted.head), entropy_weight);
-    minimize(loss, policy_loss.item<double>(), value_loss.item<double>());
+void algorithm::minimize(const actor_critic_loss& terms) {
+    const at::Tensor value_loss = at::mse_loss(terms.predicted.values, terms.targets);
+    at::Tensor loss = terms.log_probabilities.mul(terms.weights).sum().add(value_loss, terms.value_weight);
+    if (terms.entropy_weight != 0) loss = loss.sub(m_model.entropy(terms.predicted.head), terms.entropy_weight);
+    minimize(loss, terms.policy_loss, elements(value_loss)[0]);
 }
 
 learner_state algorithm::save() const {

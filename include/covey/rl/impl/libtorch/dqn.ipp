@@ -6,7 +6,7 @@
 #include <covey/rl/replay_buffer.hpp>
 
 #include <ATen/core/grad_mode.h>
-#include <ATen/ops/smooth_l1_loss.h>
+#include <ATen/ops/huber_loss.h>
 
 namespace covey::rl {
 
@@ -28,7 +28,8 @@ private:
             if (gradient_steps() % m_options.target_interval == 0) m_target.parameters().copy_(network().parameters());
             const transitions drawn = m_replay.sample(m_options.batch_size, random);
             const at::Tensor values = network().forward(to_tensor(drawn.observations, shapes().observation_size)).head;
-            const at::Tensor loss = at::smooth_l1_loss(values.gather(1, to_tensor(drawn.actions).to(at::kLong)), targets(drawn));
+            const at::Tensor taken = values.gather(1, to_tensor(drawn.actions).to(at::kLong));
+            const at::Tensor loss = at::huber_loss(taken, targets(drawn), at::Reduction::Mean, m_options.huber_delta);
             minimize(loss, 0, loss.item<double>());
         }
     }
@@ -80,6 +81,7 @@ learner dqn(const spaces& shapes, const dqn_options& options, const network_fact
     detail::require(options.train_interval >= 1, "dqn: train_interval must be at least 1");
     detail::require(options.target_interval >= 1, "dqn: target_interval must be at least 1");
     detail::require(detail::is_fraction(options.epsilon_final), "dqn: epsilon_final must be from 0 to 1");
+    detail::require(detail::is_positive(options.huber_delta), "dqn: huber_delta must be positive and finite");
     detail::use_threads(options.optimizer.threads);
     return learner(std::make_unique<detail::dqn_algorithm>(shapes, options, factory));
 }

@@ -27,8 +27,9 @@ private:
         const std::vector<float> next_values = successors(batch.endings, values, network().values(batch.final_observations));
         const vtrace_result corrected = vtrace({batch.rewards, batch.endings, values, next_values}, ratios,
                                                {m_options.discount, m_options.lambda, m_options.rho_max, m_options.trace_max});
-        const at::Tensor policy_loss = current.mul(to_tensor(corrected.advantages).neg_()).mean();
-        minimize(policy_loss, predicted, to_tensor(corrected.targets), m_options.value_weight, m_options.entropy_weight);
+        const at::Tensor weights = to_tensor(corrected.advantages).div_(-static_cast<double>(batch.size()));
+        const auto loss = current.detach().mul(weights).sum().item<double>();
+        minimize({predicted, current, weights, loss, to_tensor(corrected.targets), m_options.value_weight, m_options.entropy_weight});
     }
 
     impala_options m_options;

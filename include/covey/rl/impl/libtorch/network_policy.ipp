@@ -11,7 +11,8 @@ namespace covey::rl {
 namespace detail {
 
 inline void load_parameters(any_network& module, std::span<const float> values) {
-    constexpr const char* mismatch = "the network has other parameters than the learner's; its constructor must depend only on its arguments";
+    constexpr const char* mismatch =
+        "the network has other parameters than the learner's; its constructor must depend only on its arguments";
     const std::vector<at::Tensor> parameters = module.parameters();
     for (const at::Tensor& each : parameters) {
         const auto size = static_cast<std::size_t>(each.numel());
@@ -49,7 +50,8 @@ std::vector<float> network_policy::best_action(const spaces& shapes, std::span<c
     float log_probability = 0;
     std::vector<float> action(shapes.action_size());
     act({shapes, observation, {&unused, 1}, true, action, {&log_probability, 1}});
-    for (std::size_t i = 0; i < shapes.action_low.size(); ++i) action[i] = std::clamp(action[i], shapes.action_low[i], shapes.action_high[i]);
+    for (std::size_t i = 0; i < shapes.action_low.size(); ++i)
+        action[i] = std::clamp(action[i], shapes.action_low[i], shapes.action_high[i]);
     return action;
 }
 

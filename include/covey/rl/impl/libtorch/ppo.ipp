@@ -49,14 +49,25 @@ private:
     }
 
     void step(const rollout& batch, std::span<const float> advantages, std::span<const float> targets, std::span<const std::size_t> rows) {
-        const at::Tensor costs = select_rows(advantages, 1, rows).neg_();
-        standardize(elements(costs));
         const model::outputs predicted = network().forward(select_rows(batch.observations, shapes().observation_size, rows));
         const at::Tensor current = network().log_probabilities(predicted.head, select_rows(batch.actions, shapes().action_size(), rows));
-        const at::Tensor ratios = current.sub(select_rows(batch.log_probabilities, 1, rows)).exp_();
-        const at::Tensor clipped = ratios.clamp(1 - m_options.clip, 1 + m_options.clip);
-        const at::Tensor policy_loss = ratios.mul(costs).maximum(clipped.mul(costs)).mean();
-        minimize(policy_loss, predicted, select_rows(targets, 1, rows), m_options.value_weight, m_options.entropy_weight);
+        const at::Tensor weights = select_rows(advantages, 1, rows);
+        const std::span<float> weight = elements(weights);
+        standardize(weight);
+
+        // The clipped objective has the gradient of a policy gradient whose weights are ratio times advantage, or 0 where it clips. That
+        // form needs a quarter fewer operations, whose overhead dominates for a small network.
+        const std::span<const float> log_probability = elements(current);
+        const auto count = static_cast<double>(rows.size());
+        double loss = 0;
+        for (std::size_t i = 0; i < rows.size(); ++i) {
+            const double ratio = std::exp(double{log_probability[i]} - batch.log_probabilities[rows[i]]);
+            const double unclipped = ratio * weight[i];
+            const double clipped = std::clamp(ratio, 1 - m_options.clip, 1 + m_options.clip) * weight[i];
+            loss -= std::min(unclipped, clipped) / count;
+            weight[i] = clipped < unclipped ? 0 : static_cast<float>(-unclipped / count);
+        }
+        minimize({predicted, current, weights, loss, select_rows(targets, 1, rows), m_options.value_weight, m_options.entropy_weight});
     }
 
     ppo_options m_options;

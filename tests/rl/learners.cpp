@@ -1,0 +1,280 @@
+// The learners: their gradients against textbook losses, learning, saved state and supplied networks.
+#include <covey/rl/detail/learner_state.hpp>
+#include <covey/rl/libtorch/network.hpp>
+#include <covey/rl_libtorch.hpp>
+
+// libtorch and Catch2 both define CHECK.
+#pragma push_macro("CHECK")
+#include <torch/nn/modules/linear.h>
+#pragma pop_macro("CHECK")
+
+#include <call/support.hpp>
+#include <rl/support.hpp>
+
+#include <numbers>
+
+namespace covey_test_rl::learners {
+
+using covey_test_call::group;
+
+// [network]
+struct shared_trunk : torch::nn::Module {
+    shared_trunk(std::int64_t inputs, std::int64_t outputs)
+        : hidden(register_module("hidden", torch::nn::Linear(inputs, 32))), last(register_module("last", torch::nn::Linear(32, outputs))) {}
+
+    at::Tensor forward(const at::Tensor& observations) { return last(hidden(observations).tanh()); }
+
+    torch::nn::Linear hidden;
+    torch::nn::Linear last;
+};
+
+rl::learner make_learner() {
+    return rl::ppo(slider::spaces(), {.discount = 0.5, .optimizer = {.learning_rate = 3e-3}}, rl::network_of<shared_trunk>());
+}
+// [/network]
+
+struct too_wide : shared_trunk {
+    too_wide(std::int64_t inputs, std::int64_t outputs) : shared_trunk(inputs, outputs + 1) {}
+};
+
+const rl::spaces& shapes_of(bool is_discrete) {
+    static const rl::spaces discrete{.observation_size = 2, .discrete_actions = 3};
+    static const rl::spaces continuous{.observation_size = 2, .action_low = {-1, -1}, .action_high = {1, 1}};
+    return is_discrete ? discrete : continuous;
+}
+
+at::Tensor tensor_of(const std::vector<float>& values, std::size_t width = 1) {
+    return torch::tensor(values).view({-1, static_cast<std::int64_t>(width)});
+}
+
+std::vector<float> vector_of(const at::Tensor& tensor) {
+    const at::Tensor dense = tensor.detach().contiguous();
+    return {dense.data_ptr<float>(), dense.data_ptr<float>() + dense.numel()};
+}
+
+/// Gives a learner with a linear model random parameters, and computes the same model with them.
+class reference {
+public:
+    reference(rl::learner& learner, const rl::spaces& shapes, covey::random_source& random)
+        : m_shapes(shapes), m_outputs(static_cast<std::int64_t>(shapes.output_size())), m_batch(random_rollout(shapes, 40, random)) {
+        rl::detail::learner_state state = rl::detail::decode_state(learner.save());
+        state.parameters = random_values(state.parameters.size(), random);
+        state.target_parameters = random_values(state.target_parameters.size(), random);
+        state.gradient_steps = 1;
+        learner.restore(rl::detail::encode_state(state));
+        m_parameters = torch::tensor(state.parameters).requires_grad_();
+        m_target = torch::tensor(state.target_parameters);
+    }
+
+    const rl::rollout& batch() const { return m_batch; }
+    at::Tensor head(const std::vector<float>& rows, bool of_target = false) const {
+        return linear(of_target ? m_target : m_parameters, 0, m_outputs, rows);
+    }
+    at::Tensor values(const std::vector<float>& rows) const { return linear(m_parameters, 3 * m_outputs, 1, rows); }
+    at::Tensor log_probabilities() const {
+        const at::Tensor outputs = head(m_batch.observations);
+        const at::Tensor actions = tensor_of(m_batch.actions, m_shapes.action_size());
+        if (m_shapes.is_discrete()) return outputs.softmax(1).gather(1, actions.to(at::kLong)).log();
+        return (-(actions - outputs).square() / (2 * variances()) - (2 * std::numbers::pi * variances()).log() / 2).sum(1, true);
+    }
+    at::Tensor entropy() const {
+        if (!m_shapes.is_discrete()) return (2 * std::numbers::pi * std::numbers::e * variances()).log().sum() / 2;
+        const at::Tensor probabilities = head(m_batch.observations).softmax(1);
+        return -(probabilities * probabilities.log()).sum(1).mean();
+    }
+
+    /// Checks the second step of Adam, from moments of 0, with the gradient clipped to 0.25 and a rate of 0.01.
+    void check_step(const at::Tensor& loss, const rl::learner& learner) const {
+        loss.backward();
+        const at::Tensor gradient = m_parameters.grad() * (0.25 / m_parameters.grad().norm()).clamp_max(1);
+        const rl::detail::learner_state state = rl::detail::decode_state(learner.save());
+        CHECK(torch::tensor(state.first_moments).allclose(0.1 * gradient, 1e-3, 1e-6));
+        const at::Tensor step = (0.1 * gradient / (1 - 0.81)) / ((0.001 * gradient.square() / (1 - 0.998001)).sqrt() + 1e-5);
+        CHECK(torch::tensor(state.parameters).allclose(m_parameters - 0.01 * step, 0, 1e-5));
+    }
+
+private:
+    static at::Tensor linear(const at::Tensor& flat, std::int64_t offset, std::int64_t outputs, const std::vector<float>& rows) {
+        return tensor_of(rows, 2).matmul(flat.narrow(0, offset, 2 * outputs).view({2, outputs})) +
+               flat.narrow(0, offset + 2 * outputs, outputs);
+    }
+    at::Tensor variances() const { return (2 * m_parameters.narrow(0, -m_outputs, m_outputs)).exp(); }
+
+    rl::spaces m_shapes;
+    std::int64_t m_outputs;
+    rl::rollout m_batch;
+    at::Tensor m_parameters;
+    at::Tensor m_target;
+};
+
+constexpr rl::optimizer_options one_step{.learning_rate = 0.01, .gradient_norm_max = 0.25};
+constexpr rl::mlp_options linear_model{.hidden_layers = 0};
+
+TEST_CASE("a step of PPO or IMPALA follows the textbook loss") {
+    for (std::uint64_t seed = 0; seed < 12; ++seed) {
+        CAPTURE(seed);
+        covey::random_source random(seed);
+        const rl::spaces& shapes = shapes_of(seed % 2 == 0);
+        const bool is_ppo = seed % 4 < 2;
+        rl::learner learner = is_ppo ? rl::ppo(shapes, {.epochs = 1, .entropy_weight = 0.1, .optimizer = one_step, .mlp = linear_model})
+                                     : rl::impala(shapes, {.entropy_weight = 0.1, .optimizer = one_step, .mlp = linear_model});
+        const reference model(learner, shapes, random);
+        const rl::rollout& batch = model.batch();
+        const at::Tensor values = model.values(batch.observations);
+        const std::vector<float> fixed = vector_of(values);
+        const std::vector<float> next = rl::successors(batch.endings, fixed, vector_of(model.values(batch.final_observations)));
+        const rl::trajectory path{batch.rewards, batch.endings, fixed, next};
+        const at::Tensor ratios = (model.log_probabilities() - tensor_of(batch.log_probabilities)).exp();
+
+        at::Tensor policy_loss;
+        at::Tensor targets;
+        if (is_ppo) {
+            const at::Tensor raw = tensor_of(rl::generalized_advantages(path, 0.99, 0.95));
+            const at::Tensor advantages = (raw - raw.mean()) / raw.std();
+            policy_loss = -at::minimum(ratios * advantages, ratios.clamp(0.8, 1.2) * advantages).mean();
+            targets = raw + values.detach();
+        } else {
+            const rl::vtrace_result corrected = rl::vtrace(path, vector_of(ratios));
+            policy_loss = -(model.log_probabilities() * tensor_of(corrected.advantages)).mean();
+            targets = tensor_of(corrected.targets);
+        }
+        const at::Tensor value_loss = (values - targets).square().mean();
+        const rl::update_statistics statistics = learner.update(batch);
+        CHECK(statistics.gradient_steps == 1);
+        CHECK(statistics.policy_loss == Approx(policy_loss.item<double>()).margin(1e-4));
+        CHECK(statistics.value_loss == Approx(value_loss.item<double>()).margin(1e-4));
+        model.check_step(policy_loss + 0.5 * value_loss - 0.1 * model.entropy(), learner);
+    }
+}
+
+TEST_CASE("a step of DQN follows the textbook loss") {
+    for (std::uint64_t seed = 0; seed < 12; ++seed) {
+        CAPTURE(seed);
+        covey::random_source random(seed);
+        // Only the last transition remains in the buffer.
+        const rl::dqn_options options{.replay_capacity = 1,
+                                      .warmup_steps = 0,
+                                      .train_interval = 40,
+                                      .huber_delta = 1,
+                                      .is_double = seed % 2 == 0,
+                                      .optimizer = one_step,
+                                      .mlp = linear_model};
+        rl::learner learner = rl::dqn(shapes_of(true), options);
+        const reference model(learner, shapes_of(true), random);
+        const rl::rollout& batch = model.batch();
+        const at::Tensor best = model.head(batch.final_observations, !options.is_double)[-1].argmax();
+        const double next =
+            batch.endings.back() == rl::ending::terminated ? 0 : model.head(batch.final_observations, true)[-1][best].item<double>();
+        const at::Tensor value = model.head(batch.observations)[-1][static_cast<std::int64_t>(batch.actions.back())];
+        const at::Tensor difference = (value - batch.rewards.back() - 0.99 * next).abs();
+        const at::Tensor loss = difference.item<double>() < 1 ? difference.square() / 2 : difference - 0.5;
+        CHECK(learner.update(batch).value_loss == Approx(loss.item<double>()).margin(1e-4));
+        model.check_step(loss, learner);
+    }
+}
+
+// [loop]
+covey::task<double> train_slider(rl::learner& learner, std::uint32_t rollout_steps, std::uint64_t total_steps) {
+    const int time_limit = 10;  // for the constructor of each slider
+    const rl::runners runners = co_await rl::spawn_runners<slider>({.instances = 2, .environments = 8}, learner.policy(), time_limit);
+    covey::stream<rl::rollout> experience = runners.sample({.steps = rollout_steps});
+    while (learner.steps() < total_steps) {
+        const std::optional<rl::rollout> batch = co_await experience.next();
+        learner.update(*batch);
+        runners.publish(learner.policy());
+    }
+    const rl::evaluation result = co_await runners.evaluate({.episodes = 100});
+    co_return result.mean_return;
+}
+// [/loop]
+
+// The return of a slider is about 5 without learning, and 10 at best.
+TEST_CASE("PPO and IMPALA learn continuous actions", "[busy]") {
+    group peers(2);
+    // [learner]
+    rl::learner ppo = rl::ppo(slider::spaces(), {.discount = 0.5, .epochs = 4, .optimizer = {.learning_rate = 3e-3}});
+    // [/learner]
+    CHECK(peers[0].run(train_slider(ppo, 32, 0)) < 6);
+    CHECK(peers[0].run(train_slider(ppo, 32, 4000)) > 8);
+    const rl::optimizer_options decaying{.learning_rate = 0.02, .decay_steps = 20'000};
+    rl::learner impala =
+        rl::impala(slider::spaces(), {.discount = 0.5, .optimizer = decaying, .mlp = {.hidden_layers = 1, .hidden_size = 16}});
+    CHECK(peers[0].run(train_slider(impala, 8, 20'000)) > 8);
+}
+
+TEST_CASE("a supplied network learns, the same on one peer and on two", "[busy]") {
+    group alone(1);
+    group peers(2);
+    rl::learner first = make_learner();
+    rl::learner second = make_learner();
+    CHECK(alone[0].run(train_slider(first, 32, 4000)) > 8);
+    CHECK(peers[0].run(train_slider(second, 32, 4000)) > 8);
+    CHECK((first.save() == second.save()));
+    CHECK(first.policy().best_action(slider::spaces(), std::array{1.0F})[0] < 0);
+
+    covey::random_source random(1);
+    rl::learner wrong = rl::dqn(shapes_of(true), {.warmup_steps = 0}, rl::network_of<too_wide>());
+    CHECK_THROWS_WITH(wrong.update(random_rollout(shapes_of(true), 8, random)), Contains("[rows, outputs]"));
+}
+
+rl::learner small_learner(int kind, const rl::network_factory& factory) {
+    constexpr rl::optimizer_options decaying{.decay_steps = 500};
+    if (kind == 0) return rl::ppo(shapes_of(true), {.epochs = 2, .batch_size = 16, .optimizer = decaying}, factory);
+    if (kind == 1) return rl::impala(shapes_of(true), {.optimizer = decaying}, factory);
+    return rl::dqn(shapes_of(true), {.replay_capacity = 50, .warmup_steps = 10, .target_interval = 5, .optimizer = decaying}, factory);
+}
+
+TEST_CASE("a restored learner continues exactly") {
+    for (int variant = 0; variant < 6; ++variant) {
+        CAPTURE(variant);
+        const rl::network_factory factory = variant < 3 ? rl::network_factory() : rl::network_of<shared_trunk>();
+        covey::random_source random(1);
+        rl::learner original = small_learner(variant % 3, factory);
+        for (int i = 0; i < 2; ++i) original.update(random_rollout(shapes_of(true), 33, random));
+        const std::vector<std::byte> saved = original.save();
+        rl::learner restored = small_learner(variant % 3, factory);
+        restored.restore(saved);
+
+        CHECK_THROWS_WITH(restored.restore(small_learner((variant + 1) % 3, factory).save()), Contains("another algorithm"));
+        const rl::network_factory other = factory ? rl::network_factory() : rl::network_of<shared_trunk>();
+        CHECK_THROWS_WITH(restored.restore(small_learner(variant % 3, other).save()), Contains("another network"));
+        CHECK_THROWS_WITH(restored.update(random_rollout(slider::spaces(), 5, random)), Contains("does not fit"));
+
+        const rl::rollout batch = random_rollout(shapes_of(true), 33, random);
+        original.update(batch);
+        restored.update(batch);
+        CHECK(restored.steps() == 99);
+        CHECK((restored.save() == original.save() && restored.save() != saved));
+    }
+}
+
+TEST_CASE("a learner restores format 1") {
+    rl::learner learner = rl::dqn(rl::cartpole::spaces(), {.mlp = linear_model});
+    learner.restore(covey::as_bytes_view(sample_file("learner-1.bin")));
+    CHECK(learner.steps() == 2);
+    CHECK(learner.policy().best_action(rl::cartpole::spaces(), std::array{0.0F, 0.0F, 0.0F, 1.0F})[0] == 1);
+    CHECK(learner.policy().best_action(rl::cartpole::spaces(), std::array{0.0F, 0.0F, 0.0F, -1.0F})[0] == 0);
+}
+
+TEST_CASE("learners name invalid options, and apply no infinite gradient") {
+    const rl::spaces& shapes = shapes_of(true);
+    CHECK_THROWS_WITH(rl::ppo({}), Contains("observation_size"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.discount = 1.5}), Contains("discount"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.clip = NAN}), Contains("clip"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.batch_size = 0}), Contains("batch_size"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.mlp = {.hidden_size = 0}}), Contains("hidden_size"));
+    CHECK_THROWS_WITH(rl::impala(shapes, {.optimizer = {.learning_rate = -1}}), Contains("learning_rate"));
+    CHECK_THROWS_WITH(rl::impala(shapes, {.rho_max = 0}), Contains("rho_max"));
+    CHECK_THROWS_WITH(rl::dqn(shapes, {.train_interval = 0}), Contains("train_interval"));
+    CHECK_THROWS_WITH(rl::dqn(shapes_of(false)), Contains("discrete"));
+
+    covey::random_source random(1);
+    rl::rollout batch = random_rollout(shapes, 8, random);
+    batch.rewards.assign(8, 3e38F);
+    rl::learner learner = rl::impala(shapes);
+    const std::vector<std::byte> before = learner.save();
+    CHECK_THROWS_WITH(learner.update(batch), Contains("gradient is not finite"));
+    CHECK((learner.save() == before));
+}
+
+}  // namespace covey_test_rl::learners
