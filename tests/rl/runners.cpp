@@ -10,6 +10,7 @@
 #include <csignal>
 #include <cstdio>
 #include <numeric>
+#include <thread>
 
 namespace covey_test_rl::runners {
 
@@ -197,6 +198,23 @@ TEST_CASE("a stalled runner does not delay asynchronous rollouts, and its stale 
     const auto deadline = std::chrono::steady_clock::now() + covey_test_call::patience;
     while (runners.statistics().dropped_steps == 0 && std::chrono::steady_clock::now() < deadline) peers[0].run(next_of(rollouts));
     CHECK(runners.statistics().dropped_steps == 4);
+}
+
+TEST_CASE("a rollout is repeated when the peer of its runner closes in the middle") {
+    group peers(2, {}, 2);
+    blocked.reset();
+    released.reset();
+    faults_left = 0;
+    const rl::runners runners =
+        peers[0].run(rl::spawn_runners<faulty>({.instances = 2, .environments = 5, .seed = 1}, random_walk(), "block"));
+    faults_left = 5;  // every environment, so both runners
+    std::thread interrupter([&] {
+        blocked.reaches(2);
+        peers[1].close();
+        released.add();
+    });
+    CHECK(sample_once(peers[0], runners) == sample_once(peers[0], sliders(peers[0], 1)));
+    interrupter.join();
 }
 
 TEST_CASE("an error of an environment reaches the caller and loses no state") {

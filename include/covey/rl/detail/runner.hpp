@@ -6,6 +6,7 @@
 #include <covey/task/task.hpp>
 
 #include <optional>
+#include <string>
 
 namespace covey::rl::detail {
 
@@ -26,6 +27,7 @@ struct runner_reply {
     std::vector<progress> progresses{};
     std::vector<double> returns{};
     bool has_loaded_policy = false;
+    std::string fetch_error{};  ///< why the policy did not arrive; unlike an exception of the user's code, this is retried
 };
 
 class runner {

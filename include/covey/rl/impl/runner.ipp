@@ -10,8 +10,14 @@ namespace covey::rl::detail {
 task<runner_reply> runner::run(runner_request request) {
     const bool is_new = request.weights && request.weights != m_weights;
     if (is_new) {
-        const object_view<packed_policy> latest = co_await request.weights.get();
-        m_policy = (*latest)();
+        std::optional<object_view<packed_policy>> latest;
+        try {
+            latest.emplace(co_await request.weights.get());
+        } catch (const error& failure) {
+            runner_reply refusal{.fetch_error = failure.what()};
+            co_return refusal;
+        }
+        m_policy = (**latest)();
         m_weights = request.weights;
     }
     const stop_token stop = co_await get_stop_token();

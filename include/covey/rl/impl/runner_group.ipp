@@ -106,8 +106,14 @@ task<runner_reply> runner_group::attempt(shard* target, runner_request request) 
     const task_context& here = co_await get_context();
     if (target->held->instance().where() == service_host::of(here).calls().self()) co_await schedule();
     task<runner_reply> running = target->held->instance().call<&runner::run>(std::as_const(request));
-    runner_reply reply = co_await std::move(running);
-    co_return reply;
+    try {
+        runner_reply reply = co_await std::move(running);
+        if (!reply.fetch_error.empty()) throw error(errc::link_lost, "a runner could not fetch the policy: " + reply.fetch_error);
+        co_return reply;
+    } catch (const stopped&) {
+        if (here.stop.stop_requested()) throw;
+        throw error(errc::peer_lost, "the peer of a runner is shutting down");
+    }
 }
 
 task<runner_reply> runner_group::call(shard* target, runner_request request) {
@@ -116,6 +122,8 @@ task<runner_reply> runner_group::call(shard* target, runner_request request) {
     int crashes = 0;
     for (int number = 1;; ++number) {
         try {
+            // While dead peers still count as members, a pool without instances can reject requests at once.
+            if (number > 2) co_await schedule_after(std::chrono::milliseconds(250 << (number - 3)));
             // A failed call through the pool makes it replace the instance at once.
             if (number > 1) co_await m_pool.call_with<&runner::ping>({.idempotent = true});
             task<runner_reply> running = attempt(target, request);
@@ -125,7 +133,8 @@ task<runner_reply> runner_group::call(shard* target, runner_request request) {
             m_statistics.steps += reply.batch.size();
             co_return reply;
         } catch (const error& failure) {
-            if (!lost.contains(failure.code())) throw;
+            const bool is_leaving = failure.code() == errc::shut_down && target->held;  // the runner's peer, not the pool
+            if (!lost.contains(failure.code()) && !is_leaving) throw;
             target->held.reset();
             const auto* const crash = dynamic_cast<const crash_error*>(&failure);
             if (crash != nullptr && crash->call_role() == crash_error::role::culprit) ++crashes;
