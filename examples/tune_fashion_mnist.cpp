@@ -43,18 +43,22 @@ const dataset& known_images() {
     return all;
 }
 
-// One hidden layer, trained by gradient descent with momentum. An aggregate of tensors is serializable.
+// One hidden layer, trained by gradient descent with momentum. It is evaluated with its weights averaged over the last epoch, which
+// removes the noise that would make high rates look bad early. An aggregate of tensors is serializable.
 struct network {
     static network create(std::int64_t width, std::uint64_t seed) {
         const at::Generator random = at::make_generator<at::CPUGeneratorImpl>(seed);
         network made;
         made.weights = {at::randn({width, 784}, random).div(28), at::zeros({width}), at::randn({10, width}, random).div(std::sqrt(width)),
                         at::zeros({10})};
-        for (const at::Tensor& each : made.weights) made.velocities.push_back(at::zeros(each.sizes()));
+        for (const at::Tensor& each : made.weights) {
+            made.velocities.push_back(at::zeros(each.sizes()));
+            made.averages.push_back(each.clone());
+        }
         return made;
     }
 
-    at::Tensor scores(const at::Tensor& pixels) const {
+    static at::Tensor scores(const std::vector<at::Tensor>& weights, const at::Tensor& pixels) {
         return at::linear(at::linear(pixels.to(at::kFloat).div_(128).sub_(0.5), weights[0], weights[1]).relu(), weights[2], weights[3]);
     }
 
@@ -64,11 +68,12 @@ struct network {
         for (const at::Tensor& each : weights) each.requires_grad_();
         for (std::int64_t first = 0; first < on.labels.size(0); first += batch_size) {
             const dataset batch = on.part(first, first + batch_size);
-            at::cross_entropy_loss(scores(batch.pixels), batch.labels).backward();
+            at::cross_entropy_loss(scores(weights, batch.pixels), batch.labels).backward();
             const c10::NoGradGuard no_grad;
             for (std::size_t i = 0; i < weights.size(); ++i) {
                 weights[i].sub_(velocities[i].mul_(0.9).add_(weights[i].grad()).add_(weights[i], decay), rate);
                 weights[i].mutable_grad().reset();
+                averages[i].lerp_(weights[i], 2.0 * batch_size / static_cast<double>(first + 2 * batch_size));
             }
         }
         ++epochs;
@@ -76,10 +81,10 @@ struct network {
 
     double accuracy(const dataset& on) const {
         const c10::NoGradGuard no_grad;
-        return 100 * scores(on.pixels).argmax(1).eq(on.labels).to(at::kDouble).mean().item<double>();
+        return 100 * scores(averages, on.pixels).argmax(1).eq(on.labels).to(at::kDouble).mean().item<double>();
     }
 
-    std::vector<at::Tensor> weights, velocities;
+    std::vector<at::Tensor> weights, velocities, averages;
     std::int64_t epochs = 0;
 };
 
@@ -93,7 +98,7 @@ covey::task<double> fit(tune::trial& t, std::int64_t epochs, std::int64_t images
     network model = network::create(width, t.seed());
     co_await t.restore(model);  // after a restart
     while (model.epochs < epochs) {
-        model.train_epoch(training, rate * std::pow(0.75, model.epochs), decay);
+        model.train_epoch(training, rate, decay);
         co_await t.commit(model.epochs, model.accuracy(validation), model);  // throws `stopped` when pruned
     }
     co_return model.accuracy(validation);

@@ -15,7 +15,7 @@ constexpr std::int64_t application_id = 0x63767475;  // "cvtu"
 constexpr std::array<std::string_view, 2> direction_names{"minimize", "maximize"};
 constexpr std::array<std::string_view, 4> kind_names{"uniform", "log_uniform", "integer", "choice"};
 
-constexpr const char* schema = R"(
+constexpr const char* create_tables = R"(
 PRAGMA application_id = 1668707445;
 PRAGMA user_version = 1;
 CREATE TABLE study (id TEXT NOT NULL, checkpoints TEXT NOT NULL);
@@ -160,7 +160,7 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
     sqlite::connection file(path, true);
     file.execute("PRAGMA trusted_schema = OFF; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE");
     if (query_integer(file, "SELECT count(*) FROM sqlite_master") == 0) {
-        file.execute(schema);
+        file.execute(create_tables);
         sqlite::statement(file, "INSERT INTO study VALUES (?, ?)").run(contents.id, contents.checkpoints);
         sqlite::statement objective(file, "INSERT INTO objectives VALUES (?, ?)");
         for (std::size_t i = 0; i < contents.directions.size(); ++i)
