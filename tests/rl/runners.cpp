@@ -100,7 +100,7 @@ TEST_CASE("rollouts follow the environment across episodes and rollouts") {
             ++endings.at(static_cast<std::size_t>(expected));
             if (expected == rl::ending::terminated || expected == rl::ending::truncated) finished.push_back(std::exchange(episode, {}));
         }
-        REQUIRE(batch.episodes == finished);
+        REQUIRE((batch.episodes == finished));
     }
     CHECK(*std::min_element(endings.begin(), endings.end()) > 0);
     CHECK(runners.statistics().steps == 1050);
