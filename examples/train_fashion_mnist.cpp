@@ -27,7 +27,7 @@ struct network : torch::nn::Module {
 };
 
 struct dataset {
-    explicit dataset(fashion_mnist::images read)
+    explicit dataset(const fashion_mnist::images& read)
         : labels(at::tensor(read.labels).to(at::kLong)), pixels(at::tensor(read.pixels).view({labels.size(0), -1})) {}
 
     double accuracy(network& model) const {

@@ -72,7 +72,7 @@ void wait_for_ranks(std::vector<process>& peers, int ranks) {
 TEST_CASE("Fashion-MNIST trains while its team goes from 4 to 3 to 5 and every process is killed during a save",
           "[libtorch][busy][timeout=900]") {
     if (!fs::exists("/usr/share/datasets/fashion-mnist")) return covey_test::skip("the Debian package dataset-fashion-mnist is missing");
-    const bool is_full = std::getenv("COVEY_TEST_FULL_TRAINING") != nullptr;  // NOLINT(concurrency-mt-unsafe): no other thread
+    const bool is_full = std::getenv("COVEY_TEST_LONG") != nullptr;  // NOLINT(concurrency-mt-unsafe): no other thread
     const covey_test::temporary_directory output;
     const fs::path folder = output.file("checkpoints");
     const std::string example = program("train_fashion_mnist"), address = "127.0.0.1:" + std::to_string(covey_test::free_port());

@@ -2,12 +2,13 @@
 #include <train/support.hpp>
 
 #include <covey/core/random.hpp>
-#include <covey/train/detail/manifest.hpp>
+#include <covey/train/detail/catalog.hpp>
 
 #include <cmath>
 #include <filesystem>
 #include <fstream>
 #include <set>
+#include <thread>
 
 namespace covey_test_train_checkpoints {
 
@@ -191,6 +192,46 @@ TEST_CASE("a checkpoint in flight is completed when the function throws", "[trai
     const temporary_directory folder;
     CHECK_THAT(failure_of(peers[0], train::run(on_ranks(1, folder.path()), fn<misuse>, "throw", "")), Contains("diverged"));
     CHECK(steps_in(peers[0], folder.path()) == steps{1});
+}
+
+task<bool> save_and_hold_the_worker(train::session& run, std::string manifest) {
+    train::checkpoint checkpoint(1);
+    checkpoint.put("value", 1);
+    co_await run.save(std::move(checkpoint));
+    const auto deadline = std::chrono::steady_clock::now() + covey_test_call::patience;
+    while (!fs::exists(manifest) && std::chrono::steady_clock::now() < deadline) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    co_return fs::exists(manifest);
+}
+
+TEST_CASE("a checkpoint is completed while the function holds every worker", "[train]") {
+    group peers(2);
+    for (const std::size_t ranks : {1U, 2U}) {
+        const temporary_directory folder;
+        const std::string manifest = folder.file(train::detail::checkpoint_name(1, 1) + "/manifest");
+        CHECK(peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<save_and_hold_the_worker>, manifest)));
+    }
+}
+
+TEST_CASE("a restarting team cannot take its location back from a later run or epoch", "[train]") {
+    group peers(1);
+    const temporary_directory folder;
+    train::detail::catalog catalog(storage::store::open(folder.path()), {});
+    CHECK(peers[0].run(catalog.claim({.started = 10, .run = 1, .epoch = 1})) == 1);
+    CHECK(peers[0].run(catalog.claim({.started = 20, .run = 2, .epoch = 3})) == 2);
+    CHECK_THAT(failure_of(peers[0], catalog.claim({.started = 10, .run = 1, .epoch = 4})), Contains("taken over"));
+    CHECK_THAT(failure_of(peers[0], catalog.claim({.started = 20, .run = 2, .epoch = 2})), Contains("taken over"));
+    CHECK(peers[0].run(catalog.claim({.started = 5, .run = 3, .epoch = 1})) == 3);  // a new run, on a host whose clock is behind
+}
+
+TEST_CASE("metrics continue after a replaced run has compacted their file", "[train]") {
+    const temporary_directory folder;
+    const train::metrics_options options{.directory = folder.path(), .terminal = false};
+    train::metrics earlier(options), later(options);
+    for (const int step : {2, 1}) earlier.log(step, {{"loss", 1}});
+    later.log(3, {{"loss", 2}});
+    earlier.flush();
+    later.log(4, {{"loss", 77}});
+    CHECK_THAT(covey_test::read_file(folder.file("metrics.csv")), Catch::EndsWith(",77\n"));
 }
 
 TEST_CASE("a checkpoint of format 1 resumes, and a newer format is refused", "[train]") {

@@ -55,7 +55,8 @@ private:
             if (!tensor.is_cuda() || tensor.get_device() != m_ranks.on().index)
                 throw error(errc::bad_argument, "the tensor is on " + tensor.device().str() + ", which is not the GPU of the NCCL group");
             const gpu::view<T> in_place{elements.data(), elements.size(), m_ranks.on()};
-            co_return co_await collective(in_place, root);
+            co_await collective(in_place, root);
+            co_return;
         }
         const gpu::buffer<T> staged = co_await m_staging.allocate<T>(elements.size());
         co_await m_staging.copy(staged, elements);

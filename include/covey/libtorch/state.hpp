@@ -8,10 +8,10 @@
 #include <string_view>
 
 namespace torch::nn {
-class Module;
+class Module;  // NOLINT(readability-identifier-naming)
 }
 namespace torch::optim {
-class Optimizer;
+class Optimizer;  // NOLINT(readability-identifier-naming)
 }
 
 namespace covey::libtorch {

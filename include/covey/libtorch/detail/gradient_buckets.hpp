@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/event.hpp>
+#include <covey/task/task.hpp>
 
 #include <ATen/core/Tensor.h>
 #include <c10/core/Event.h>

@@ -45,8 +45,9 @@ private:
     std::atomic<bool> m_is_in_io{false};
 };
 
-/// Answers the other ranks about `mine`, and throws train::stalled when it has waited for `timeout`. Never returns.
-/// `token` is the same on all ranks and unique to this start of the team.
+/// Makes this peer answer the other ranks about `mine`. `token` is the same on all ranks and unique to this start of the team.
+void publish_activity(const task_context& here, std::uint64_t token, const std::shared_ptr<activity>& mine);
+/// Throws train::stalled when this rank has waited for `timeout`. Never returns.
 task<void> run_watchdog(std::shared_ptr<activity> mine, std::uint64_t token, std::vector<peer_id> members, duration timeout);
 
 }  // namespace covey::train::detail

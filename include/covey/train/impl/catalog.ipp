@@ -8,15 +8,37 @@
 
 namespace covey::train::detail {
 
-COVEY_INLINE task<std::uint64_t> catalog::claim(std::string owner) {
+COVEY_INLINE task<std::optional<writer_id>> read_marker(storage::store root, std::uint64_t generation) {
+    const std::string key = generation_key(generation);
+    std::optional<storage::bytes> marker;
+    try {
+        marker = co_await root.get(key);
+    } catch (const storage::corrupt&) {
+        co_return std::nullopt;
+    }
+    if (!marker || marker->size() != sizeof(writer_id)) co_return std::nullopt;
+    co_return wire::decode<writer_id>(*marker);
+}
+
+COVEY_INLINE void catalog::throw_taken_over() const {
+    throw storage::storage_error("another run has taken over " + m_root.location() + "; give each run its own checkpoint location");
+}
+
+COVEY_INLINE task<std::uint64_t> catalog::claim(writer_id owner) {
+    byte_buffer encoded;
+    wire::encode(encoded, owner);
     for (int attempt = 0; attempt < 16; ++attempt) {
         const std::vector<std::string> markers = co_await m_root.list("generation-");
         const std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
         std::uint64_t latest = folders.empty() ? 0 : generation_of(folders.front().name + "/");
         for (const std::string& marker : markers) latest = std::max(latest, generation_of(marker));
+        if (owner.epoch > 1) {
+            const std::optional<writer_id> holder = co_await read_marker(m_root, latest);
+            if (holder && std::pair(holder->started, holder->epoch) > std::pair(owner.started, owner.epoch)) throw_taken_over();
+        }
         m_generation = latest + 1;
         const std::string key = generation_key(m_generation);
-        const bool is_claimed = co_await m_root.create(key, as_bytes_view(owner));
+        const bool is_claimed = co_await m_root.create(key, encoded.view());
         if (!is_claimed) continue;
         for (const std::string& marker : markers) {
             if (generation_of(marker) != 0) co_await m_root.remove(marker);
@@ -29,7 +51,7 @@ COVEY_INLINE task<std::uint64_t> catalog::claim(std::string owner) {
 COVEY_INLINE task<void> catalog::check_ownership() const {
     const std::vector<std::string> markers = co_await m_root.list("generation-");
     if (std::any_of(markers.begin(), markers.end(), [this](const std::string& key) { return generation_of(key) > m_generation; }))
-        throw storage::storage_error("another run has taken over " + m_root.location() + "; give each run its own checkpoint location");
+        throw_taken_over();
 }
 
 COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {

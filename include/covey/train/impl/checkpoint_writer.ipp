@@ -7,6 +7,7 @@
 #include <covey/train/detail/checkpoint_writer.hpp>
 
 #include <array>
+#include <cstdio>
 
 namespace covey::train::detail {
 
@@ -16,19 +17,18 @@ COVEY_INLINE task<void> checkpoint_writer::in_io(task<void> work) {
     *m_is_in_io = false;
 }
 
-COVEY_INLINE task<void> checkpoint_writer::claim(std::string owner) {
-    if (m_group.rank() == 0) m_generation = co_await m_catalog.claim(std::move(owner));
+COVEY_INLINE task<void> checkpoint_writer::claim(writer_id owner) {
+    if (m_group.rank() == 0) m_generation = co_await m_catalog.claim(owner);
 }
 
-COVEY_INLINE task<void> checkpoint_writer::check_shared(std::string owner) {
-    const std::string key = generation_key(m_generation);
-    const std::optional<storage::bytes> marker = co_await m_root.get(key);
-    if (marker && as_text(*marker) == owner) co_return;
+COVEY_INLINE task<void> checkpoint_writer::check_shared(writer_id owner) {
+    const std::optional<writer_id> holder = co_await read_marker(m_root, m_generation);
+    if (holder == owner) co_return;
     throw storage::storage_error("the ranks do not see the same " + m_root.location() +
                                  ", or another run is using it; checkpoints need a shared directory or S3");
 }
 
-COVEY_INLINE task<void> checkpoint_writer::open(std::string owner) {
+COVEY_INLINE task<void> checkpoint_writer::open(writer_id owner) {
     co_await succeed_together(&m_group, in_io(claim(owner)));
     co_await m_group.broadcast(std::span(&m_generation, 1));
     co_await succeed_together(&m_group, in_io(check_shared(owner)));
@@ -53,6 +53,10 @@ COVEY_INLINE task<void> checkpoint_writer::restore(saved_checkpoint* found, std:
     co_await flush();
     std::vector<checkpoint_folder> folders;
     if (m_group.rank() == 0) folders = co_await list_folders(m_root);
+    for (std::size_t i = 0; i < folders.size() && !folders[i].is_complete; ++i) {
+        static_cast<void>(
+            std::fprintf(stderr, "covey: skipped %s, which has no manifest because its save did not finish\n", folders[i].name.c_str()));
+    }
     std::erase_if(folders, [](const checkpoint_folder& each) { return !each.is_complete; });
     damaged->clear();
     for (std::size_t i = 0;; ++i) {
@@ -102,27 +106,31 @@ COVEY_INLINE task<void> checkpoint_writer::start(checkpoint contents) {
     co_await flush();
     manifest header{contents.m_step, contents.m_score, {}};
     entries mine = co_await take_share(std::move(contents));
-    m_in_flight.emplace(m_background.spawn_future(write(std::move(mine), std::move(header))));
+    m_in_flight.emplace(m_background.spawn_future(write(pack(std::move(mine)), std::move(header))));
 }
 
-COVEY_INLINE task<void> checkpoint_writer::write_blobs(std::string name, entries values, std::vector<stored_blob>* written) {
-    const storage::store folder = m_root.sub(name);
-    for (std::size_t next = 0; next < values.size();) {
-        std::string key = "rank-" + std::to_string(m_group.rank());
-        key.append("-").append(std::to_string(written->size()));
-        stored_blob& blob = written->emplace_back();
-        blob.key = std::move(key);
-        byte_buffer bytes;
-        for (; next < values.size() && (bytes.empty() || bytes.size() + values[next].bytes.size() <= blob_bytes_max); ++next) {
-            byte_buffer value = std::move(values[next].bytes);
-            blob.values.push_back({values[next].name, value.size()});
-            if (bytes.empty()) {
-                bytes = std::move(value);
-            } else {
-                bytes.append(value.view());
-            }
+COVEY_INLINE checkpoint_writer::blobs checkpoint_writer::pack(entries values) const {
+    const std::string prefix = "rank-" + std::to_string(m_group.rank()) + "-";
+    blobs all;
+    for (checkpoint::entry& value : values) {
+        byte_buffer bytes = std::move(value.bytes);
+        const std::size_t size = bytes.size();
+        if (all.contents.empty() || all.contents.back().size() + size > blob_bytes_max) {
+            all.index.push_back({prefix + std::to_string(all.contents.size()), {}});
+            all.contents.push_back(std::move(bytes));
+        } else {
+            all.contents.back().append(bytes.view());
         }
-        co_await folder.put(blob.key, bytes.view());
+        all.index.back().values.push_back({std::move(value.name), size});
+    }
+    return all;
+}
+
+COVEY_INLINE task<void> checkpoint_writer::write_blobs(std::string name, blobs* mine) {
+    const storage::store folder = m_root.sub(name);
+    for (std::size_t i = 0; i < mine->index.size(); ++i) {
+        const byte_buffer bytes = std::move(mine->contents[i]);
+        co_await folder.put(mine->index[i].key, bytes.view());
     }
 }
 
@@ -141,14 +149,13 @@ COVEY_INLINE task<void> checkpoint_writer::publish(std::string name, manifest co
     co_await m_catalog.publish(std::move(name), std::move(contents));
 }
 
-COVEY_INLINE task<void> checkpoint_writer::write(entries values, manifest contents) {
+COVEY_INLINE task<void> checkpoint_writer::write(blobs mine, manifest contents) {
     const std::string name = checkpoint_name(m_generation, ++m_saves);
-    std::vector<stored_blob> written;
-    co_await succeed_together(&m_group, in_io(write_blobs(name, std::move(values), &written)));
+    co_await succeed_together(&m_group, in_io(write_blobs(name, &mine)));
     byte_buffer encoded;
-    wire::encode(encoded, written);
-    std::string mine(as_text(encoded.view()));
-    std::vector<std::string> all = co_await gather_texts(&m_group, std::move(mine));
+    wire::encode(encoded, mine.index);
+    std::string index(as_text(encoded.view()));
+    std::vector<std::string> all = co_await gather_texts(&m_group, std::move(index));
     co_await succeed_together(&m_group, in_io(publish(name, std::move(contents), std::move(all))));
 }
 

@@ -19,6 +19,7 @@ namespace covey::train::detail {
 /// What every rank is given.
 struct job {
     std::uint64_t id = 0;
+    std::int64_t started = 0;
     rank_function function;
     packed arguments;
     std::optional<storage::store> checkpoints;
@@ -56,9 +57,10 @@ inline task<void> wait_for_all_ranks(session_state* state) {
     }
 }
 
-inline task<void> run_function(session_state* state, job* what, std::uint64_t token) {
+inline task<void> run_function(session_state* state, job* what) {
     session run(*state);
-    if (state->writer != nullptr) co_await run.watch(state->writer->open(std::to_string(token)), "the start of the run");
+    const writer_id owner{what->started, what->id, state->team->epoch()};
+    if (state->writer != nullptr) co_await run.watch(state->writer->open(owner), "the start of the run");
     if (run.rank() == 0) state->recorder = metrics({what->metrics_directory, what->prints_metrics, what->print_interval});
 
     packed result;
@@ -91,11 +93,13 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
     session_state state;
     state.team = &mine;
     state.cores = what.cores;
+    const task_context& here = co_await get_context();
+    publish_activity(here, token, state.current);
     state.group = co_await mine.join();
     if (what.checkpoints) {
         std::string name = "checkpoints " + std::to_string(token);
         cpu_group writers = co_await cpu_group::join(std::move(name), mine.size(), std::chrono::minutes(10));
-        const task_context& context = co_await get_context();
+        const task_context& context = service_host::of(here).control_context();
         state.writer =
             std::make_unique<checkpoint_writer>(*what.checkpoints, what.keep, std::move(writers), context, state.current->is_in_io());
     }
@@ -104,7 +108,7 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
     task<void> watchdog = run_watchdog(state.current, token, std::move(members), what.stall_timeout);
     std::exception_ptr failure;
     try {
-        static_cast<void>(co_await when_any(std::move(watchdog), run_function(&state, &what, token)));
+        static_cast<void>(co_await when_any(std::move(watchdog), run_function(&state, &what)));
     } catch (...) {
         failure = std::current_exception();
     }
@@ -131,6 +135,7 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     job what;
     std::random_device entropy;
     what.id = std::uniform_int_distribution<std::uint64_t>()(entropy);
+    what.started = std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
     what.function = std::move(function);
     what.arguments = std::move(arguments);
     if (!options.checkpoints.empty()) what.checkpoints = storage::store::open(options.checkpoints);

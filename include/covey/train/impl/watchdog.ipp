@@ -82,6 +82,13 @@ struct watched_ranks {
     std::map<std::uint64_t, std::weak_ptr<activity>> all;
 };
 
+COVEY_INLINE void publish_activity(const task_context& here, std::uint64_t token, const std::shared_ptr<activity>& mine) {
+    watched_ranks& ranks = *service_host::of(here).get<watched_ranks>();
+    const std::lock_guard lock(ranks.mutex);
+    std::erase_if(ranks.all, [](const auto& each) { return each.second.expired(); });
+    ranks.all[token] = mine;
+}
+
 /// A control function, so that it is served while the stalled rank blocks every worker.
 inline task<rank_status> report_status(std::uint64_t token) {
     watched_ranks& ranks = *service_host::of(co_await get_context()).get<watched_ranks>();
@@ -108,12 +115,6 @@ inline task<std::uint64_t> wait_for_stall(const activity* mine, duration timeout
 }
 
 COVEY_INLINE task<void> run_watchdog(std::shared_ptr<activity> mine, std::uint64_t token, std::vector<peer_id> members, duration timeout) {
-    {
-        watched_ranks& ranks = *service_host::of(co_await get_context()).get<watched_ranks>();
-        const std::lock_guard lock(ranks.mutex);
-        std::erase_if(ranks.all, [](const auto& each) { return each.second.expired(); });
-        ranks.all[token] = mine;
-    }
     if (timeout == duration::zero()) {
         event never_set;
         co_await never_set.wait();

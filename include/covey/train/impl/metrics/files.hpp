@@ -49,6 +49,11 @@ public:
             throw_file_error("write", m_path, code);
         }
     }
+    /// Returns whether the file has been removed or replaced.
+    bool is_unlinked() const noexcept {
+        struct stat status{};
+        return ::fstat(m_fd, &status) != 0 || status.st_nlink == 0;
+    }
     void truncate(std::size_t size) {
         if (::ftruncate(m_fd, static_cast<off_t>(size)) != 0) throw_file_error("truncate", m_path);
     }

@@ -39,7 +39,7 @@ public:
     void add(std::int64_t step, double time, std::span<const scalar> values) {
         std::string rows;
         for (const scalar& each : values) append_row(rows, step, time, each.name, each.value);
-        if (!m_file) m_file.emplace(m_path);
+        if (!m_file || m_file->is_unlinked()) m_file.emplace(m_path);  // an earlier run may compact it as it ends
         m_file->write(rows);
         for (const scalar& each : values) {
             if (!summarize(step, each.name, each.value)) m_has_replaced_rows = true;
