@@ -246,6 +246,13 @@ TEST_CASE("runners refuse invalid options and policies, and can be cancelled") {
     CHECK(sample_once(peers[0], endless).size() == 56);
 }
 
+TEST_CASE("the number of runners is limited by their resources") {
+    group peers(2, {}, 2);
+    CHECK(outcome_of(peers[0], rl::spawn_runners<slider>({.instances = 3, .cores = 2}, constant(), 5)).code ==
+          covey::errc::no_such_resources);
+    CHECK(sample_once(peers[0], peers[0].run(rl::spawn_runners<slider>({.cores = 2}, constant(), 5))).size() == 56);
+}
+
 covey::task<int> sample_until_crash(covey::peer& /*self*/) {
     const rl::runners runners = co_await rl::spawn_runners<faulty>({.instances = 1}, constant(), "crash");
     covey::stream<rl::rollout> rollouts = runners.sample();

@@ -100,11 +100,30 @@ inline std::uint32_t worker_threads(const task_context& here) {
     return std::clamp(threads, 1U, 4096U);
 }
 
+/// A pool would wait for ever for instances that cannot all run at once.
+inline std::uint32_t count_instances(const task_context& here, const runner_options& options) {
+    call_options needs;
+    needs.gpus = options.gpus;
+    needs.cores = options.cores;
+    needs.memory_mib = options.memory_mib;
+    needs.resources = options.resources;
+    needs.where = options.where;
+    const std::size_t capacity = service_host::of(here).calls().places_for(needs);
+    const bool is_limited = capacity != 0;
+    if (is_limited && options.instances > capacity) {
+        throw error(errc::no_such_resources, "spawn_runners: the peers have resources for at most " + std::to_string(capacity) +
+                                                 " of the " + std::to_string(options.instances) + " instances");
+    }
+    if (options.instances != 0) return options.instances;
+    const std::uint32_t wanted = std::min(worker_threads(here), options.environments);
+    return is_limited && capacity < wanted ? static_cast<std::uint32_t>(capacity) : wanted;
+}
+
 task<runners> start_runners(runner_options options, environment_factory make, packed_policy first) {
     require(options.environments >= 1 && options.environments <= count_max, "spawn_runners: environments must be from 1 to 1,048,576");
     require(options.instances <= options.environments, "spawn_runners: each instance needs an environment; raise environments");
     const task_context& here = co_await get_context();
-    const std::uint32_t instances = options.instances != 0 ? options.instances : std::min(worker_threads(here), options.environments);
+    const std::uint32_t instances = count_instances(here, options);
     const actor_pool_options pooling{.min_instances = instances,
                                      .gpus = options.gpus,
                                      .cores = options.cores,
