@@ -5,6 +5,7 @@
 #include <covey/tune.hpp>
 
 #include <call/support.hpp>
+#include <openssl/crypto.h>
 
 namespace covey_test_tune_peers {
 
@@ -12,6 +13,9 @@ using namespace covey_test_tune;
 using covey::fn;
 using covey::task;
 using covey_test_call::group;
+
+// The threads of covey::blocking end after OpenSSL's cleanup, and LeakSanitizer would report their random generators.
+[[maybe_unused]] const int openssl_status = OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 
 covey::event is_waiting;
 

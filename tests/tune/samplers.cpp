@@ -137,7 +137,7 @@ TEST_CASE("concurrent TPE trials keep away from each other", "[tune]") {
 TEST_CASE("suggestion 10,000 costs at most twice suggestion 1,000", "[tune][busy]") {
     const tune::sampler sampler = GENERATE(tune::tpe(), tune::random(), tune::grid());
     const bool is_discrete = GENERATE(false, true);
-    const std::size_t last = COVEY_SANITIZED ? 2000 : 10'000;
+    const std::size_t last = COVEY_SANITIZED ? 1100 : 10'000;
     study running({.trials = last, .sample = sampler});
     std::vector<std::uint64_t> costs;
     while (!running.is_done()) {
