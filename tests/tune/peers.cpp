@@ -1,11 +1,11 @@
 // tune::run on peers in this process.
 #include "support.hpp"
 
+#include <covey/storage/error.hpp>
 #include <covey/task/when_any.hpp>
 #include <covey/tune.hpp>
 
 #include <call/support.hpp>
-#include <openssl/crypto.h>
 
 namespace covey_test_tune_peers {
 
@@ -13,9 +13,6 @@ using namespace covey_test_tune;
 using covey::fn;
 using covey::task;
 using covey_test_call::group;
-
-// The threads of covey::blocking end after OpenSSL's cleanup, and LeakSanitizer would report their random generators.
-[[maybe_unused]] const int openssl_status = OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 
 covey::event is_waiting;
 
@@ -150,6 +147,25 @@ TEST_CASE("a cancelled study resumes from its commits, unless they are missing",
     CHECK(found.trials().at(0).value() == 3);
     CHECK(found.trials().at(1).value() == 1);
     CHECK(read_file(report) == found.html());
+}
+
+TEST_CASE("a storage outage ends the study and costs no trial", "[tune]") {
+    group peers(2, serving());
+    const temporary_directory folder;
+    const std::string path = folder.file("study"), states = folder.file("states");
+    tune::options how{.trials = 1, .study = path, .checkpoints = states, .quiet = true};
+    climb_on(peers[0], how);
+    const std::filesystem::path inner = std::filesystem::directory_iterator(states)->path();
+    std::filesystem::rename(inner, folder.file("moved"));
+    folder.write("states/" + inner.filename().string(), "a file where the folder belongs");
+    how.trials = 6;
+    CHECK_THROWS_AS(climb_on(peers[0], how), covey::storage::storage_error);
+
+    std::filesystem::remove(inner);
+    std::filesystem::rename(folder.file("moved"), inner);
+    CHECK(climb_on(peers[0], how).count(trial_state::complete) == 6);
+    how.report = path;
+    CHECK_THROWS_WITH(climb_on(peers[0], how), Contains("would replace the study"));
 }
 
 TEST_CASE("a trial that exceeds its timeout fails", "[tune]") {

@@ -3,7 +3,6 @@
 #include <covey/run.hpp>
 #include <covey/tune.hpp>
 
-#include <openssl/crypto.h>
 #include <unistd.h>
 
 #include <cmath>
@@ -122,8 +121,4 @@ task<void> run_job(covey::peer& self) {
 
 }  // namespace
 
-int main(int argc, char** argv) {
-    // The threads of covey::blocking end after OpenSSL's cleanup, and LeakSanitizer would report their random generators.
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
-    return covey::run(argc, argv, run_job);
-}
+int main(int argc, char** argv) { return covey::run(argc, argv, run_job); }

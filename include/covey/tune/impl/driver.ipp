@@ -127,6 +127,7 @@ private:
         const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt.trial); });
         if (now >= here.deadline)
             m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
+        if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
         if (thrown != nullptr) how = classify(thrown, has_begun);
@@ -146,6 +147,7 @@ private:
             std::rethrow_exception(thrown);
         } catch (const crash_error& crash) {
             const crash_error::role role = crash.call_role();
+            if (crash.signal() != 0) how.error = "signal " + std::to_string(crash.signal()) + ": " + how.error;
             if (role == crash_error::role::culprit || role == crash_error::role::sent_pointer) how.kind = outcome::type::failed;
             if (role == crash_error::role::bystander && has_begun) how.kind = outcome::type::bystander;
         } catch (const stopped&) {
@@ -232,7 +234,7 @@ task<results> drive_study(std::unique_ptr<const owned_options> owned, std::uniqu
     const std::uint64_t run = host.calls().env().random();
     const std::string report(how.report);
     const auto open = [&] {
-        if (!report.empty()) check_report_path(report);
+        if (!report.empty()) check_report_path(report, how.study);
         return std::make_shared<coordinator>(how, run);
     };
     const std::shared_ptr<coordinator> shared = co_await blocking(open);

@@ -3,6 +3,7 @@
 
 #include <covey/call/error_set.hpp>
 #include <covey/call/exception.hpp>
+#include <covey/storage/error.hpp>
 
 #include <exception>
 #include <string>
@@ -33,6 +34,19 @@ inline bool is_stop(const std::exception_ptr& thrown) noexcept {
 inline bool is_loss(const std::exception_ptr& thrown) noexcept {
     return has_code(thrown, {errc::peer_lost, errc::link_lost, errc::unreachable, errc::unknown_peer, errc::shut_down, errc::group_broken,
                              errc::gpu_context_lost});
+}
+
+/// Returns true if the storage has failed, as opposed to one checkpoint being damaged.
+inline bool is_storage_outage(const std::exception_ptr& thrown) noexcept {
+    try {
+        std::rethrow_exception(thrown);
+    } catch (const storage::corrupt&) {
+        return false;
+    } catch (const storage::storage_error&) {
+        return true;
+    } catch (...) {
+        return false;
+    }
 }
 
 /// Returns the message, shortened to what a study stores.

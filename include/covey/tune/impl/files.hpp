@@ -11,8 +11,8 @@ task<void> collect_garbage(std::shared_ptr<coordinator> shared);
 /// Throws study_error, before it deletes anything, if an unfinished trial's checkpoint is missing.
 task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared);
 
-/// Throws study_error if a report could not be written to this path. Blocks.
-void check_report_path(const std::string& path);
+/// Throws study_error if a report could not be written to this path, or would replace the study. Blocks.
+void check_report_path(const std::string& path, std::string_view study);
 /// Replaces the file atomically. Blocks. Only warns of a failure, so that the caller still gets its results.
 void write_report(const std::string& path, const results& found);
 

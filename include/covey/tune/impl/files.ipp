@@ -50,9 +50,14 @@ task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared) {
     co_await remove_checkpoints(location, std::move(keys));
 }
 
-void check_report_path(const std::string& path) {
+void check_report_path(const std::string& path, std::string_view study) {
     const std::filesystem::path file = std::filesystem::absolute(path);
     std::error_code ignored;
+    const auto resolved = [&ignored](const std::filesystem::path& each) {
+        return std::filesystem::weakly_canonical(std::filesystem::absolute(each), ignored);
+    };
+    if (!study.empty() && !resolved(file).empty() && resolved(file) == resolved(study))
+        throw study_error("tune: the report would replace the study " + path + "; name another file");
     const bool is_regular = !std::filesystem::exists(file, ignored) || std::filesystem::is_regular_file(file, ignored);
     if (!is_regular || ::access(file.parent_path().c_str(), W_OK) != 0)
         throw study_error("tune: cannot write the report " + path + "; name a regular file in a writable directory");

@@ -38,6 +38,7 @@ public:
             if (m_call.stop_token().stop_requested()) throw;
             how.kind = outcome::type::stopped;
         } catch (...) {
+            if (m_storage_failure != nullptr) std::rethrow_exception(m_storage_failure);  // ends the study, and is not the trial's fault
             how.kind = m_is_disconnected ? outcome::type::lost : outcome::type::failed;
             how.error = describe(std::current_exception());
             // A team returns the result of any rank, so a failure has to be thrown. The team restarts after a lost rank.
@@ -70,7 +71,7 @@ public:
         std::vector<std::uint8_t> goes_on(1);
         if (is_first_rank()) {
             std::string key;
-            if (state) key = co_await save(point.step, std::move(*state));
+            if (state) key = co_await watch_storage(save(point.step, std::move(*state)));
             goes_on[0] = co_await ask<serve_report>(m_what.attempt, point, key);
         }
         if (m_team != nullptr) co_await m_group.broadcast(goes_on);
@@ -80,8 +81,8 @@ public:
     task<std::optional<state_bytes>> restore() {
         const std::optional<std::string> key = co_await ask<serve_checkpoint>(m_what.attempt);
         if (!key) throw stopped{};
-        if (key->empty() || !m_what.checkpoints.empty()) co_return co_await read_state(m_what.checkpoints, *key);
-        co_return co_await ask<serve_get>(*key);
+        if (key->empty() || !m_what.checkpoints.empty()) co_return co_await watch_storage(read_state(m_what.checkpoints, *key));
+        co_return co_await watch_storage(ask<serve_get>(*key));
     }
 
 private:
@@ -97,6 +98,16 @@ private:
             co_return co_await std::move(request);
         } catch (...) {
             m_is_disconnected = m_is_disconnected || is_loss(std::current_exception());
+            throw;
+        }
+    }
+
+    template <class T>
+    task<T> watch_storage(task<T> operation) {
+        try {
+            co_return co_await std::move(operation);
+        } catch (...) {
+            if (is_storage_outage(std::current_exception())) m_storage_failure = std::current_exception();
             throw;
         }
     }
@@ -139,6 +150,7 @@ private:
     std::vector<parameter> m_known;
     std::int64_t m_last_step = -1;
     bool m_is_disconnected = false;
+    std::exception_ptr m_storage_failure;
 };
 
 inline task<std::int64_t> as_integer(task<double> whole) { co_return static_cast<std::int64_t>(co_await std::move(whole)); }
