@@ -4,6 +4,8 @@
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/store.hpp>
 
+#include <openssl/crypto.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -80,7 +82,12 @@ private:
 
 template <class Result>
 task<Result> run(request arguments, Result (request::*operation)() const) {
-    const auto call = [&] { return (arguments.*operation)(); };
+    const auto call = [&] {
+        // These threads can outlive OpenSSL's cleanup at exit, which would leak their state.
+        const auto release = [](request* /*unused*/) { OPENSSL_thread_stop(); };
+        const std::unique_ptr<request, decltype(release)> guard(&arguments, release);
+        return (arguments.*operation)();
+    };
     co_return co_await blocking(call);
 }
 
