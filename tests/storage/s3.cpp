@@ -51,6 +51,7 @@ TEST_CASE("temporary S3 failures are retried with the whole body", "[storage][s3
     REQUIRE(server.requests().size() == 4);
     for (const std::string& request : server.requests()) {
         CHECK_THAT(request, StartsWith("PUT /bucket/run/a%20b ") && Contains("\r\n\r\nCOVEYBLB") && Catch::EndsWith("value"));
+        CHECK_THAT(request, Contains("content-md5: "));
     }
 }
 

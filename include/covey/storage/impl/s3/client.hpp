@@ -10,6 +10,7 @@
 #include <array>
 #include <chrono>
 #include <thread>
+#include <vector>
 
 namespace covey::storage::detail::s3 {
 
@@ -40,6 +41,7 @@ public:
         if (const char* const fault = m_settings.fault()) throw storage_error("cannot " + action + ": " + fault);
         // libcurl 7.88 does not add this header, but signs the one that it is given.
         sent.headers.push_back("x-amz-content-sha256: " + payload_hash(sent));
+        if (sent.verb == method::put) add_content_md5(sent);
         if (!m_settings.session_token.empty()) sent.headers.push_back("x-amz-security-token: " + m_settings.session_token);
         for (long attempt = 1;; ++attempt) {
             response reply = exchange(sent);
@@ -57,15 +59,31 @@ public:
     }
 
 private:
-    static std::string payload_hash(const request& sent) {
+    /// Returns nothing if OpenSSL does not provide the algorithm.
+    static std::vector<unsigned char> digest_of(const request& sent, const EVP_MD* algorithm) {
         const std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context(EVP_MD_CTX_new(), &EVP_MD_CTX_free);
-        std::array<unsigned char, 32> hash{};
-        if (context == nullptr || EVP_DigestInit_ex(context.get(), EVP_sha256(), nullptr) != 1 ||
-            EVP_DigestUpdate(context.get(), sent.head.data(), sent.head.size()) != 1 ||
-            EVP_DigestUpdate(context.get(), sent.body.data(), sent.body.size()) != 1 ||
-            EVP_DigestFinal_ex(context.get(), hash.data(), nullptr) != 1) {
-            throw storage_error("cannot sign an S3 request: OpenSSL does not provide SHA-256");
-        }
+        std::vector<unsigned char> hash(EVP_MAX_MD_SIZE);
+        unsigned size = 0;
+        const bool is_done = context != nullptr && EVP_DigestInit_ex(context.get(), algorithm, nullptr) == 1 &&
+                             EVP_DigestUpdate(context.get(), sent.head.data(), sent.head.size()) == 1 &&
+                             EVP_DigestUpdate(context.get(), sent.body.data(), sent.body.size()) == 1 &&
+                             EVP_DigestFinal_ex(context.get(), hash.data(), &size) == 1;
+        hash.resize(is_done ? size : 0);
+        return hash;
+    }
+
+    /// Without this header, SeaweedFS replaces an object by an empty one if the writer dies before it sends the body.
+    static void add_content_md5(request& sent) {
+        const std::vector<unsigned char> hash = digest_of(sent, EVP_md5());
+        if (hash.empty()) return;  // FIPS mode
+        std::array<unsigned char, 25> text{};
+        EVP_EncodeBlock(text.data(), hash.data(), static_cast<int>(hash.size()));
+        sent.headers.push_back("content-md5: " + std::string(text.begin(), text.end() - 1));
+    }
+
+    static std::string payload_hash(const request& sent) {
+        const std::vector<unsigned char> hash = digest_of(sent, EVP_sha256());
+        if (hash.empty()) throw storage_error("cannot sign an S3 request: OpenSSL does not provide SHA-256");
         constexpr std::string_view digits = "0123456789abcdef";
         std::string text;
         for (const unsigned byte : hash) text += {digits[byte >> 4], digits[byte & 15]};
