@@ -15,6 +15,7 @@ function id_of(path) {
     sub(/\/$/, "", path)
     if (path == "") return "index"
     if (path == "include/covey") return "house"
+    if (path == "include/covey/rl/libtorch") return "room_rl"
     if (path ~ /^include\/covey\/[a-z]+$/) return "room_" substr(path, 15)
     if (path ~ /^docs\/[a-z-]+\.md$/) {
         gsub(/^docs\/|\.md$|-/, "", path)
@@ -97,7 +98,10 @@ NR == 1 { sub(/^\/\//, "/** @file \\ilinebr @ingroup " own_id " \\ilinebr") }
     if (is_open) close_topic()
     $0 = $0 " /** @addtogroup " own_id " \\ilinebr @{ */"
     is_open = 1
+    opened_at = NR
 }
+# A namespace of a few declarations ends without a comment.
+/^\}$/ && is_open && NR == opened_at + 2 { close_topic() }
 # What follows are members of classes, which are shown there.
 /^[a-z][^(=]*[a-z>]::~?[a-z_]+\(/ && !/;$/ && is_open && !in_detail { close_topic() }
 /^\}  \/\/ namespace (covey|place|profile)/ && is_open { close_topic() }
