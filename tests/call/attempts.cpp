@@ -123,6 +123,12 @@ TEST_CASE("what a function throws is tried again after if it is listed", "[call]
     CHECK(begun.value() == 3);
 }
 
+/// Calls that choose their peers at the same instant do not see each other's load.
+task<std::uint64_t> meet_after(int earlier, std::vector<peer_id> among) {
+    while (begun.most() < earlier) co_await schedule_after(1ms);
+    co_return co_await remote(on_any_of(among), meets, 2);
+}
+
 TEST_CASE("a call runs on one of those named, on the one with the least to do", "[call][retries]") {
     group peers(4);
     peer& a = peers[0];
@@ -131,7 +137,7 @@ TEST_CASE("a call runs on one of those named, on the one with the least to do", 
     begun.reset();
     const auto both = [](const std::vector<peer_id>& among) -> task<std::set<std::uint64_t>> {
         std::vector<task<std::uint64_t>> calls;
-        for (int i = 0; i < 2; ++i) calls.push_back(remote(on_any_of(among), meets, 2));
+        for (int i = 0; i < 2; ++i) calls.push_back(meet_after(i, among));
         std::set<std::uint64_t> ran;
         const auto results = co_await when_all(std::move(calls));
         for (const std::uint64_t id : results) ran.insert(id);
