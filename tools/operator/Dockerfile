@@ -1,0 +1,31 @@
+# Two images, built from the root of the repository:
+#
+#   docker build -f tools/operator/Dockerfile --target operator -t REGISTRY/covey-operator:0.1.0 .
+#   docker build -f tools/operator/Dockerfile --target runtime -t REGISTRY/app:1 .
+#
+# "runtime" has peerd and the example primes. Use it for a CoveyCluster, or as the base of your program's image.
+FROM debian:12-slim AS sources
+RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build pkg-config libasio-dev libcereal-dev \
+    libssl-dev libcli11-dev nlohmann-json3-dev libcpp-httplib-dev libsqlite3-dev libcctz-dev libtomlplusplus-dev
+COPY . /src
+RUN cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF
+
+FROM sources AS build-operator
+RUN cmake --build /build --target covey-operator
+
+FROM sources AS build-runtime
+RUN cmake --build /build --target peerd primes
+
+FROM debian:12-slim AS runtime
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libcpp-httplib0.11 libsqlite3-0 libcctz2 \
+    libtomlplusplus3 tzdata && rm -rf /var/lib/apt/lists/*
+COPY --from=build-runtime /build/bin/peerd /build/bin/primes /usr/local/bin/
+USER 65532:65532
+WORKDIR /tmp
+CMD ["peerd", "--help"]
+
+FROM debian:12-slim AS operator
+RUN apt-get update && apt-get install -y --no-install-recommends libcpp-httplib0.11 && rm -rf /var/lib/apt/lists/*
+COPY --from=build-operator /build/bin/covey-operator /usr/local/bin/
+USER 65532:65532
+ENTRYPOINT ["covey-operator"]

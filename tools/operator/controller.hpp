@@ -1,0 +1,48 @@
+// Watches the resources and their children, and reconciles each owner when either changes.
+#pragma once
+
+#include <kubernetes/informer.hpp>
+#include <operator/plan.hpp>
+#include <operator/work_queue.hpp>
+
+#include <list>
+#include <tuple>
+
+namespace covey_operator {
+
+class controller {
+public:
+    using clock = std::chrono::steady_clock;
+
+    /// Starts its threads. `space` is the namespace to watch, or empty for all.
+    controller(const connection& to, const std::string& space);
+    ~controller();
+
+    bool is_synced() const;
+    /// It writes nothing after this time, and nothing before the first call.
+    void lead_until(clock::time_point end);
+
+private:
+    using owner_key = std::tuple<std::string, std::string, std::string>;  // kind, namespace and name
+
+    void enqueue(const owner_key& key);
+    void on_owner_change(const json& owner);
+    bool may_write();
+    void work();
+    bool process(const owner_key& key);
+
+    client m_api;
+    std::mutex m_mutex;  // guards this block
+    std::condition_variable m_changed;
+    work_queue<owner_key> m_queue;
+    clock::time_point m_leads_until;
+    bool m_is_stopping = false;
+
+    informer m_jobs;
+    informer m_clusters;  // its handler reads m_jobs
+    informer m_services;
+    std::list<informer> m_children;
+    std::vector<std::thread> m_workers;
+};
+
+}  // namespace covey_operator
