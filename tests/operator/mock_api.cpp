@@ -69,9 +69,10 @@ struct mock_api::state {
         std::this_thread::sleep_for(10ms);
         const std::lock_guard lock(mutex);
         std::string lines;
-        const bool has_expired = its_epoch == epoch && position < oldest;
+        const bool is_cut = its_epoch < compacted_epoch;
+        const bool has_expired = !is_cut && position < oldest;
         if (has_expired) lines = json{{"type", "ERROR"}, {"object", failure(410, "Expired")}}.dump() + "\n";
-        for (; its_epoch == epoch && !has_expired && position < events.size(); ++position) {
+        for (; !is_cut && !has_expired && position < events.size(); ++position) {
             const json bookmark = {{"type", "BOOKMARK"}, {"object", {{"metadata", {{"resourceVersion", std::to_string(position + 1)}}}}}};
             lines += events[position].plural == plural ? events[position].line : bookmark.dump() + "\n";
         }
@@ -108,6 +109,7 @@ struct mock_api::state {
     std::vector<std::string> requests;
     std::size_t oldest = 0;
     unsigned epoch = 0;
+    unsigned compacted_epoch = 0;
     interceptor hook;
     std::string token;
     std::string folder = (std::filesystem::temp_directory_path() / "covey-api-XXXXXX").string();
@@ -161,7 +163,7 @@ void mock_api::compact_after(const std::function<void()>& change) {
     const std::lock_guard lock(m_state->mutex);
     change();
     m_state->oldest = m_state->events.size();
-    end_watches();
+    m_state->compacted_epoch = ++m_state->epoch;
 }
 
 void mock_api::end_watches() {

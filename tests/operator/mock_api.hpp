@@ -20,6 +20,7 @@ public:
     void intercept(interceptor hook);
     /// Makes the change unseen, ends all watches, and lets all earlier versions expire.
     void compact_after(const std::function<void()>& change);
+    /// Ends each watch after it has sent all changes.
     void end_watches();
 
     /// Creates or overwrites an object.

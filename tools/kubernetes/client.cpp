@@ -186,7 +186,6 @@ struct client::state {
 };
 
 void client::state::configure(httplib::Client& http, const request& asked) const {
-    http.set_url_encode(false);
     http.set_tcp_nodelay(true);
     http.set_connection_timeout(std::min(to.timeout, std::chrono::seconds(10)));
     http.set_read_timeout(to.timeout + asked.silence);
