@@ -1,4 +1,6 @@
 # peerd, the launcher. The scripts tools/demo and tools/test need no building.
+add_subdirectory(kubernetes)
+add_subdirectory(operator)
 file(GLOB sources CONFIGURE_DEPENDS peerd/*.cpp)
 if(sources)
   # The dashboard's page becomes part of the program.
@@ -30,6 +32,16 @@ if(sources)
     message(STATUS "covey: peerd schedule knows only UTC, because time zones need cctz (Debian: libcctz-dev)")
   endif()
   target_link_libraries(peerd PRIVATE covey_deps::cctz)
+  # Without toml++ there is no autoscaler.
+  find_package(tomlplusplus 3.2 QUIET CONFIG)
+  add_library(covey_deps::toml INTERFACE IMPORTED GLOBAL)
+  if(TARGET tomlplusplus::tomlplusplus AND COVEY_USES_LIBSTDCXX)
+    target_link_libraries(covey_deps::toml INTERFACE tomlplusplus::tomlplusplus)
+    target_compile_definitions(covey_deps::toml INTERFACE COVEY_HAVE_TOML=1)
+  else()
+    message(STATUS "covey: peerd cannot autoscale, which needs toml++ (Debian: libtomlplusplus-dev)")
+  endif()
+  target_link_libraries(peerd PRIVATE covey_deps::toml covey_kubernetes)
   find_package(SQLite3 QUIET)
   add_library(covey_deps::sqlite INTERFACE IMPORTED GLOBAL)
   if(TARGET SQLite::SQLite3)

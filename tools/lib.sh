@@ -104,6 +104,7 @@ need_to_build() {
     need libcpp-httplib-dev "peerd's dashboard" have_header httplib.h
     need pkg-config "finds the last one" have pkg-config
     need 'libboost1.81-dev|libboost-dev' "the parser of covey::http (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
+    need libtomlplusplus-dev "the configuration of peerd autoscale" have_header toml++/toml.h
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
 

@@ -9,7 +9,7 @@ if(NOT has_sqlite)
   return()
 endif()
 set(here ${CMAKE_CURRENT_LIST_DIR})
-set(parts job_log job_record job_scheduler record_database record_replica)
+set(parts autoscale_load cost job_growth job_log job_record job_scheduler job_scheduler_scaling record_database record_replica)
 list(TRANSFORM parts REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/tools/peerd/\\1.cpp")
 covey_add_test(test_records sim ${here}/protocol/formats.cpp ${here}/protocol/scheduler.cpp ${here}/protocol/simulation.cpp
   cluster/process.cpp ${parts})

@@ -1,5 +1,6 @@
 #include <peerd/job_runner.hpp>
 
+#include <peerd/job_growth.hpp>
 #include <peerd/job_log.hpp>
 
 #include <covey/net/hello.hpp>
@@ -184,7 +185,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over) co_return;
-    if (each.has_main() && spec.peers > order.count) each.report.key = order.key;
+    if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
     std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
                  order.peers, covey::net::printable(spec.argv[0], 200).c_str());
     each.processes = m_host.start(std::move(order), std::move(*file), std::move(options));
@@ -245,6 +246,7 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
         settle(*each, state, exit_code, std::move(failure));
         end(*each, true);
     }
+    if (is_extra_share(each->assignment.spec, each->assignment.share)) settle(*each, attempt_outcome::exited, 0, "");
     each->is_over = true;
     m_setup.on_change();
 }

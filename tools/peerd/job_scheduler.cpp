@@ -1,8 +1,11 @@
 #include <peerd/job_scheduler.hpp>
 
+#include <peerd/job_growth.hpp>
+
 #include <algorithm>
 #include <csignal>
 #include <exception>
+#include <iterator>
 #include <tuple>
 
 namespace peerd {
@@ -15,6 +18,8 @@ struct host_capacity {
     job_resources free;
     std::vector<std::string> gpus;
     std::uint32_t peers = 0;
+    bool is_autoscaled = host->labels.contains(autoscaled_label);
+    std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
 
     bool fits(const job_spec& spec) const {
         const auto has_label = [this](const auto& label) {
@@ -36,25 +41,33 @@ struct host_capacity {
         for (const auto& [name, count] : needs.custom) free.custom[name] -= std::min(free.custom[name], count);
         ++peers;
     }
+    /// Fixed daemons come first, the least busy first. Autoscaled ones are filled one by one, so that others become idle.
+    bool is_better_than(const host_capacity& other, const job_resources& needs) const {
+        if (is_autoscaled != other.is_autoscaled) return !is_autoscaled;
+        if (!is_autoscaled || (needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0)) return peers < other.peers;
+        return std::tuple(gpus.size(), peers == 0, free.cpus) < std::tuple(other.gpus.size(), other.peers == 0, other.free.cpus);
+    }
 };
 
+/// `hosts` are ordered by their ids.
 void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
     for (const job_share& share : job.shares) {
-        for (host_capacity& each : hosts) {
-            if (each.host->daemon != share.daemon) continue;
-            for (std::uint32_t i = 0; i < share.count; ++i) each.take(job.spec.needs);
-            for (const std::string& gpu : share.gpus) std::erase(each.gpus, gpu);
-        }
+        const auto is_before = [&share](const host_capacity& each) { return each.host->daemon < share.daemon; };
+        const auto found = std::partition_point(hosts.begin(), hosts.end(), is_before);
+        if (found == hosts.end() || found->host->daemon != share.daemon) continue;
+        const job_resources needs = needs_of_share(job.spec, share);
+        for (std::uint32_t i = 0; i < share.count; ++i) found->take(needs);
+        for (const std::string& gpu : share.gpus) std::erase(found->gpus, gpu);
     }
 }
 
-/// Spreads the peers over the least busy daemons. Returns no shares unless all peers fit.
+/// Returns no shares unless all peers fit.
 std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_spec& spec) {
     std::vector<job_share> shares;
     for (std::uint32_t peer = 0; peer < spec.peers; ++peer) {
         host_capacity* best = nullptr;
         for (host_capacity& each : hosts) {
-            if (each.fits(spec) && (best == nullptr || each.peers < best->peers)) best = &each;
+            if (each.fits(spec) && (best == nullptr || each.is_better_than(*best, spec.needs))) best = &each;
         }
         if (best == nullptr) return {};
         const host_report& host = *best->host;
@@ -74,6 +87,25 @@ bool compete_for_resources(const job_resources& a, const job_resources& b) {
            std::any_of(a.custom.begin(), a.custom.end(), [&](const auto& need) { return b.custom.contains(need.first); });
 }
 
+/// Returns the waiting job for which this daemon is kept from `spec`, or null.
+const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) {
+    const auto competes = [&spec](const job_record* other) { return compete_for_resources(other->spec.needs, spec.needs); };
+    const auto found = std::find_if(host.kept_for.begin(), host.kept_for.end(), competes);
+    return found != host.kept_for.end() ? *found : nullptr;
+}
+
+/// Keeps the daemons on which a waiting job could run for it. Returns a job for which one of them is kept already, or null.
+const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {
+    const job_record* ahead = nullptr;
+    for (std::size_t i = 0; i < hosts.size(); ++i) {
+        if (!idle[i].fits(job.spec)) continue;
+        const job_record* const here = job_ahead_on(hosts[i], job.spec);
+        if (here == nullptr) hosts[i].kept_for.push_back(&job);
+        if (ahead == nullptr) ahead = here;
+    }
+    return ahead;
+}
+
 std::string describe_needs(const job_spec& spec) {
     std::string text = std::to_string(spec.peers) + (spec.peers == 1 ? " peer" : " peers");
     const char* separator = " with ";
@@ -86,6 +118,10 @@ std::string describe_needs(const job_spec& spec) {
     for (const auto& [name, count] : spec.needs.custom) add(name, std::to_string(count));
     for (const auto& [name, value] : spec.where) add(name, value);
     return text;
+}
+
+std::string describe_wait(const job_spec& spec, const std::string& node_types) {
+    return (node_types.empty() ? "waits for capacity" : "waits for a node of type " + node_types) + " for " + describe_needs(spec);
 }
 
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
@@ -124,9 +160,15 @@ std::vector<job_record> decode_jobs(const record_map& records) {
     return jobs;
 }
 
+bool is_ahead_in_queue(const job_record* a, const job_record* b) {
+    return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
+}
+
 void job_scheduler::hear(host_report report, time now) {
     host& known = m_hosts[report.daemon];
-    if (report.boot >= known.report.boot) known = {std::move(report), now};
+    if (report.boot < known.report.boot) return;
+    known.report = std::move(report);
+    known.heard = now;
 }
 
 const attempt_report* job_scheduler::attempt_on(daemon_id daemon, const job_record& job) const {
@@ -145,6 +187,8 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
         for (const job_share& share : job.shares) {
             if (share.daemon != daemon) continue;
             all.push_back({job.spec, job.token, share, job.stopped_by, {}, {}});
+            all.back().spec.needs = needs_of_share(job.spec, share);
+            if (may_grow(job.spec)) set_growth_types(all.back().spec, growth_types(job));
             if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
                 all.back().main_address = main->main_address;
                 all.back().key = main->key;
@@ -192,13 +236,12 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     job.reason = std::move(why);
 }
 
-/// A job that waits for capacity holds back later jobs that need the same kind of resource, so that it cannot starve.
+/// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
 void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
     constexpr std::int64_t longest_backoff_ms = 250 << 7;
     std::vector<host_capacity> empty;
     for (const auto& [id, each] : m_hosts) {
-        const bool is_answering = now - each.heard < time(each.report.lease_ms / 2);
-        if (is_answering && !each.report.is_closing) empty.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
+        if (takes_jobs(each, now)) empty.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
     }
     std::vector<host_capacity> hosts = empty;
     std::vector<job_record*> queue;
@@ -207,21 +250,17 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
         if (job.phase == job_phase::queued && !backs_off) queue.push_back(&job);
     }
-    std::sort(queue.begin(), queue.end(), [](const job_record* a, const job_record* b) {
-        return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
-    });
-    std::vector<const job_record*> waiting;
+    std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
     for (job_record* const job : queue) {
-        const auto ahead = std::find_if(waiting.begin(), waiting.end(),
-                                        [&](const job_record* other) { return compete_for_resources(other->spec.needs, job->spec.needs); });
-        std::vector<job_share> shares = place_peers(hosts, job->spec);
-        if (shares.empty() && place_peers(empty, job->spec).empty()) {
+        std::vector<host_capacity> open;
+        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open),
+                     [job](const host_capacity& each) { return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr; });
+        std::vector<job_share> shares = place_peers(std::move(open), job->spec);
+        if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
             job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
-        } else if (ahead != waiting.end()) {
-            job->reason = "waits behind job " + (*ahead)->spec.id;
         } else if (shares.empty()) {
-            job->reason = "waits for capacity for " + describe_needs(job->spec);
-            waiting.push_back(job);
+            const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
+            job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(job->spec));
         } else {
             job->phase = job_phase::running;
             job->shares = std::move(shares);
@@ -237,9 +276,14 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
 job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {
     std::vector<job_record> jobs = decode_jobs(active);
     for (job_record& job : jobs) follow(job, now, wall_ms);
+    for (job_record& job : jobs) {
+        if (may_grow(job.spec)) remove_ended_workers(job, now);
+    }
     start_queued(jobs, now, wall_ms);
+    add_extra_workers(jobs, now);
     decision decided;
-    for (const job_record& job : jobs) {
+    for (job_record& job : jobs) {
+        meter(job, now, wall_ms);
         const std::string key = active_jobs_prefix + job.spec.id;
         const record& stored = active.at(key);
         std::string value = encode_job(job);

@@ -4,9 +4,11 @@
 // It kills them when the lease expires. The scheduler waits a quarter longer, from when it last heard the daemon or became the leader.
 #pragma once
 
+#include <peerd/autoscale_load.hpp>
 #include <peerd/job_record.hpp>
 
 #include <chrono>
+#include <functional>
 
 namespace peerd {
 
@@ -34,6 +36,20 @@ struct host_report {
     std::vector<std::string> gpus;
     std::map<std::string, std::string> labels;
     std::vector<attempt_report> attempts;
+};
+
+/// What a daemon tells the scheduler several times a second, while there is anything.
+struct host_activity {
+    daemon_id daemon = 0;
+    bool has_processes = false;                       ///< also those of `peerd run`
+    std::map<std::string, covey::job_demand> demand;  ///< of the jobs whose main peer it runs
+};
+
+/// What the scheduler reads from the autoscaler's record.
+struct autoscaler_wishes {
+    std::vector<covey::node_type> types;
+    std::set<std::string> refused;   ///< names of types
+    std::set<std::string> cordoned;  ///< names of daemons that get no more jobs
 };
 
 struct job_assignment {
@@ -66,19 +82,48 @@ public:
     /// `wall_ms` counts from 1970, and may jump.
     decision plan(const record_map& active, time now, std::int64_t wall_ms) const;
 
+    void hear(host_activity activity, time now);
+    /// Call it before `plan` and `load`, with the version of the autoscaler's record. `read` is called if that has changed.
+    void see_autoscaler(std::uint64_t version, const std::function<autoscaler_wishes()>& read, time now);
+    /// Returns nothing until the daemons have had time to report. Do not call it between `plan` and the execution of its writes.
+    std::optional<cluster_load> load(const record_map& active, const std::vector<covey::node_type>& types, time now) const;
+
 private:
     struct host {
         host_report report;
         time heard;
+        host_activity activity{};
+        time activity_until{};
     };
     const attempt_report* attempt_on(daemon_id daemon, const job_record& job) const;
     std::string why_lost(const job_record& job, time now) const;
     void follow(job_record& job, time now, std::int64_t wall_ms) const;
     void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
 
+    // In job_scheduler_scaling.cpp.
+    static bool is_answering(const host& daemon, time now);
+    bool takes_jobs(const host& daemon, time now) const;
+    /// Returns true if the job would fit with all daemons idle and all node types at their maximum.
+    bool could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const;
+    /// Returns the node types that could run one of its peers, for people.
+    std::string types_for(const job_spec& spec) const;
+    std::vector<covey::node_type> growth_types(const job_record& job) const;
+    std::map<daemon_id, host_load> host_loads(const std::vector<job_record>& jobs, time now) const;
+    job_need need_of_running(const job_record& job, time now) const;
+    std::vector<job_need> needs_of(const std::vector<job_record>& jobs, const std::vector<covey::node_type>& types, time now) const;
+    void remove_ended_workers(job_record& job, time now) const;
+    void add_extra_workers(std::vector<job_record>& jobs, time now) const;
+    void meter(job_record& job, time now, std::int64_t wall_ms) const;
+
     time m_since;
     std::map<daemon_id, host> m_hosts;
+    autoscaler_wishes m_wishes;
+    std::uint64_t m_wishes_version = 0;
+    time m_wishes_until{};
 };
+
+/// The order of the queue: by priority, then by age.
+bool is_ahead_in_queue(const job_record* a, const job_record* b);
 
 /// Decodes job records, and skips those that this build cannot read.
 std::vector<job_record> decode_jobs(const record_map& records);

@@ -1,5 +1,7 @@
 #include <peerd/job_service.hpp>
 
+#include <peerd/autoscale_service.hpp>
+#include <peerd/cost.hpp>
 #include <peerd/job_files.hpp>
 #include <peerd/job_runner.hpp>
 
@@ -169,6 +171,7 @@ covey::task<void> job_service::state::report() {
     host_report own = runner->report();
     const std::optional<std::vector<job_assignment>> assigned = co_await covey::remote(to_leader, report_to_scheduler, covey::moved(own));
     if (assigned) runner->apply(*assigned, sent);
+    if (assigned) pass_on_node_types(*assigned);
 }
 
 covey::task<void> job_service::state::watch_lease() {
@@ -241,6 +244,7 @@ void job_service::state::wake_hosts(const std::vector<job_record>& jobs) {
     for (const job_record& job : jobs) {
         std::string mark = std::to_string(job.token);
         mark.append(phase_name(job.phase)).append(scheduler->main_address(job)).append(job.stopped_by);
+        mark.append("/").append(std::to_string(job.shares.size()));
         for (const job_share& share : job.shares) {
             if (announced[job.spec.id] != mark) hosts.insert(share.daemon);
         }
@@ -259,6 +263,7 @@ covey::task<void> job_service::state::schedule() {
     record_map active;
     job_scheduler::decision decided;
     const auto plan = [&] {
+        show_autoscaler(*scheduler, records);
         active = records.local_copy(active_jobs_prefix);
         decided = scheduler->plan(active, steady_ms(), wall_ms());
     };
@@ -338,6 +343,16 @@ record_store& job_service::records() noexcept { return m_state->records; }
 job_host& job_service::host() noexcept { return m_state->host; }
 void job_service::add_launch_step(launch_step step) { m_state->steps.push_back(std::move(step)); }
 void job_service::add_background_task(std::function<covey::task<void>()> make) { m_state->background.push_back(std::move(make)); }
+
+std::string job_service::storage() const { return storage_of(m_state->options.state); }
+std::string job_service::state_directory() const { return m_state->options.state.directory; }
+
+covey::task<void> job_service::with_scheduler(const std::function<void(job_scheduler&)>& use) {
+    state& s = *m_state;
+    const auto alone = co_await s.scheduling.lock();
+    const auto call = [&] { use(*s.scheduler); };
+    if (s.lead()) co_await covey::blocking(call);
+}
 
 void job_service::start(covey::peer& self) {
     state& s = *m_state;
@@ -467,7 +482,7 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
     for (job_record& job : jobs) {
         job.spec.argv.resize(1);
         job.spec.environment.clear();
-        job.spec.extras.clear();
+        std::erase_if(job.spec.extras, [](const auto& extra) { return extra.first != usage_extra; });
         job.spec.blobs.clear();
         if (job.reason.starts_with("cannot start on ")) job.reason.erase(std::min(job.reason.size(), job.reason.find(':')));
     }

@@ -14,6 +14,7 @@
 
 namespace peerd {
 
+class job_scheduler;
 struct up_options;
 
 /// Runs on a daemon before it starts its share of a job, when the program and blobs are in its program_store. An exception fails the
@@ -45,6 +46,10 @@ public:
 
     record_store& records() noexcept;
     job_host& host() noexcept;
+    std::string storage() const;
+    std::string state_directory() const;
+    /// Calls `use`, which may block, between two plans if this daemon leads.
+    covey::task<void> with_scheduler(const std::function<void(job_scheduler&)>& use);
 
     /// Returns when a majority of the voters has these files of the program_store on disk. Some daemon must have them.
     covey::task<void> replicate(std::vector<std::string> hashes);
@@ -75,7 +80,7 @@ covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resu
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
-/// Open to every role, so it leaves out arguments, environment, extras and a failure's output.
+/// Open to every role, so it leaves out arguments, environment, most extras and a failure's output.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
 
 }  // namespace peerd

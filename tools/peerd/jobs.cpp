@@ -2,7 +2,9 @@
 
 #include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
+#include <peerd/cost.hpp>
 #include <peerd/job.hpp>
+#include <peerd/job_report.hpp>
 #include <peerd/log_printer.hpp>
 #include <peerd/machines.hpp>
 #include <peerd/output.hpp>
@@ -156,6 +158,7 @@ nlohmann::json details_of(const job_record& job) {
     for (const job_share& share : job.shares) {
         if (job.phase == job_phase::running && !share.gpus.empty()) gpus[share.name] = share.gpus;
     }
+    const job_usage used = usage_of(job, wall_clock_ms()).value_or(job_usage());
     return {{"state", phase_name(job.phase)},
             {"reason", job.reason},
             {"exit_code", job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json()},
@@ -163,7 +166,19 @@ nlohmann::json details_of(const job_record& job) {
             {"restarts", job.restarts},
             {"requeues", job.requeues},
             {"token", job.token},
+            {"node_seconds", used.node_seconds},
+            {"cost", used.cost},
             {"gpus", std::move(gpus)}};
+}
+
+/// Returns the cells NODE-SECONDS and COST.
+std::vector<std::string> usage_cells(const known_job& job) {
+    const std::optional<job_usage> used = job.submitted ? usage_of(*job.submitted, wall_clock_ms()) : std::nullopt;
+    if (!used) return {"-", "-"};
+    char seconds[32], cost[32];
+    std::snprintf(seconds, sizeof seconds, "%.0f", used->node_seconds);
+    std::snprintf(cost, sizeof cost, "%.*f", used->cost < 1 ? 4 : 2, used->cost);
+    return {seconds, used->cost > 0 ? cost : "-"};
 }
 
 std::string state_text(const known_job& job) {
@@ -218,10 +233,12 @@ int run_ps(const jobs_options& options) {
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
     const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
-    if (has_states) rows[0].emplace_back("STATE");
+    if (has_states) rows[0].insert(rows[0].end(), {"NODE-SECONDS", "COST", "STATE"});
     for (const auto& [id, job] : all) {
         rows.push_back({id, job.first.program, job.first.by, time_since(job.first.since), std::to_string(job.first.peers), text_of(job)});
-        if (has_states) rows.back().push_back(state_text(job));
+        if (!has_states) continue;
+        for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
+        rows.back().push_back(state_text(job));
     }
     print_columns(rows);
     return code;

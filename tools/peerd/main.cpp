@@ -1,11 +1,13 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/app_commands.hpp>
+#include <peerd/autoscale.hpp>
 #include <peerd/calls.hpp>
 #include <peerd/certs.hpp>
 #include <peerd/command_line.hpp>
 #include <peerd/completion.hpp>
 #include <peerd/dashboard.hpp>
 #include <peerd/doctor.hpp>
+#include <peerd/drain.hpp>
 #include <peerd/fabric.hpp>
 #include <peerd/jobs.hpp>
 #include <peerd/keys.hpp>
@@ -40,6 +42,7 @@ constexpr const char* footer = R"(examples:
   export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
                                          then the commands that query a mesh need no options:
   peerd submit --id nightly ./app        a job that outlives this command; needs peerd up --state-dir
+  peerd autoscale cluster.toml           start and stop nodes as jobs need them
   peerd top                              members, load and calls, live
   peerd members                          list the members; --json for scripts
   peerd calls                            call statistics by function
@@ -90,6 +93,8 @@ int run(int argc, char** argv) {
     peerd::add_schedules(line);
     peerd::add_secrets(line);
     peerd::add_up(line);
+    peerd::add_autoscale(line);
+    peerd::add_drain(line);
     peerd::add_members(line);
     peerd::add_top(line);
     peerd::add_calls(line);

@@ -1,12 +1,17 @@
 #include <peerd/mesh.hpp>
 
 #include <peerd/app_host.hpp>
+#include <peerd/autoscale.hpp>
+#include <peerd/autoscale_service.hpp>
 #include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
+#include <peerd/demand.hpp>
 #include <peerd/deploy.hpp>
+#include <peerd/drain.hpp>
 #include <peerd/job_relay.hpp>
 #include <peerd/job_service.hpp>
 #include <peerd/jobs.hpp>
+#include <peerd/kept_logs.hpp>
 #include <peerd/observer.hpp>
 #include <peerd/output.hpp>
 #include <peerd/schedules.hpp>
@@ -225,9 +230,12 @@ int run_up(const up_options& options) {
         install_workspaces(*jobs);
         install_schedules(*jobs);
         install_apps(*jobs);
+        install_autoscaling(*jobs);
     }
     job_relay relay(!config.certificate_files().empty());
     covey::peer self(config);
+    std::optional<autoscaler> scaler;
+    if (!options.scaling.config_file.empty()) scaler.emplace(options.scaling.config_file, options.mesh);
     if (jobs) jobs->start(self);
     const bool json = options.mesh.json;
     if (json) {
@@ -243,6 +251,7 @@ int run_up(const up_options& options) {
                     programs != nullptr ? ", accepts jobs" : "");
     }
 
+    if (scaler) scaler->start(&self);
     std::thread teller([&self, json] {
         try {
             self.run(tell_changes(self, json));
@@ -257,8 +266,12 @@ int run_up(const up_options& options) {
     } else {
         std::puts("leaving");
     }
+    scaler.reset();
+    if (number == SIGTERM) begin_drain();
     if (jobs) jobs->close();
+    if (options.scaling.is_worker) self.run(hand_over_logs());
     if (programs != nullptr) programs->close();
+    end_drain();
     relay.close();
     self.leave();
     teller.join();
@@ -303,7 +316,10 @@ int run_settings(bool json) {
 }
 
 void add_up(command_line& line) {
-    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run_up);
+    const auto run = [&line](const up_options& options) {
+        return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
+    };
+    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
     command.add_option("--bind", up.mesh.address, "Listen address; port 0 picks a free port")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
@@ -341,7 +357,10 @@ void add_up(command_line& line) {
         }));
     add_deploy_options(command, up.deploying);
     add_state_options(command, up.state);
+    add_scaling_options(command, up.scaling);
     add_secrets_key_option(command);
+    add_drain_timeout_option(command);
+    add_node_types_option(command);
     add_trust_options(command, up.mesh);
     add_json_option(command, up.mesh.json, "one object per line");
 }

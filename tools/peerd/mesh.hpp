@@ -39,6 +39,13 @@ struct state_options {
     bool recovers = false;          ///< continue as the only voter
 };
 
+/// See autoscale.hpp.
+struct scaling_options {
+    bool is_worker = false;   ///< it never becomes a voter
+    std::string price;        ///< per hour; may be empty
+    std::string config_file;  ///< not empty: the daemon is also an autoscaler
+};
+
 struct up_options {
     mesh_options mesh;                   ///< with the address to bind to
     std::vector<std::string> join;       ///< other members, "host:port"
@@ -51,6 +58,7 @@ struct up_options {
     std::vector<std::string> settings;  ///< of the membership, "name=value"
     deploy_options deploying;
     state_options state;
+    scaling_options scaling;
 };
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not

@@ -33,8 +33,8 @@ struct resolved {
     }
 };
 
-/// The address of this machine that packets to "host:port" come from: what a peer that asks there has to bind to. Sends
-/// nothing. Throws covey::error.
+}  // namespace
+
 std::string address_toward(const std::string& host_and_port) {
     const std::size_t colon = host_and_port.rfind(':');
     if (colon == std::string::npos) {
@@ -64,6 +64,8 @@ std::string address_toward(const std::string& host_and_port) {
     }
     throw covey::error(covey::errc::unreachable, "no route to " + host_and_port);
 }
+
+namespace {
 
 /// The real environment, but silent, for what goes wrong is thrown. Where COVEY_LOG asks for a log there is one.
 class quiet_environment final : public covey::environment {

@@ -14,6 +14,9 @@ namespace peerd {
 /// The key, certificates and the name of the cluster.
 void set_trust(covey::peer_config& config, const mesh_options& options);
 
+/// Returns "ADDRESS:0" with the address of this machine that packets to "host:port" come from. Sends nothing. Throws covey::error.
+std::string address_toward(const std::string& host_and_port);
+
 /// Joins the mesh of the member at `options.address` without becoming one, until it is destroyed. Logs nothing of its own.
 class observer {
 public:

@@ -355,7 +355,7 @@ void record_replica::change_voters(const std::vector<daemon_id>& daemons) {
     if (!has_vacancy) return;
     if (m_learner == 0) {
         std::vector<daemon_id> spare = daemons;
-        std::erase_if(spare, [this](daemon_id id) { return is_voter(id); });
+        std::erase_if(spare, [this](daemon_id id) { return is_voter(id) || m_non_voters.contains(id); });
         if (spare.empty()) return;
         m_learner = spare[m_random.below(spare.size())];
         m_followers[m_learner].up_to_date = m_now;

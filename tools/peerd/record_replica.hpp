@@ -12,6 +12,7 @@
 #include <chrono>
 #include <compare>
 #include <deque>
+#include <set>
 #include <utility>
 
 namespace peerd {
@@ -88,6 +89,8 @@ public:
     bool create_store(std::uint64_t store, replica_time now);
     /// Call it several times per heartbeat. `daemons`: those that seem alive. They only affect who is offered a vacancy.
     void tick(replica_time now, const std::vector<daemon_id>& daemons);
+    /// These daemons are offered no vacancy.
+    void set_non_voters(std::set<daemon_id> daemons) { m_non_voters = std::move(daemons); }
     void receive(const replica_message& message, replica_time now);
     /// Exactly one result with this ticket follows.
     void execute(std::uint64_t ticket, const record_request& request, replica_time now);
@@ -161,6 +164,7 @@ private:
     output m_output;
     replica_time m_now;
 
+    std::set<daemon_id> m_non_voters;
     role m_role = role::follower;
     leader_hint m_leader;
     replica_time m_loyal_until{};  // it has a leader, and supports no other

@@ -1,5 +1,6 @@
 #include <peerd/record_store.hpp>
 
+#include <peerd/autoscale_load.hpp>
 #include <peerd/mesh.hpp>
 #include <peerd/record_database.hpp>
 
@@ -211,7 +212,12 @@ covey::task<void> record_store::state::tick() {
     if (members.size() > 1) co_await create_store_if_first();
     std::vector<daemon_id> ids(members.size());
     std::transform(members.begin(), members.end(), ids.begin(), daemon_id_of);
+    std::set<daemon_id> workers;
+    for (const covey::member& m : members) {
+        if (m.label(worker_label)) workers.insert(daemon_id_of(m));
+    }
     const auto advance = [&] {
+        replica.set_non_voters(std::move(workers));
         replica.tick(steady_ms(), ids);
         remember_seeds(std::move(members));
     };

@@ -1,8 +1,11 @@
 #include <peerd/submit.hpp>
 
+#include <peerd/autoscale_load.hpp>
 #include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
+#include <peerd/job_growth.hpp>
 #include <peerd/job_service.hpp>
+#include <peerd/kept_logs.hpp>
 #include <peerd/log_printer.hpp>
 #include <peerd/machines.hpp>
 #include <peerd/secrets.hpp>
@@ -60,11 +63,36 @@ public:
                 from.retry_at = steady_ms() + 10s;
             }
         }
+        for (const covey::member& m : daemons) poll_kept(looking, m, pieces);
         for (const auto& [time, piece] : pieces) m_printer.print(piece.peer, piece.is_error, piece.text);
     }
     void finish() { m_printer.finish(); }
 
 private:
+    /// Continues the logs of workers that have left, from the copies that this daemon keeps.
+    void poll_kept(observer& looking, const covey::member& keeper, std::multimap<std::int64_t, log_piece>& pieces) {
+        const source& itself = m_sources[daemon_id_of(keeper)];
+        if (keeper.label(worker_label) || (itself.failed_peer == keeper.id() && steady_ms() < itself.retry_at)) return;
+        try {
+            for (int pages_left = 256; pages_left != 0; --pages_left) {
+                std::map<daemon_id, log_cursor> cursors;
+                for (const auto& [id, from] : m_sources) cursors[id] = from.cursor;
+                std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), 5s, tell_kept_logs, m_id, cursors);
+                if (pages.empty()) break;
+                for (auto& [id, page] : pages) {
+                    source& from = m_sources[id];
+                    from.cursor = page.next;
+                    for (log_piece& piece : page.pieces) {
+                        from.latest_ms = std::max(from.latest_ms, piece.time_ms);
+                        pieces.emplace(from.latest_ms, std::move(piece));
+                    }
+                }
+            }
+        } catch (const std::exception&) {
+            // It is too old to keep any, or its failure is reported with its own log.
+        }
+    }
+
     struct source {
         log_cursor cursor;
         std::int64_t latest_ms = 0;
@@ -229,7 +257,7 @@ int run_state(const mesh_options& options) {
         try {
             status = ask_daemon(looking, m.id(), 3s, tell_store);
             const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
-            role = status.is_leader ? "leader" : is_voter ? "voter" : "spare";
+            role = status.is_leader ? "leader" : is_voter ? "voter" : m.label(worker_label) ? "worker" : "spare";
         } catch (const std::exception&) {
             // Its role says so.
         }
@@ -283,6 +311,8 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     for (const std::string& each : options.where) parsed.add_label(each);
     spec.needs.custom.insert(parsed.resources.begin(), parsed.resources.end());
     spec.where.insert(parsed.labels.begin(), parsed.labels.end());
+    if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
+    if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
     name_secrets(spec, options.secrets);
     const bundle files = collect_bundle(path_of(argv[0]), options.bundle);
     looking.self().run(send_bundle(daemon, files));
@@ -339,6 +369,11 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     };
     command.prefix_command();
     add_count("-n,--peers", spec.peers, "Number of processes, spread over the daemons", 1, 1024);
+    command
+        .add_option("--max-peers", options.max_peers,
+                    "While work waits in the job, add workers on further daemons, up to so many processes")
+        ->check(CLI::Range(1, 1024))
+        ->type_name("N");
     add_count("--restarts", spec.max_restarts, "Restarts after the main process has failed", 0, 1000000);
     add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process was lost", 0, 1000000);
     add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);

@@ -23,6 +23,7 @@ struct submit_options {
     std::vector<std::string> where;        ///< "name=value"
     std::vector<std::string> secrets;
     bundle_options bundle;
+    std::uint32_t max_peers = 0;  ///< 0: the job does not grow
 };
 
 /// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.

@@ -20,18 +20,24 @@ void read_tool_output(descriptor& from, std::string& to, std::size_t max_bytes) 
 }  // namespace
 
 std::string run_tool(std::vector<std::string> argv, const std::string& failure) {
-    using std::chrono::steady_clock;
     program what;
     what.argv = std::move(argv);
     what.environment = {"TAR_OPTIONS", "LD_PRELOAD"};
+    return run_tool(std::move(what), failure, std::chrono::hours(1), nullptr);
+}
+
+std::string run_tool(program what, const std::string& failure, std::chrono::seconds limit, const std::atomic<bool>* is_cancelled) {
+    using std::chrono::steady_clock;
     what.detached = true;
     std::string output;
     std::string errors;
     try {
         child tool(what);
-        const steady_clock::time_point deadline = steady_clock::now() + std::chrono::hours(1);
+        const steady_clock::time_point deadline = steady_clock::now() + limit;
         while (tool.out || tool.err || !tool.reap()) {
-            if (steady_clock::now() > deadline) throw std::runtime_error(failure + ": " + what.argv[0] + " did not end within an hour");
+            if (steady_clock::now() > deadline)
+                throw std::runtime_error(failure + ": it did not end within " + std::to_string(limit.count()) + " s");
+            if (is_cancelled != nullptr && *is_cancelled) throw std::runtime_error(failure + ": it was cancelled");
             pollfd fds[] = {{tool.out.get(), POLLIN, 0}, {tool.err.get(), POLLIN, 0}};
             poll(fds, 2, tool.out || tool.err ? 1000 : 1);
             read_tool_output(tool.out, output, std::size_t{1} << 20);
@@ -40,7 +46,8 @@ std::string run_tool(std::vector<std::string> argv, const std::string& failure) 
         if (tool.status() == 0) return output;
         errors.erase(errors.find_last_not_of('\n') + 1);
         throw std::runtime_error(failure + ": " + (errors.empty() ? describe_status(tool.status()) : errors));
-    } catch (const start_failure&) {
+    } catch (const start_failure& e) {
+        if (what.argv[0].find('/') != std::string::npos) throw std::runtime_error(failure + ": " + e.what);
         throw std::runtime_error(failure + ": cannot run " + what.argv[0] + "; install it");
     }
 }

@@ -1,0 +1,221 @@
+"""Autoscales real processes. Usage: processes.py CASE PEERD BURST_PROGRAM"""
+
+import json
+import os
+import re
+import signal
+import sys
+import urllib.request
+from pathlib import Path
+
+import mock_kubernetes
+import slurm
+from cluster import PATIENT_MESH, Cluster, Process, cleanup, enter_temporary_directory, until
+
+CASE, PEERD, BURST = sys.argv[1], *map(os.path.abspath, sys.argv[2:4])
+LOCAL = 'kind = "local"\ndirectory = "nodes"'
+SMALL = "[node.small]\ncpus = 1\nmax = 8\nprice = 36"
+
+
+def running_calls():
+    return len(list(Path().glob("running-*")))
+
+
+def run_burst(cluster, provider):
+    """Eight calls take a job from no workers to eight and back, while its autoscaler is killed twice."""
+    provider += "\nparallel = 1"
+    cluster.start_daemon("head")
+    cluster.configure(provider, SMALL)
+    first = cluster.start_autoscaler()
+    first.wait_for("active")
+    cluster.peerd("submit", "-d", "--id", "burst", "--max-peers", "20", "--env", "COVEY_MEMBERSHIP=" + PATIENT_MESH,
+                  "--env", "COVEY_LEAVE_WHEN_IDLE=5s", BURST, os.getcwd(), "8")
+    until(Path("ready").exists)
+    assert not cluster.nodes()
+
+    Path("begin").touch()
+    first.wait_for("start", 3)
+    first.kill()
+    second = cluster.start_autoscaler()
+    until(lambda: (cluster.nodes(), running_calls()), lambda both: both[1] == 8)
+    assert len(cluster.nodes()) == 8
+    assert all(len(each["voters"]) <= 1 for each in json.loads(cluster.peerd("state", "--json")))
+    Path("finish").touch()
+    until(lambda: cluster.peerd("logs", "burst"), lambda log: "the sum is 204, from 8 processes" in log)
+
+    second.stop()
+    assert len(cluster.nodes()) == 8
+    cluster.configure(provider, SMALL, idle_timeout="1s")
+    third = cluster.start_autoscaler()
+    third.wait_for("stop", 2)
+    third.kill()
+    cluster.start_autoscaler()
+    until(cluster.nodes, lambda nodes: not nodes)
+    assert len(cluster.seen) == 8
+
+    job = cluster.job("burst")
+    assert job["state"] == "running" and job["requeues"] == 0 and list(job["machines"]) == ["head"] and job["cost"] > 0, job
+    Path("end").touch()
+    cluster.peerd("wait", "burst")
+    log = cluster.peerd("logs", "burst")
+    assert sorted(re.findall(r"computing (\d)", log)) == list("12345678"), log
+
+
+def case_local(cluster):
+    run_burst(cluster, LOCAL)
+
+
+def case_slurm(cluster):
+    slurm.start()
+    Path("scratch").mkdir()
+    os.environ["SQUEUE_NAMES"] = "another"  # the user's own defaults must not hide nodes
+    run_burst(cluster, f'kind = "slurm"\nlist_interval = "1s"\ndirectory = "logs"\nstate_dir = "{os.getcwd()}/scratch"\noptions = ["--time=60"]')
+    del os.environ["SQUEUE_NAMES"]
+    until(slurm.jobs, lambda names: not names)
+    assert len(slurm.jobs("--states=all")) == 8
+    assert len(list(Path("logs").iterdir())) == 8 and not list(Path("scratch").iterdir())
+
+
+def write_script(name, text):
+    Path(name).write_text("#!/bin/sh\n" + text)
+    Path(name).chmod(0o700)
+
+
+def commands_provider():
+    """Machines are processes, and there are no spot machines. The state directory has a name that needs quoting."""
+    Path("machines").mkdir()
+    write_script("list", 'echo database; cd machines; for name in *; do ! grep -qs worker "/proc/$(cat "$name")/cmdline" || echo "$name"; done')
+    write_script("start", '[ "$3" != --spot ] || { echo sold out >&2; exit 1; }\n'
+                          'setsid sh -c "echo \\$\\$ > machines/$1; exec $2" > "$1.log" 2>&1 &\n'
+                          'until [ -s "machines/$1" ]; do sleep 0.1; done')
+    write_script("stop", '! grep -qs worker "/proc/$(cat "machines/$1")/cmdline" || kill "$(cat "machines/$1")"')
+    return (f'kind = "commands"\nlist = ["./list"]\nstart = ["./start", "{{name}}", "{{command}}"]\nstop = ["./stop", "{{name}}"]\n'
+            f'list_interval = "1s"\npeerd = "{PEERD}"\nkey_file = "key"\nstate_dir = "it\'s $HOME; here"')
+
+
+def dashboard_job(cluster, name):
+    dashboard = Process(cluster.program, "dashboard", "--listen", "127.0.0.1:0")
+    url = until(lambda: re.search(r"http://127.0.0.1:\d+/", dashboard.output()))[0]
+
+    def read():
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url + "state.json", timeout=240) as answer:
+            return {each["id"]: each for each in json.load(answer).get("jobs", [])}
+
+    return until(read, lambda jobs: jobs[name]["cost"])[name]
+
+
+def case_queued(cluster):
+    """A queued job gets a node of the second-best type, through the user's commands."""
+    cluster.start_daemon("head")
+    provider = commands_provider()
+    types = ('[node.spot]\ncpus = 4\nmax = 1\nprice = 1\noptions = ["--spot"]\nresources = {seats = 1}\n'
+             '[node.regular]\ncpus = 4\nmax = 1\nprice = 3600\nresources = {seats = 1}\nlabels = {zone = "a"}')
+    cluster.configure(provider, types)
+    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == "would start nothing\n"
+    script = f'echo "on $COVEY_LABELS"; until [ -e {os.getcwd()}/end ]; do sleep 0.2; done'
+    cluster.peerd("submit", "-d", "--id", "wide", "--cpus", "2", "--resource", "seats=1", "sh", "-c", script)
+    cluster.peerd("submit", "-d", "--id", "huge", "--cpus", "5", "true")
+    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == "would start 1 of type spot\nthat adds 1 per hour\n"
+    until(lambda: cluster.job("wide"), lambda job: "even when idle" in job["reason"])
+    assert not list(Path("machines").iterdir())
+
+    autoscaler = cluster.start_autoscaler()
+    assert "sold out" in autoscaler.wait_for("refused")["reason"]
+    until(lambda: cluster.job("wide"), lambda job: job["state"] == "running" and job["node_seconds"] > 0)
+    [node] = cluster.nodes()
+    assert "-regular-" in node and Path("it's $HOME; here", node, "state.db").exists()
+    assert "even when idle" in cluster.job("huge")["reason"]
+    plan = json.loads(cluster.peerd("autoscale", "--dry-run", "--json", "cluster.toml"))
+    assert {"node": node, "type": "regular", "state": "busy", "plan": "keep"} in plan["nodes"], plan
+    shown = dashboard_job(cluster, "wide")
+    assert abs(shown["cost"] - shown["node_seconds"]) < 1e-6, shown
+
+    Path("end").touch()
+    cluster.peerd("wait", "wide")
+    autoscaler.stop()
+    cluster.configure(provider, types.replace("max = 1", "max = 0"))
+    cluster.start_autoscaler()
+    until(cluster.nodes, lambda nodes: not nodes)
+    assert cluster.peerd("logs", "wide").count("on node-type=regular,zone=a") == 1
+    job = cluster.job("wide")
+    assert abs(job["cost"] - job["node_seconds"]) < 1e-6 and job["requeues"] == 0, job
+    assert re.search(r"NODE-SECONDS +COST +STATE\n(.*\n)*wide .* \d+ +\d+\.\d+ +succeeded", cluster.peerd("ps", "--all"))
+
+
+def case_daemons(cluster):
+    """Autoscalers inside two daemons: one takes over, replaces a killed node, and adopts the other."""
+    head = cluster.start_daemon("head")
+    cluster.configure(LOCAL, SMALL.replace("max = 8", "min = 2\nmax = 2"))
+    first = cluster.start_daemon("first", "--join", head.address, "--autoscale", "cluster.toml")
+    first.wait_for("ready", 2)
+    second = cluster.start_daemon("second", "--join", head.address, "--autoscale", "cluster.toml")
+    until(lambda: json.loads(cluster.peerd("state", "--json")), lambda daemons: len(daemons[0]["voters"]) == 3)
+    kept, killed = until(cluster.nodes, lambda nodes: len(nodes) == 2).items()
+    first.kill()
+    os.kill(killed[1], signal.SIGKILL)
+    until(cluster.nodes, lambda nodes: len(nodes) == 2 and kept[0] in nodes and killed[0] not in nodes)
+    second.stop()
+    assert len(cluster.seen) == 3
+
+    head.kill()
+    cluster.peerd("autoscale", "--stop-all", "--dry-run", "cluster.toml")
+    assert len(cluster.nodes()) == 2
+    cluster.peerd("autoscale", "--stop-all", "cluster.toml")
+    assert not cluster.nodes()
+
+
+def case_launcher(cluster):
+    """A job of `peerd run --address` gets nodes as well."""
+    head = cluster.start_daemon("head")
+    cluster.configure(LOCAL, SMALL.replace("max = 8", "max = 2"))
+    autoscaler = cluster.start_autoscaler()
+    cluster.peerd("submit", "-d", "--where", "node-type=small", "true")
+    autoscaler.wait_for("start")  # by now the daemon knows the node types
+    launcher = Process(cluster.program, "run", "--address", head.address, "--env", "COVEY_MEMBERSHIP", BURST, os.getcwd(), "2")
+    Path("begin").touch()
+    until(lambda: running_calls() == 2 or launcher.child.poll() is not None)
+    Path("finish").touch()
+    Path("end").touch()
+    assert launcher.child.wait(240) == 0 and "the sum is 5, from 2 processes" in launcher.output()
+    assert len(cluster.nodes()) == 2
+
+
+def case_kubernetes(cluster):
+    """Against a mock API server, whose pods never run. The operator's tests use a real one."""
+    cluster.start_daemon("head")
+    api = cleanup.enter_context(mock_kubernetes.serve())
+    provider = f'kind = "kubernetes"\nserver = "{api.url}"\nnamespace = "lab"\nlist_interval = "200ms"\nstorage = "s3://a/$(b)"'
+    cluster.configure(provider, '[node.gpu]\ncpus = 2\ngpus = 1\nmin = 1\nmax = 1\npod_template = "gpu"')
+    autoscaler = cluster.start_autoscaler()
+    [first] = until(lambda: list(api.pods.values()))
+    metadata, container = first["metadata"], first["spec"]["containers"][0]
+    assert metadata["labels"] == {"team": "a", "covey.io/autoscaler": cluster.name, "covey.io/node-type": "gpu"}, metadata
+    assert metadata["ownerReferences"][0]["uid"] == "1" and first["spec"]["restartPolicy"] == "Never" and "args" not in container, first
+    assert container["command"][:3] == ["peerd", "up", "--worker"] and {"--gpus=1", "--storage=s3://a/$$(b)"} <= set(container["command"])
+
+    first["status"] = {"phase": "Failed"}
+    until(lambda: list(api.pods), lambda names: names[0] != metadata["name"])
+    autoscaler.stop()
+    cluster.peerd("autoscale", "--stop-all", "cluster.toml")
+    assert not api.pods
+
+
+def case_misuse(cluster):
+    cluster.configure(LOCAL, "[node.small]\ncpus = 0\nmax = 1")
+    message = "peerd: cluster.toml:9: node.small.cpus: expected a whole number from 1 to 1024\n"
+    assert cluster.peerd("autoscale", "cluster.toml", code=1) == message
+    assert message in cluster.peerd("up", "--bind", "127.0.0.1:0", "--state-dir", "state", "--autoscale", "cluster.toml", code=1)
+    assert "--join" in cluster.peerd("up", "--worker", "--state-dir", "state", code=2)
+    assert "--price" in cluster.peerd("up", "--price", "free", "--state-dir", "state", code=2)
+
+    cluster.start_daemon("head")
+    assert "--max-peers" in cluster.peerd("submit", "-n", "3", "--max-peers", "2", "true", code=2)
+    cluster.configure(LOCAL + '\npeerd = "/nonexistent/peerd"', SMALL + "\nmin = 1")
+    assert "cannot run /nonexistent/peerd" in cluster.start_autoscaler().wait_for("refused")["reason"]
+
+
+if CASE == "slurm":
+    slurm.enter_namespaces()
+with cleanup:
+    enter_temporary_directory()
+    globals()["case_" + CASE](Cluster(PEERD))
