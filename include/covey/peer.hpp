@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/crash.hpp>
+#include <covey/call/demand.hpp>
 #include <covey/call/map.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/running.hpp>
@@ -115,6 +116,11 @@ public:
     std::vector<waiting_calls> why() const;
     /// The same of another peer of the mesh. Throws as `remote` does.
     task<std::vector<waiting_calls>> why_at(peer_id id);
+    /// Returns the requests of this peer that wait for capacity, the longest wait first. Those for named peers are left out.
+    std::vector<covey::demand> demand() const;
+    /// Says which machines an autoscaler can add. A request of this peer that no member suits then waits if one of them would suit it,
+    /// instead of failing with errc::no_such_resources. `covey::run` sets them from COVEY_NODE_TYPES and from `peerd`.
+    void set_node_types(std::vector<node_type> types);
     /// Returns the calls that are running on a member, at most 4,096: those on a thread first, then the oldest. `peerd stack` prints them.
     task<std::vector<running_call>> running_at(peer_id id);
     /// Of the calls without a target that were made here or taken from others; see place/README.md.
@@ -153,6 +159,11 @@ public:
     void leave(farewell how = farewell::hand_over);
     /// The first half of leave(); `done` is called when the others have been told.
     void start_leave(unique_function<void()> done, farewell how = farewell::hand_over);
+    /// Hands over and leaves within `limit`, as before a preemption. Calls get half of that time, and are then stopped so that their
+    /// callers retry them. Objects move even while functions hold every worker; actors need a worker. @{
+    void leave(duration limit);
+    void start_leave(unique_function<void()> done, duration limit);
+    /// @}
     /// Closes without a word, as a crash would.
     void close();
     /// Waits until no call is being served; false: some still were after `limit`.

@@ -35,7 +35,8 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 ///
 /// Exit code: what the coroutine returns; 1 after an exception, which is printed; 2 for flags or a configuration that cannot
 /// be meant or used; 128 + n after signal n. SIGINT and SIGTERM ask everything to stop; a serving peer first finishes what it has taken and hands over what others
-/// need, which may take a minute (two with processes for GPUs). Repeating the signal ends the process.
+/// need, which may take a minute (two with processes for GPUs). Repeating the signal ends the process. With COVEY_DRAIN_TIMEOUT a serving
+/// peer leaves within that time instead, and ignores further signals.
 template <class F>
     requires std::is_invocable_v<F&, peer&>
 int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/detail/input_queue.hpp>
+#include <covey/call/detail/map_source.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
@@ -45,7 +46,8 @@ private:
 /// Options of a map: `map(files, f, {.in_flight = 64, .retries = 2})`.
 struct map_options {
     /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
-    /// and 1024, but at least two each; with a deadline, one each.
+    /// and 1024, but at least two each; with a deadline, one each. That number grows with the mesh. On more than 32 peers,
+    /// small inputs are handed out in ranges, up to 32 for each thread.
     std::size_t in_flight = 0;
     /// How often an input is tried again when a peer or a link was lost, or after another error of `retry_on`. A map is for many inputs on
     /// many peers, one of which may well be lost; the function may then run more than once for an input. 0: such a loss ends the map.
@@ -139,15 +141,19 @@ enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
 /// the mesh busy while calls hold this peer's workers; results for which user code must run then wait in a buffer.
 /// `keeps_errors`: what a call throws is its result. `take(index, result<R>)` may be called concurrently.
 template <bool keeps_errors, class R, class Range, class F, class Take>
-class map_run {
+class map_run final : map_source {
 public:
     map_run(Range& inputs, const F& f, const map_options& options, Take& take)
-        : m_progress(options, inputs), m_inputs(std::move(inputs)), m_f(f), m_options(options.for_each()), m_take(take) {}
+        : m_progress(options, inputs),
+          m_size(size_of(inputs)),
+          m_inputs(std::move(inputs)),
+          m_f(f),
+          m_options(options.for_each()),
+          m_take(take) {}
 
-    task<void> run_lanes(std::size_t count) {
-        std::vector<task<void>> lanes;
-        for (; count > 0; --count) lanes.push_back(run_lane());
-        co_await when_all(std::move(lanes));
+    /// `options` must outlive the task.
+    task<void> run_inputs(const map_options* options) {
+        co_await run_map(*this, *options, plain_inputs<Range> ? static_cast<std::size_t>(m_size) : SIZE_MAX);
         if (m_buffer) m_buffer->close();
     }
 
@@ -160,7 +166,75 @@ public:
 private:
     using indexed_result = std::pair<std::size_t, result<R>>;
 
-    task<void> run_lane() {
+    using target = call_target<F, input_of<Range>>;
+    using signature = typename target::signature;
+    static constexpr bool has_ranges = plain_inputs<Range> && range_function<signature, input_of<Range>>;
+
+    static std::uint64_t size_of(Range& inputs) {
+        if constexpr (plain_inputs<Range>) {
+            return static_cast<std::uint64_t>(std::size(inputs));
+        } else {
+            return known_size(inputs).value_or(0);
+        }
+    }
+    std::uint64_t unsent() override {
+        if constexpr (is_stream<Range>) {
+            return 0;
+        } else {
+            return m_size - std::min<std::uint64_t>(m_size, m_inputs.taken());
+        }
+    }
+    range_support ranges() override {
+        if constexpr (has_ranges) {
+            if constexpr (std::is_same_v<input_of<Range>, std::string>) {
+                if (!m_inputs.all_left([](const std::string& each) { return each.size() <= max_range_string; })) return {};
+            }
+            try {
+                return {&target::entry(m_f), &call_decoder_of<signature, typename target::kept>::instance};
+            } catch (const error&) {
+                // Each call reports that the function is not exposed.
+            }
+        }
+        return {};
+    }
+    bool encode_next([[maybe_unused]] std::size_t& index, [[maybe_unused]] byte_buffer& out) override {
+        if constexpr (has_ranges) {
+            if (auto one = m_inputs.next()) {
+                index = one->first;
+                if (m_entry == nullptr) m_entry = &target::entry(m_f);
+                encode_call(out, *m_entry, target::keep(m_f), typename signature::values(std::move(one->second)));
+                return true;
+            }
+        }
+        return false;
+    }
+    task<void> finish([[maybe_unused]] std::size_t index, [[maybe_unused]] bytes_view value,
+                      [[maybe_unused]] std::exception_ptr failure) override {
+        if constexpr (has_ranges) {
+            return finish_encoded(index, value, std::move(failure));
+        } else {
+            return {};
+        }
+    }
+    task<void> finish_encoded(std::size_t index, [[maybe_unused]] bytes_view value, std::exception_ptr failure) {
+        const task_context& here = co_await get_context();
+        result<R> ended;
+        try {
+            if (failure != nullptr) std::rethrow_exception(failure);
+            auto decoded = wire::make_placeholder<value_or_monostate<R>>();
+            if constexpr (!std::is_void_v<R>) wire::decode_into(value, decoded);
+            ended = std::move(decoded);
+        } catch (...) {
+            if (!keeps_errors || here.stop.stop_requested()) throw;
+            ended = std::current_exception();
+        }
+        m_progress.show(ended.has_value());
+        if (!m_buffer) co_return deliver(index, ended);
+        auto buffered = std::make_unique<indexed_result>(index, std::move(ended));
+        co_await m_buffer->send(std::move(buffered));
+    }
+
+    task<void> run_lane() override {
         const task_context& here = co_await get_context();
         while (auto one = co_await next_input(m_inputs)) {
             result<R> ended;
@@ -195,8 +269,10 @@ private:
     }
 
     map_progress m_progress;
+    const std::uint64_t m_size;  // 0: unknown
     input_queue<Range> m_inputs;
     const F& m_f;
+    const function_entry* m_entry = nullptr;  // for encode_next
     const call_options m_options;
     Take& m_take;
     std::optional<channel<std::unique_ptr<indexed_result>>> m_buffer;
@@ -207,10 +283,9 @@ task<void> map_each(Range all, map_sink sink, F f, map_options options, Take tak
     call_service& service = calls_of(co_await get_context());
     std::size_t inputs = SIZE_MAX;
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
-    const std::size_t lanes = options.lanes(service, inputs);
     map_run<keeps_errors, R, Range, F, Take> run(all, f, options, take);
     scheduler& control = *service.services().control_context().scheduler;
-    task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_lanes(lanes)) : run.run_lanes(lanes);
+    task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);
     if (!plain_inputs<Range> || (sink != map_sink::runs_user_code && !options.progress)) {
         co_await std::move(calling);
         co_return;
@@ -268,6 +343,9 @@ struct lasting_options {
     const std::string resources;
     const std::string where;
     const call_options call;
+
+    /// Returns `how.lanes`, without using the lists and texts that `how` refers to.
+    std::size_t lanes(map_options how, const call_service& service) const;
 };
 
 /// What the coroutines of a map_as_completed share with who reads it, and may outlive him with.
@@ -351,9 +429,19 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
     detail::map_progress progress(options, inputs);
     const auto all = std::make_shared<shared>(std::move(inputs), std::move(f), options, lanes);
     std::vector<future<void>> workers;
-    for (std::size_t i = 0; i < lanes; ++i)
+    const auto start_lane = [&] {
         workers.push_back(detail::begin_beside(service, context, shared::work(all), detail::plain_inputs<Range>, true));
-    while (std::optional<typename shared::item> one = co_await all->out.receive()) {
+    };
+    while (workers.size() < lanes) start_lane();
+    for (std::size_t received = 1;; ++received) {
+        std::optional<typename shared::item> one = co_await all->out.receive();
+        if (!one) break;
+        // The mesh may have grown.
+        const std::size_t wanted = received % std::min<std::size_t>(lanes, 64) == 0 ? all->options.lanes(options, service) : 0;
+        while (workers.size() < wanted) {
+            all->left.fetch_add(1, std::memory_order_relaxed);
+            start_lane();
+        }
         std::pair<std::size_t, detail::value_or_monostate<value>> each(one->first, std::move(one->second).value());
         progress.show(true);
         progress.report();
@@ -366,4 +454,5 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
 
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/map.ipp>
+#include <covey/call/impl/map_driver.ipp>
 #endif

@@ -50,7 +50,7 @@ struct call_options {
     bool at_most_once = false;
     /// What the call takes of its peer for as long as it runs there. The call waits until a peer has that free
     /// and a worker for it. One that no member can ever run fails at once with errc::no_such_resources, which says
-    /// what is missing. Calls that say nothing here take nothing, and run whenever a thread is free. A part of a GPU, as 0.5, shares it.
+    /// what is missing, unless a new node could run it (see peer::set_node_types). Calls that say nothing here take nothing, and run whenever a thread is free. A part of a GPU, as 0.5, shares it.
     /// Custom resources are named with their number, "licences=1" or "licences=1,seats=2"; `where` names labels, "zone=a" or "disk!=slow". @{
     double gpus = 0;
     double cores = 0;  ///< for functions that compute on other threads than the one that they are called on, as with `blocking`

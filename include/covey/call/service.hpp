@@ -199,11 +199,14 @@ public:
     std::vector<peer_id> in_reach() const;
     /// Those of them that are there for everything, and not for their GPUs only; if there are none, all.
     std::vector<peer_id> for_everything() const;
-    /// Returns true if no member suits the request, but one is expected: a GPU process, or the replacement of a crashed worker.
+    /// Returns true if no member suits the request, but one is expected: a GPU process, the replacement of a crashed worker, or a
+    /// peer on a new node.
     bool should_wait_for(const detail::resource_request& what) const;
+    /// Returns the names of the node types that would suit a request which no member suits. Empty: it waits for no node.
+    std::string awaited_node_types(const detail::resource_request& what) const;
     /// Returns the request of a call without a target: `what`, or if that is null on an isolated main peer, one that only workers suit.
     const detail::resource_request* effective_request(const detail::resource_request* what) const noexcept;
-    /// Waits while `should_wait_for` the effective request, for at most 30 seconds. Throws errc::timed_out at the deadline.
+    /// Waits while `should_wait_for` the effective request; for at most 30 seconds, unless for a node. Throws errc::timed_out at the deadline.
     task<void> wait_for_member(const detail::resource_request* what, time_point deadline = never);
     /// Records the crash of another peer, which explains the errors of the calls in flight there.
     void on_crash_report(detail::crash_report report);
@@ -225,6 +228,9 @@ public:
     /// Before this peer leaves: has the parts give what others still need to one of them. Throws nothing.
     task<void> hand_over();
     static constexpr duration hand_over_limit = std::chrono::seconds(30);  ///< each part may take so long
+    /// For a peer that is running out of time to leave: stops the calls that it has stolen, and other peers' calls that hold a thread
+    /// and began at least `min_age` ago. Their callers see errc::peer_lost.
+    void evict_calls(duration min_age);
     /// Destroys the parts. For a peer that is closed and drained, before anything that they may ask is destroyed: they have timers.
     void end_parts() noexcept;
 

@@ -1,11 +1,13 @@
 #pragma once
 
+#include <covey/call/detail/node_types.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/tell.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
 #include <covey/core/metrics.hpp>
+#include <covey/impl/demand_metrics.hpp>
 #include <covey/impl/peer_state.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -15,7 +17,7 @@
 #include <covey/sched/pool.hpp>
 #include <covey/task/timeout.hpp>
 
-#include <condition_variable>
+#include <algorithm>
 #include <mutex>
 
 namespace covey {
@@ -152,6 +154,16 @@ COVEY_INLINE std::vector<waiting_calls> peer::why() const { return m_state->call
 COVEY_INLINE task<std::vector<waiting_calls>> peer::why_at(peer_id id) {
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_waiting>());
 }
+
+COVEY_INLINE std::vector<demand> peer::demand() const {
+    std::vector<covey::demand> all = m_state->work->queued_demand();
+    m_state->calls->records().demand.append_notes(all, m_state->env.now());
+    detail::merge_demand(all);
+    return all;
+}
+
+COVEY_INLINE void peer::set_node_types(std::vector<node_type> types) { m_state->calls->records().demand.set_node_types(std::move(types)); }
+
 COVEY_INLINE task<std::vector<running_call>> peer::running_at(peer_id id) {
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_running>());
 }
@@ -169,7 +181,14 @@ COVEY_INLINE task<rdma_statistics> peer::rdma_statistics_of(peer_id id) {
 }
 
 namespace detail {
-inline task<metrics::snapshot> tell_metrics() { co_return metrics::collect(); }
+inline task<metrics::snapshot> tell_metrics() {
+    const task_context& here = co_await get_context();
+    metrics::snapshot all = metrics::collect();
+    metrics::family waiting = demand_family(here.peer->demand());
+    const auto at = std::find_if(all.families.begin(), all.families.end(), [](const auto& each) { return each.name >= demand_metric; });
+    if (!waiting.samples.empty() && (at == all.families.end() || at->name != demand_metric)) all.families.insert(at, std::move(waiting));
+    co_return all;
+}
 }  // namespace detail
 
 COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) {
@@ -209,29 +228,19 @@ COVEY_INLINE void peer::start_leave(unique_function<void()> done, farewell how) 
     m_state->calls->run_detached(m_state->hand_over_and_leave(std::move(done)), context);
 }
 
+COVEY_INLINE void peer::start_leave(unique_function<void()> done, duration limit) {
+    task_context context = m_state->calls->services().control_context();
+    context.stop = {};
+    m_state->calls->run_detached(m_state->leave_in_time(std::move(done), limit), context);
+}
+
 COVEY_INLINE void peer::leave(farewell how) {
-    if (m_state->closing.load(std::memory_order_acquire)) return;
-    struct signal {
-        std::mutex mutex;
-        std::condition_variable condition;
-        bool done = false;
-    };
-    const auto left = std::make_shared<signal>();
-    start_leave(
-        [left] {
-            const std::lock_guard lock(left->mutex);
-            left->done = true;
-            left->condition.notify_all();
-        },
-        how);
-    std::unique_lock lock(left->mutex);
-    const duration limit = std::chrono::seconds(5) + (how == farewell::hand_over ? 2 * call_service::hand_over_limit : duration::zero());
-    left->condition.wait_for(lock, limit, [&] { return left->done; });
-    lock.unlock();
-    m_state->calls->close("this peer has left");
-    m_state->links->close_all("the peer has left");
-    static_cast<void>(m_state->links->wait_none(m_state->config.links.goodbye_timeout));
-    close();
+    m_state->leave_and_close([&](unique_function<void()> done) { start_leave(std::move(done), how); },
+                             how == farewell::hand_over ? 2 * call_service::hand_over_limit : duration::zero());
+}
+
+COVEY_INLINE void peer::leave(duration limit) {
+    m_state->leave_and_close([&](unique_function<void()> done) { start_leave(std::move(done), limit); }, limit);
 }
 
 COVEY_INLINE bool peer::drain(duration limit) { return m_state->calls->wait_served(limit); }

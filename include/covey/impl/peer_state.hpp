@@ -9,6 +9,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/report_ready.hpp>
+#include <covey/impl/timed_drain.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_seal.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -28,6 +29,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include <condition_variable>
 #include <mutex>
 #include <thread>
 
@@ -413,6 +415,36 @@ struct peer::state final : net::link_events {
         const std::weak_ptr<int> weak = alive;
         co_await calls->hand_over();
         if (const std::shared_ptr<int> held = weak.lock()) membership->leave(std::move(done));
+    }
+
+    task<void> leave_in_time(unique_function<void()> done, duration limit) {
+        const std::weak_ptr<int> weak = alive;
+        detail::timed_drain drain(*calls, limit);
+        co_await drain.run(*work);
+        if (const std::shared_ptr<int> held = weak.lock()) membership->leave(std::move(done));
+    }
+
+    /// `start(done)` begins to leave, and may take `limit` before it tells the members.
+    void leave_and_close(function_ref<void(unique_function<void()>)> start, duration limit) {
+        if (closing.load(std::memory_order_acquire)) return;
+        struct signal {
+            std::mutex mutex;
+            std::condition_variable condition;
+            bool done = false;
+        };
+        const auto left = std::make_shared<signal>();
+        start([left] {
+            const std::lock_guard lock(left->mutex);
+            left->done = true;
+            left->condition.notify_all();
+        });
+        std::unique_lock lock(left->mutex);
+        left->condition.wait_for(lock, std::chrono::seconds(5) + detail::timed_drain::bounded(limit), [&] { return left->done; });
+        lock.unlock();
+        calls->close("this peer has left");
+        links->close_all("the peer has left");
+        static_cast<void>(links->wait_none(config.links.goodbye_timeout));
+        close();
     }
 
     void close() {

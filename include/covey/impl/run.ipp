@@ -5,6 +5,7 @@
 #include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/crash_monitor.hpp>
 #include <covey/impl/gpu_processes.hpp>
+#include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -277,10 +278,10 @@ inline task<int> serve_job(peer& self) {
 
 inline task<void> wait_until_set(event& which) { co_await which.wait(); }
 
-/// The same, but not after this process was told to end, or has lost the GPU that it is there for: 1.
-inline task<int> serve_until(peer& self, event& told) {
-    const auto first = co_await when_any(serve_job(self), wait_until_set(told), wait_until_set(gpu_has_failed()));
-    co_return first.index() == 0 ? std::get<0>(first) : 1;
+/// The same, but not after this process was told to end, or has lost the GPU that it is there for: 1. Nor after it was `idle`: 0.
+inline task<int> serve_until(peer& self, event& told, event& idle) {
+    const auto first = co_await when_any(serve_job(self), wait_until_set(idle), wait_until_set(told), wait_until_set(gpu_has_failed()));
+    co_return first.index() == 0 ? std::get<0>(first) : first.index() == 1 ? 0 : 1;
 }
 
 /// Whether so many peers are there, and the processes that they have for their GPUs. `peers` is 0: those of this one.
@@ -332,17 +333,24 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     std::optional<signal_watch> signals;
     bool serves = false;
     gpu_shares shares;
+    scaling_settings scaling;
     try {
         peer_config config = parse_program_arguments(argc, argv, std::move(defaults));
         if (parent) describe_gpu_process(config, *parent);
         shares = share_gpus(config);
         serves = config.role == member_role::serve;
-        config.log_refusal = false;  // it ends the program with the same words
+        scaling = scaling_settings::from_environment();
+        if (parent || !shares.devices.empty()) scaling.idle_limit.reset();  // none of these processes knows whether the others are idle
+        config.log_refusal = false;                                         // it ends the program with the same words
         if (serves) flush_output_by_line();
         const bool enforces_deadlines = serves && config.isolate;
         faults.emplace();
         signals.emplace();
-        self.emplace(std::move(config), [&launcher](peer& made) { crash_monitor::announce(made, launcher); });
+        self.emplace(std::move(config), [&launcher, &scaling](peer& made) {
+            crash_monitor::announce(made, launcher);
+            if (scaling.types) made.set_node_types(*scaling.types);
+        });
+        self->services().get<scaling_agent>()->start(scaling, !serves);
         monitor.emplace(*self, *faults, std::move(launcher), enforces_deadlines);
     } catch (const std::exception& e) {
         launcher.send({.kind = launcher_message::type::failed_to_start});
@@ -352,14 +360,16 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     int code = 1;
     {
         std::optional<gpu_processes> processes;
+        event& idle = self->services().get<scaling_agent>()->has_been_idle();
         try {
             // A service manager signals all processes of a service, and the peer then its own ones once more; it also kills those that take too long.
-            signals->begin(*self, serves, parent.has_value());
+            // A preemption does likewise to a daemon and its workers, which have a time limit.
+            signals->begin(*self, serves, parent.has_value() || (serves && scaling.drain_limit));
             const bool is_member = self->mesh_view()->members.front().role() != member_role::observer;
             if (is_member && !shares.devices.empty()) processes.emplace(*self, std::move(shares), argv);
             if (serves) {
                 // As control work, so that the process notices the end of the job while its workers are busy.
-                code = sync_wait(self->services().control_context(), serve_until(*self, signals->told()));
+                code = sync_wait(self->services().control_context(), serve_until(*self, signals->told(), idle));
             } else {
                 code = self->run(main_job(*self, main_task));
                 if (main_function) code = main_function(*self);
@@ -378,15 +388,22 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         const bool is_told_to_end = signals->received() != 0;
         if (is_told_to_end) code = 128 + signals->received();
         // One that serves and is told to end leaves a job that goes on.
-        const peer::farewell how = serves && is_told_to_end ? peer::farewell::hand_over : peer::farewell::give_up;
+        const peer::farewell how = serves && (is_told_to_end || idle.is_set()) ? peer::farewell::hand_over : peer::farewell::give_up;
+        const std::optional<duration> limit = serves && is_told_to_end ? scaling.time_to_drain() : std::nullopt;
+        const time_point leave_by = after(self->env().now(), limit.value_or(duration::zero()));
         if (processes) processes->start_end();
-        if (processes && how == peer::farewell::hand_over) static_cast<void>(processes->end({}, 2 * call_service::hand_over_limit));
+        if (processes && how == peer::farewell::hand_over)
+            static_cast<void>(processes->end({}, limit.value_or(2 * call_service::hand_over_limit)));
         if (has_gpu_failed) {
             // Whose call has failed with the GPU is to hear why, and nobody else is to have one that does.
             service_of<call_service>(*self).refuse_calls();
             static_cast<void>(self->drain(std::chrono::milliseconds(300)));
         }
-        self->leave(how);
+        if (limit) {
+            self->leave(leave_by - self->env().now());
+        } else {
+            self->leave(how);
+        }
         const bool has_ended = !has_gpu_failed && (!processes || processes->end(std::chrono::seconds(1), std::chrono::seconds(3)));
         if (!has_ended) {
             // What a broken driver still does when a program ends nobody can wait for.

@@ -60,7 +60,7 @@ private:
 
 /// n places, all or none: waits until there is room for all of them at the same time, and takes nothing before. n is 1 to the limit
 /// gang_size_max. Throws
-/// errc::no_such_resources, at once, when the members have not so much in all (and no process for a GPU is being started), errc::timed_out, errc::bad_argument and `stopped`.
+/// errc::no_such_resources, at once, when the members have not so much in all (and no process for a GPU is being started, and no node type would help), errc::timed_out, errc::bad_argument and `stopped`.
 task<gang> make_gang(std::size_t n, gang_options options = {});
 
 namespace detail {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/context.hpp>
+#include <covey/call/demand.hpp>
 #include <covey/call/service.hpp>
 #include <covey/place/statistics.hpp>
 #include <covey/place/work_finder.hpp>
@@ -33,6 +34,9 @@ public:
     void on_members_changed();
     /// Returns the counters since this peer started.
     placement_statistics statistics() const noexcept;
+
+    /// Returns the demand of the calls that are queued here.
+    std::vector<demand> queued_demand() const;
 
     /// Sends up to `most` unconstrained calls of that job (0: any) to peer `to`.
     task<answer> give_work(peer_id to, std::uint32_t most, std::uint64_t job);

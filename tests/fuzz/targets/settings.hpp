@@ -1,18 +1,31 @@
 // The text of flags, variables and key files.
 #pragma once
 
+#include <covey/call/detail/node_types.hpp>
 #include <covey/core/detail/setting_numbers.hpp>
 #include <covey/core/detail/variables.hpp>
+#include <covey/core/error.hpp>
 #include <covey/net/detail/key_text.hpp>
 
 #include <fuzz/targets/support.hpp>
 
 namespace covey_fuzz {
 
+inline void node_types_read_back(const std::string& text) {
+    std::vector<covey::node_type> types;
+    try {
+        types = covey::detail::parse_node_types(text);
+    } catch (const covey::error& e) {
+        require(e.code() == covey::errc::bad_argument, "node types are refused with another error");
+    }
+    require(covey::detail::parse_node_types(covey::detail::format_node_types(types)) == types, "node types do not read back");
+}
+
 inline void settings(bytes_view bytes) {
     using namespace covey::detail;
     std::string text;
     for (const std::byte b : bytes) text += static_cast<char>(b);
+    node_types_read_back(text);
     const std::string retyped = ' ' + folded(text) + '\r';
     require(read_size(text) == read_size(retyped), "case or spaces change a size");
     require(read_duration(text) == read_duration(retyped), "case or spaces change a duration");

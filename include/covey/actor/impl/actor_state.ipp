@@ -23,11 +23,17 @@ namespace covey::detail {
 
 COVEY_INLINE const std::shared_ptr<actors>& actors_of(call_service& calls) { return calls.services().get<actors>(); }
 
+/// With the list locked, which keeps the peer from finishing `on_close`.
+inline void note_actors(const std::atomic<call_service*>& peer, bool has_any) noexcept {
+    if (call_service* const calls = peer.load(std::memory_order_acquire))
+        calls->records().demand.has_actors.store(has_any, std::memory_order_relaxed);
+}
+
 COVEY_INLINE void actors::add(actor_state& a) noexcept {
     const std::lock_guard lock(m_lock);
     a.m_link.next = m_first;
     if (m_first != nullptr) m_first->m_link.previous = &a;
-    m_first = &a;
+    if (std::exchange(m_first, &a) == nullptr) note_actors(m_calls, true);
 }
 
 COVEY_INLINE std::shared_ptr<actor_state> actors::find(std::uint64_t number) const {
@@ -51,6 +57,7 @@ COVEY_INLINE void actors::remove(actor_state& a) noexcept {
     const std::lock_guard lock(m_lock);
     (a.m_link.previous != nullptr ? a.m_link.previous->m_link.next : m_first) = a.m_link.next;
     if (a.m_link.next != nullptr) a.m_link.next->m_link.previous = a.m_link.previous;
+    if (m_first == nullptr) note_actors(m_calls, false);
 }
 
 COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {

@@ -46,6 +46,19 @@ public:
         ++m_next;
         return one;
     }
+    /// Returns how many have been taken.
+    std::size_t taken() {
+        const std::lock_guard lock(m_mutex);
+        return m_count;
+    }
+    /// Returns true if `holds(input)` for all that are left. It reads them, so the range must allow several passes.
+    template <class Predicate>
+    bool all_left(Predicate holds) {
+        const std::lock_guard lock(m_mutex);
+        auto each = m_next;
+        while (each != std::end(m_all) && holds(*each)) ++each;
+        return each == std::end(m_all);
+    }
 
 private:
     std::mutex m_mutex;

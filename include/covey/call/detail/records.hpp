@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/counters.hpp>
 #include <covey/call/detail/crash_log.hpp>
+#include <covey/call/detail/demand_board.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/detail/running_calls.hpp>
@@ -10,6 +11,7 @@
 #include <covey/call/detail/span_log.hpp>
 #include <covey/call/detail/told_log.hpp>
 #include <covey/net/link.hpp>
+#include <covey/task/stop.hpp>
 
 #include <atomic>
 #include <cstddef>
@@ -37,6 +39,9 @@ struct call_records {
     crash_log crashes;
     running_calls running;
     std::unique_ptr<span_log> spans;  ///< null: none are kept; set before the first call
+    demand_board demand;
+    std::atomic<time_point> leave_by{never};  ///< when the drain hooks must have ended
+    stop_source eviction;                     ///< requested when this peer is leaving and has no more time for calls
 
     /// The span of a call within another; without one, the first of a trace if spans are kept, else none.
     trace_context span_within(const trace_context* parent, scheduler& random) const noexcept {

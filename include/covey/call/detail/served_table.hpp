@@ -32,16 +32,16 @@ public:
     /// For the reading thread, after is_free.
     void enter(std::uint32_t slot, std::uint32_t generation, served_call& call) noexcept {
         place& p = *find(slot);
-        p.generation = generation;
+        p.generation.store(generation, std::memory_order_relaxed);
         p.call.store(reinterpret_cast<std::uintptr_t>(&call), std::memory_order_seq_cst);
     }
     /// The slot is free again. False: somebody has taken the call to stop it.
     bool leave(std::uint32_t slot) noexcept { return find(slot)->call.exchange(nobody, std::memory_order_acq_rel) != taken; }
 
-    /// For the reading thread: the call to stop, if it is there. Its slot stays in use until it leaves.
+    /// The call to stop, if it is there. Its slot stays in use until it leaves. Any but the reading thread may get the slot's next call.
     served_call* take(std::uint32_t slot, std::uint32_t generation) noexcept {
         place* const p = find(slot);
-        return p != nullptr && p->generation == generation ? take(*p) : nullptr;
+        return p != nullptr && p->generation.load(std::memory_order_relaxed) == generation ? take(*p) : nullptr;
     }
     /// For who took the call out, and has not stopped it. False: it has left meanwhile, and whoever took it still holds it.
     bool put_back(std::uint32_t slot, served_call& call) noexcept {
@@ -65,7 +65,7 @@ private:
 
     struct place {
         std::atomic<std::uintptr_t> call{nobody};
-        std::uint32_t generation = 0;  // only the reading thread looks at it
+        std::atomic<std::uint32_t> generation{0};
     };
 
     // Part i has 32 << i places and begins at slot 32 * (2^i - 1).

@@ -50,8 +50,9 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
 /// returned and retried while user code holds every worker of this peer.
 class attempts : call_start {
 public:
-    /// All arguments must outlive the task. `request` may be null.
-    static task<void> run(const attempt_options& options, const resource_request* request, const function_entry& entry, typed_call& call);
+    /// All arguments must outlive the task. `request` may be null. `failure`: that of an earlier attempt, if there was one.
+    static task<void> run(const attempt_options& options, const resource_request* request, const function_entry& entry, typed_call& call,
+                          std::exception_ptr failure = nullptr);
 
 private:
     /// Retries that do not count against `retries`: no peer was reached, or the call is idempotent.
@@ -281,11 +282,10 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
 }
 
 inline task<void> attempts::run(const attempt_options& options, const resource_request* request, const function_entry& entry,
-                                typed_call& call) {
+                                typed_call& call, std::exception_ptr failure) {
     const task_context& caller = co_await get_context();
     attempts self(caller, options, request, entry, call);
     call_terms& terms = self.terms;
-    std::exception_ptr failure;
     task<void> step;
     for (bool may_retry = true; may_retry;) {
         may_retry = false;
@@ -374,6 +374,11 @@ COVEY_INLINE task<void> make_attempts(const attempt_options& options, const reso
                                       typed_call& call) {
     const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once;
     return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
+}
+
+COVEY_INLINE task<void> continue_attempts(const attempt_options& options, const function_entry& entry, typed_call& call,
+                                          std::exception_ptr failure) {
+    return attempts::run(options, nullptr, entry, call, std::move(failure));
 }
 
 COVEY_INLINE task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call,

@@ -24,4 +24,11 @@ COVEY_INLINE detail::lasting_options::lasting_options(const map_options& how)
           return each;
       }()) {}
 
+COVEY_INLINE std::size_t detail::lasting_options::lanes(map_options how, const call_service& service) const {
+    how.any_of = any_of;
+    how.resources = resources;
+    how.where = where;
+    return how.lanes(service);
+}
+
 }  // namespace covey

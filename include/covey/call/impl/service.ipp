@@ -274,6 +274,21 @@ COVEY_INLINE task<void> call_service::hand_over() {
     co_await m_services.drain();
 }
 
+COVEY_INLINE void call_service::evict_calls(duration min_age) {
+    records().eviction.request_stop();
+    const detail::running_calls::snapshot running = records().running.read();
+    for (const detail::running_calls::call& each : running.calls) {
+        const detail::running_calls::call& root = running.root_of(each);
+        if (root.origin.generation == 0 || !(root.is_stolen || (each.is_on_thread && root.elapsed() >= min_age))) continue;
+        const std::shared_ptr<net::link> link = m_state->links.find(root.origin.caller);
+        const std::shared_ptr<call_channel> channel = link != nullptr ? call_channel::of(*link) : nullptr;
+        wire::frame_header cancel;
+        cancel.slot = root.origin.slot;
+        cancel.generation = root.origin.generation;
+        if (channel != nullptr) channel->on_cancel(cancel);
+    }
+}
+
 COVEY_INLINE void call_service::end_parts() noexcept {
     m_state->is_drained.store(true, std::memory_order_release);
     m_services.close();

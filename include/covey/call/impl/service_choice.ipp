@@ -127,7 +127,19 @@ COVEY_INLINE const detail::resource_request* call_service::effective_request(con
     return &m_state->any_worker;
 }
 
+COVEY_INLINE std::string call_service::awaited_node_types(const detail::resource_request& what) const {
+    const detail::demand_board& board = m_state->records->demand;
+    if (!board.has_node_types() || !what.among.empty() || what.needs.reservation != 0) return {};
+    // Work that avoids the main peer has its own rules for when no worker is left.
+    detail::resource_request anywhere = what;
+    anywhere.avoids_main = false;
+    const std::shared_ptr<const mesh::view> view = m_state->view();
+    const auto suits = [&anywhere](const member& m) { return is_in_reach(m, {}) && anywhere.suits(m); };
+    return std::any_of(view->members.begin(), view->members.end(), suits) ? "" : board.suitable_types(detail::demand_for(what, {}));
+}
+
 COVEY_INLINE bool call_service::should_wait_for(const detail::resource_request& what) const {
+    if (!awaited_node_types(what).empty()) return true;
     const detail::crash_log& crashes = m_state->records->crashes;
     if (what.needs.gpus == 0 && crashes.empty() && !crashes.is_isolated) return false;
     const std::shared_ptr<const mesh::view> view = m_state->view();

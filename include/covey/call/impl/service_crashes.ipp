@@ -59,10 +59,22 @@ COVEY_INLINE void call_service::on_crash_report(detail::crash_report report) {
 COVEY_INLINE task<void> call_service::wait_for_member(const detail::resource_request* what, time_point deadline) {
     constexpr duration step = std::chrono::milliseconds(10);
     const detail::resource_request* const request = effective_request(what);
-    for (duration waited{}; request != nullptr && waited < detail::crash_log::replacement_timeout && should_wait_for(*request);
-         waited += step) {
-        if (m_env.now() >= deadline) throw error(errc::timed_out, "no worker was restarted within the deadline; extend the deadline");
-        co_await schedule_after(step);
+    if (request == nullptr || !should_wait_for(*request)) co_return;
+    const char* const name = request->spread ? "an actor" : "a request";
+    waiting_note reason(*this, name);
+    detail::demand_board::note wanted(records().demand, m_env.now());
+    for (duration waited{}; waited < detail::crash_log::replacement_timeout && should_wait_for(*request); waited += step) {
+        const std::string types = awaited_node_types(*request);
+        if (m_env.now() >= deadline) {
+            throw error(errc::timed_out, types.empty() ? "no worker was restarted within the deadline; extend the deadline"
+                                                       : "no new node joined within the deadline; extend the deadline");
+        }
+        if (!types.empty()) {
+            waited = {};
+            reason.set(waiting_calls::reason::resources, detail::describe_node_wait(request->needs, types));
+            wanted.set(detail::demand_for(*request, name));
+        }
+        co_await schedule_after(types.empty() ? step : 5 * step);
     }
 }
 

@@ -178,7 +178,10 @@ COVEY_INLINE task<void> service_host::drain() {
     for (entry* const each : all) {
         try {
             task<void> hook = each->drain();
-            if (hook) co_await timeout(std::move(hook), call_service::hand_over_limit);
+            // A hook that hangs leaves time for the next ones.
+            const time_point end = m_calls->records().leave_by.load(std::memory_order_relaxed);
+            const duration share = end == never ? duration::max() : std::max((end - m_calls->env().now()) / 2, duration::zero());
+            if (hook) co_await timeout(std::move(hook), std::min(call_service::hand_over_limit, share));
         } catch (const std::exception& e) {
             m_calls->env().log(log_level::warning, detail::concat({"handoff failed while leaving the mesh: ", e.what()}));
         } catch (const stopped&) {

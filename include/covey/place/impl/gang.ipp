@@ -9,6 +9,7 @@
 #include <covey/place/gang.hpp>
 
 #include <algorithm>
+#include <set>
 
 namespace covey {
 
@@ -32,6 +33,34 @@ inline task<std::uint32_t> room_for(std::string needs) {
 inline bool may_grow(const mesh::view& view, const covey::detail::quantities& each) {
     const auto is_missing = [&view](const member& m) { return covey::detail::are_gpu_processes_missing(m, view.members); };
     return each.gpus != 0 && each.gpus <= 1000 && std::any_of(view.members.begin(), view.members.end(), is_missing);
+}
+
+/// Returns the names of the node types with which a gang would fit; empty if there are none.
+inline std::string node_types_for(call_service& service, const demand& slot, std::size_t n, gang_layout layout,
+                                  std::vector<gang_candidate> members) {
+    const covey::detail::demand_board& board = service.records().demand;
+    if (!board.has_node_types()) return {};
+    std::uint64_t number = 0;
+    for (const std::size_t room : board.capacity_to_come(slot, n, *service.members())) {
+        ++number;
+        members.push_back({peer_id{number}, number, room});
+    }
+    return plan_gang(n, layout, members) ? board.suitable_types(slot) : std::string();
+}
+
+/// Returns the demand of the slots for which the members have no free capacity.
+inline demand missing_slots(demand slot, std::size_t n, gang_layout layout, const std::vector<gang_candidate>& free) {
+    std::size_t slots = 0;
+    std::set<std::uint64_t> machines;
+    for (const gang_candidate& each : free) {
+        slots += each.room;
+        if (each.room != 0) machines.insert(each.machine);
+    }
+    slot.from = demand::source::gang;
+    if (layout == gang_layout::strict_pack) slot.hosts = demand::layout::one_host;
+    if (layout == gang_layout::strict_spread) slot.hosts = demand::layout::separate_hosts;
+    slot.count = n - std::min(n, layout == gang_layout::strict_pack ? 0 : layout == gang_layout::strict_spread ? machines.size() : slots);
+    return slot;
 }
 
 inline const char* describe(gang_layout layout) noexcept {
@@ -63,6 +92,8 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
     const std::string name = detail::concat({"a gang of ", n});
     const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit) : never;
     call_service::waiting_note note(service, name);
+    const demand slot = detail::demand_for(asked, name);
+    detail::demand_board::note wanted(service.records().demand, service.env().now());
     time_point possible = service.env().now();  // when there was room last if all of it were free
     for (int attempt = 1;; ++attempt) {
         const std::shared_ptr<const mesh::view> view = service.members();
@@ -79,7 +110,9 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
             ids.push_back(id);
         }
         std::size_t room = 0;
-        if (place::plan_gang(n, layout, most)) {
+        const bool fits = place::plan_gang(n, layout, most).has_value();
+        const std::string types = fits ? std::string() : place::node_types_for(service, slot, n, layout, most);
+        if (fits || !types.empty()) {
             possible = service.env().now();
         } else if (!(place::may_grow(*view, one) || service.records().crashes.expects_replacement(asked, service.env().now())) ||
                    after(possible, detail::gpu_process_patience) <= service.env().now()) {
@@ -107,7 +140,9 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
         }
         for (const place::gang_candidate& c : most) room += c.room;
         note.set(waiting_calls::reason::resources,
-                 detail::concat({"for ", n, " slots with ", each, place::describe(layout), " at the same time; free slots: ", room}));
+                 detail::concat({"for ", types.empty() ? "" : detail::concat({"new nodes of type ", types, ": "}), n, " slots with ", each,
+                                 place::describe(layout), " at the same time; free slots: ", room}));
+        wanted.set(place::missing_slots(slot, n, layout, most));
         const duration pause = detail::retry_pause(attempt, service.env().random());
         if (after(service.env().now(), pause) >= deadline) {
             throw error(errc::timed_out, detail::concat({name, " needs ", each, " per slot", place::describe(layout),

@@ -68,6 +68,7 @@ COVEY_INLINE bool inviter::run_round(campaign& state, const mesh::view& view, ti
         ++invited;
     }
     state.fanout *= 2;
+    if (!has_eligible && !m_calls.awaited_node_types(group.request).empty()) state.had_eligible = now;
     if (!has_eligible) return m_calls.should_wait_for(group.request) && now < state.had_eligible + gpu_process_patience;
     state.had_eligible = now;
     return has_reachable;

@@ -63,6 +63,7 @@ public:
     }
     void stop_stealing() noexcept override { m_quarantine.close(); }
     void describe_waiting(std::vector<waiting_calls>& out) const override;
+    std::vector<demand> queued_demand() const;
 
 private:
     /// Returns false if no peer would steal the call.
@@ -122,6 +123,7 @@ inline std::string peer_scheduler::describe(const call_group* group) const {
                                       : concat({"none of ", others.size(), " other members has asked for more work"})});
     }
     const resource_request& request = group->request;
+    if (const std::string types = m_calls.awaited_node_types(request); !types.empty()) return describe_node_wait(request.needs, types);
     if (request.needs.gpus == 0 && m_calls.should_wait_for(request)) return "for a worker: a lost one is being replaced";
     if (request.needs.empty()) return "for a thread: all members that may run it are busy";
     if (m_calls.should_wait_for(request)) return concat({"for ", request.needs.text(), ": a GPU process is starting"});
@@ -166,6 +168,35 @@ inline void peer_scheduler::describe_waiting(std::vector<waiting_calls>& out) co
     }
 }
 
+inline std::vector<demand> peer_scheduler::queued_demand() const {
+    struct row {
+        const function_entry* function;
+        std::shared_ptr<call_group> group;
+        std::size_t count;
+        time_point since;
+    };
+    constexpr std::size_t max_rows = 1024;  // the queue is locked meanwhile
+    std::vector<row> rows;
+    const auto add = [&rows](const call_list& list, const std::shared_ptr<call_group>& group) {
+        if (list.size != 0 && rows.size() < max_rows) rows.push_back({&list.oldest->function, group, list.size, list.oldest->queued_at});
+    };
+    m_queue.inspect([&add](const fair_queue& calls, const group_queue& groups) {
+        calls.for_each_list([&add](std::uint64_t, const call_list& list) { add(list, nullptr); });
+        for (const std::shared_ptr<call_group>& group : groups.all()) {
+            if (!group->is_invitation && group->request.among.empty()) add(group->calls, group);  // a new node is not among named peers
+        }
+    });
+    const resource_request unconstrained;
+    std::vector<demand> all;
+    all.reserve(rows.size());
+    for (const row& each : rows) {
+        demand& added = all.emplace_back(demand_for(each.group ? each.group->request : unconstrained, each.function->readable_name()));
+        added.count = each.count;
+        added.longest_ns = (m_calls.env().now() - each.since).count();
+    }
+    return all;
+}
+
 COVEY_INLINE place::answer steal_calls(context& ctx, steal_request request) {
     return peer_scheduler::current().stealer().serve(ctx.caller(), request);
 }
@@ -195,6 +226,7 @@ COVEY_INLINE void placement::begin() { m_scheduler->stealer().begin(); }
 COVEY_INLINE task<void> placement::hand_over() { return m_scheduler->stealer().drain(); }
 COVEY_INLINE void placement::on_members_changed() { m_scheduler->stealer().on_members_changed(); }
 COVEY_INLINE placement_statistics placement::statistics() const noexcept { return m_scheduler->stealer().statistics(); }
+COVEY_INLINE std::vector<demand> placement::queued_demand() const { return m_scheduler->queued_demand(); }
 COVEY_INLINE void placement::hear_of_work(peer_id from, work_finder::notice what) { m_scheduler->stealer().on_announcement(from, what); }
 
 COVEY_INLINE task<answer> placement::give_work(peer_id to, std::uint32_t most, std::uint64_t job) {

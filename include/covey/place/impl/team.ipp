@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/records.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/place/detail/reservations.hpp>
@@ -234,9 +235,15 @@ inline void append(std::vector<held_place>& to, std::vector<held_place>&& from) 
 
 COVEY_INLINE task<void> team_leader::gather(std::size_t wanted) {
     const time_point begin = m_service.env().now();
-    const time_point refilled = after(begin, m_refill), end = after(begin, m_patience);
+    const time_point refilled = after(begin, m_refill);
+    time_point end = after(begin, m_patience);
     const std::string name = describe();
     call_service::waiting_note note(m_service, name);
+    demand_board& board = m_service.records().demand;
+    demand_board::note lacking(board, begin);
+    demand ranks = demand_for(*m_what, name);
+    ranks.from = demand::source::gang;
+    ranks.hosts = demand::layout::separate_hosts;
     for (int attempt = 1;; ++attempt) {
         append(m_places, co_await look(std::max(m_most, asked_to_gather), m_most - m_places.size()));
         const time_point now = m_service.env().now();
@@ -244,12 +251,19 @@ COVEY_INLINE task<void> team_leader::gather(std::size_t wanted) {
         const std::size_t in_all = find_suitable().in_all;
         const std::string missing = concat({m_what->needs.text(), " on each; ", in_all, (in_all == 1 ? " member has" : " members have"),
                                             " that much, and ", m_places.size(), " of them free"});
+        const bool awaits_nodes =
+            in_all < m_least && in_all + board.capacity_to_come(ranks, m_least, *m_service.members()).size() >= m_least;
+        if (awaits_nodes) end = after(now, m_patience);
+        ranks.count = wanted - m_places.size();
+        lacking.set(ranks);
         if (m_places.size() < m_least) {
-            if (in_all < m_least && (!m_has_begun || now >= end)) throw error(errc::no_such_resources, concat({name, " needs ", missing}));
-            if (now >= end) throw error(errc::timed_out, concat({name, " needs ", missing}));
+            if (in_all < m_least && !awaits_nodes && (!m_has_begun || now >= end))
+                throw error(errc::no_such_resources, concat({name, " needs ", missing}));
+            if (now >= end && !awaits_nodes) throw error(errc::timed_out, concat({name, " needs ", missing}));
             m_places.clear();  // or two teams could wait for each other's half
         }
-        note.set(waiting_calls::reason::resources, "for " + missing);
+        note.set(waiting_calls::reason::resources,
+                 concat({"for ", awaits_nodes ? concat({"new nodes of type ", board.suitable_types(ranks), ": "}) : "", missing}));
         co_await schedule_after(retry_pause(attempt, m_service.env().random()));
     }
 }

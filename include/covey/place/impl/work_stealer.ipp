@@ -250,7 +250,7 @@ COVEY_INLINE void work_stealer::maintain() {
 COVEY_INLINE task<void> work_stealer::drain() {
     {
         const std::lock_guard lock(m_mutex);
-        m_is_leaving = true;
+        if (std::exchange(m_is_leaving, true)) co_return;
     }
     constexpr duration interval = std::chrono::milliseconds(2), quiet_time = std::chrono::milliseconds(20),
                        reply_timeout = std::chrono::seconds(1);
