@@ -43,6 +43,7 @@ struct happening {
         stopped,    ///< somebody else ends the job; `text` says who
         crashed,    ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
         listening,  ///< `text` is the address of a submitted job's main peer; it is never sent
+        added,      ///< a running job gets this peer on the machine named `text`; it is never sent
     };
     what kind = what::output;
     std::uint32_t peer = 0;   ///< its number in the job

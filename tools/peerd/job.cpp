@@ -76,10 +76,14 @@ struct server {
 
 /// One on another machine.
 struct distant_server {
-    distant_server(unsigned its_number, sink& to_out, sink& to_err)
-        : number(its_number), out(server::prefix(its_number), to_out), err(server::prefix(its_number), to_err) {}
+    distant_server(unsigned its_number, std::string its_machine, sink& to_out, sink& to_err)
+        : number(its_number),
+          machine(std::move(its_machine)),
+          out(server::prefix(its_number), to_out),
+          err(server::prefix(its_number), to_err) {}
 
     unsigned number;
+    std::string machine;
     line_prefixer out;
     line_prefixer err;
     bool is_running = true;
@@ -154,12 +158,9 @@ program job::peer_program(unsigned number) const {
     p.directory = m_options.directory;
     if (!p.directory.empty()) p.file = std::filesystem::absolute(path_of(p.argv[0]));
     // Nothing of a mesh around this one: a job is a cluster of its own.
-    p.environment = {"COVEY_BIND",
-                     "COVEY_JOIN",
-                     "COVEY_PEERS",
-                     "COVEY_READY_FD",
-                     "COVEY_CLUSTER=" + m_cluster,
-                     "COVEY_NAME=" + peer_name(m_options.argv[0], number)};
+    p.environment = {
+        "COVEY_BIND",     "COVEY_JOIN",         "COVEY_LEAVE_WHEN_IDLE",      "COVEY_PEERS",
+        "COVEY_READY_FD", "COVEY_SCALING_FILE", "COVEY_CLUSTER=" + m_cluster, "COVEY_NAME=" + peer_name(m_options.argv[0], number)};
     p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
     if (m_options.others != nullptr) m_options.others->add_to(p.environment);
@@ -202,10 +203,11 @@ void job::start_servers(const std::string& address) {
         m_monitor->follow(s.number, s.out, s.err);
     }
     if (m_options.others != nullptr) {
-        for (unsigned i = 0; i < m_options.others->peers(); ++i) m_distant.emplace_back(m_options.peers + i, m_out, m_err);
+        for (unsigned i = m_options.peers; i < all_peers(); ++i) m_distant.emplace_back(i, m_options.others->machine_of(i), m_out, m_err);
         say(m_options.others->start(m_cluster, address));
         m_options.others->report_pauses(m_pause);
         m_options.others->report_processes(m_monitor);
+        m_options.others->spread(all_peers());
     }
     m_phase = phase::running;
     m_deadline.reset();
@@ -315,8 +317,13 @@ void job::heed_others() {
             stop(128 + SIGTERM);
             continue;
         }
+        if (next->kind == what::added) {
+            m_distant.emplace_back(next->peer, printable(next->text), m_out, m_err);
+            say("adding peer " + std::to_string(next->peer) + " on " + m_distant.back().machine);
+            continue;
+        }
         distant_server& s = m_distant[next->peer - m_options.peers];
-        const std::string who = "peer " + std::to_string(s.number) + " (on " + others.machine_of(s.number) + ")";
+        const std::string who = "peer " + std::to_string(s.number) + " (on " + s.machine + ")";
         if (next->kind == what::output) {
             s.out.feed(next->text);
         } else if (next->kind == what::error_output) {
@@ -330,7 +337,9 @@ void job::heed_others() {
             s.is_running = false;
             s.out.finish();
             s.err.finish();
-            if (m_phase == phase::running && next->status != 0) say_lost(who, next->text);
+            const bool was_drained = WIFEXITED(next->status) && WEXITSTATUS(next->status) == 128 + SIGTERM;
+            if (m_phase == phase::running && was_drained) say(who + " has left after SIGTERM");
+            if (m_phase == phase::running && next->status != 0 && !was_drained) say_lost(who, next->text);
         }
     }
     others.poke();  // there may be more, for when there is room
@@ -383,7 +392,7 @@ void job::stop(int exit_code) {
 void job::signal_all(int number) {
     if (m_main) m_main->signal(number);
     for (const server& s : m_servers) s.process.signal(number);
-    if (!m_distant.empty() && number != SIGCONT) m_options.others->end(number == SIGKILL);
+    if (m_options.others != nullptr && !m_address.empty() && number != SIGCONT) m_options.others->end(number == SIGKILL);
 }
 
 void job::reap() {
@@ -399,6 +408,7 @@ void job::reap() {
 
 void job::on_main_end() {
     const int status = m_main->status();
+    if (m_options.others != nullptr) m_options.others->stop_spreading();
     if (m_phase == phase::stopping || m_phase == phase::killing) return;
     if (const std::optional<crash_report> crash = m_main_lifecycle.on_end(status, false); crash && WIFSIGNALED(status)) {
         const bool ran_call =

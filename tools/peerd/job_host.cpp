@@ -1,6 +1,8 @@
 #include <peerd/job_host.hpp>
 
+#include <peerd/drain.hpp>
 #include <peerd/job.hpp>
+#include <peerd/job_scaling.hpp>
 #include <peerd/libraries.hpp>
 
 #include <algorithm>
@@ -82,6 +84,7 @@ hosted_job::hosted_job(job_order order, std::string file, launch_options launch)
     : m_order(std::move(order)), m_file(std::move(file)), m_launch(std::move(launch)) {
     m_pause.set_paused(false);
     m_order.environment.push_back(m_pause.variable());
+    m_launch.adjustments.insert(m_launch.adjustments.begin(), job_scaling::launch_step(m_order.job, m_launch.has_main));
     for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
 }
 
@@ -374,11 +377,15 @@ void job_host::heed_wish(hosted_job& job) {
         const std::lock_guard lock(job.m_mutex);
         wanted = job.m_wish;
     }
-    if (job.m_done == hosted_job::wish::end && steady::now() >= job.m_kill_at) wanted = hosted_job::wish::kill;
+    if (job.m_done == hosted_job::wish::end && steady::now() >= job.m_kill_at) {
+        wanted = hosted_job::wish::kill;
+        count_killed(job.m_processes.size());
+    }
     if (wanted <= job.m_done) return;
     job.m_done = wanted;
     job.m_monitor->on_stop();
-    job.m_kill_at = steady::now() + grace;
+    // Without its main peer a job has nowhere to move to.
+    job.m_kill_at = steady::now() + (job.m_launch.has_main ? grace : worker_grace());
     for (const auto& each : job.m_processes) {
         each.process.signal(wanted == hosted_job::wish::kill ? SIGKILL : SIGTERM);
         each.process.signal(SIGCONT);  // a stopped process heeds nothing else

@@ -2,6 +2,8 @@
 
 #include <peerd/mesh_reader.hpp>
 
+#include <covey/impl/demand_metrics.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
@@ -69,7 +71,8 @@ void job_picture::see_no_processes(bool has_exited, time_point now) {
     m_mesh.see_nothing(m_state == "ended" ? "the job has ended" : "no daemon reports on the job", now);
 }
 
-void job_picture::see_queued(const std::string& why, time_point now) {
+void job_picture::see_queued(const std::string& why, const covey::demand& peers, time_point now) {
+    m_queued_demand.families = {covey::detail::demand_family({&peers, 1}, "job")};
     m_state = "queued";
     m_mesh.see_nothing(why.empty() ? "it is about to start" : why, now);
 }
@@ -133,6 +136,8 @@ nlohmann::json job_picture::state(time_point now, std::int64_t wall_ms, const st
             {"cpu_cores", std::move(cores)},
             {"resident_bytes", resident_bytes},
             {"object_bytes", object_bytes},
+            {"node_seconds", m_usage ? nlohmann::json(m_usage->node_seconds) : nlohmann::json()},
+            {"cost", m_usage ? nlohmann::json(m_usage->cost) : nlohmann::json()},
             {"failure_count", failure_count()},
             {"failures", failures_json(refusal.empty())},
             {"log", refusal.empty() ? log_json() : nlohmann::json::array()},

@@ -1,8 +1,11 @@
 // One job, put together from the reports on its processes and the samples of its mesh. It does no I/O and reads no clock.
 #pragma once
 
+#include <peerd/cost.hpp>
 #include <peerd/job_report.hpp>
 #include <peerd/picture.hpp>
+
+#include <covey/call/demand.hpp>
 
 #include <map>
 #include <string>
@@ -46,7 +49,8 @@ public:
     /// Nobody reports on it any more. `has_exited`: it is known to have ended.
     void see_no_processes(bool has_exited, time_point now);
     /// After `see_processes`: it waits for its next start.
-    void see_queued(const std::string& why, time_point now);
+    void see_queued(const std::string& why, const covey::demand& peers, time_point now);
+    void see_usage(const job_usage& used) { m_usage = used; }
     void see_mesh(const mesh_sample& sample, time_point now);
     void see_no_mesh(std::string why, time_point now) { m_mesh.see_nothing(std::move(why), now); }
 
@@ -71,6 +75,8 @@ private:
     std::map<std::string, std::uint64_t> m_failure_counts;  // by source, including those that are gone
     cpu_meters m_meters;
     std::map<std::string, measured_use> m_use;  // by peer name
+    covey::metrics::snapshot m_queued_demand;
+    std::optional<job_usage> m_usage;  // of a submitted job
 };
 
 /// Returns the text for Prometheus. `mesh` may be null.

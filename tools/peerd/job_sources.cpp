@@ -73,6 +73,17 @@ void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::vi
     }
 }
 
+covey::demand demand_of_queued(const job_spec& spec) {
+    covey::demand peers;
+    peers.count = spec.peers;
+    peers.cores = spec.needs.cpus;
+    peers.gpus = spec.needs.gpus;
+    peers.memory_mib = spec.needs.memory_mib;
+    peers.resources = spec.needs.custom;
+    peers.labels = spec.where;
+    return peers;
+}
+
 void add_queued_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {
     const auto keeps_jobs = [&census](const covey::member& m) { return m.label(state_label) && census.daemons.contains(m.id()); };
     const auto daemon = std::find_if(seen.members.begin(), seen.members.end(), keeps_jobs);
@@ -80,9 +91,11 @@ void add_queued_jobs(job_census& census, observer& client, const covey::mesh::vi
     try {
         for (const job_record& each :
              client.self().run(client.self().remote(covey::on(daemon->id(), {.deadline = 1s}), list_jobs, false))) {
+            if (census.jobs.contains(each.spec.id)) census.jobs[each.spec.id].usage = usage_of(each, wall_clock_ms());
             if (each.phase != job_phase::queued || each.spec.argv.empty()) continue;
             found_job& job = census.jobs[each.spec.id];
             job.queued_for = each.reason;
+            job.queued_peers = demand_of_queued(each.spec);
             if (!job.parts.empty()) continue;  // of an earlier attempt
             job_report& report = job.parts["record"];
             report.program = each.spec.argv[0].substr(each.spec.argv[0].rfind('/') + 1);

@@ -4,6 +4,8 @@
 #include <peerd/job_picture.hpp>
 #include <peerd/mesh_reader.hpp>
 
+#include <covey/call/demand.hpp>
+
 #include <map>
 #include <memory>
 #include <optional>
@@ -31,8 +33,10 @@ bool needs_mesh(const view_options& options, bool has_local_jobs);
 struct found_job {
     job_parts parts;
     std::optional<std::string> queued_for;  ///< why a submitted job waits
+    covey::demand queued_peers;             ///< what it waits for
     std::vector<covey::peer_id> relays;     ///< the daemons that can inspect it
     std::optional<mesh_options> local;      ///< how to join it directly
+    std::optional<job_usage> usage;         ///< of a submitted job
 };
 
 struct job_census {

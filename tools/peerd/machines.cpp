@@ -92,9 +92,10 @@ std::string words_of(const std::exception& e) {
     return thrown != nullptr ? thrown->message() : e.what();
 }
 
-machines::machines(const across_options& options)
+machines::machines(const across_options& options, bool spreads)
     : m_options(options),
-      m_looking(options.mesh, "peerd-run"),
+      // An observer hears of members only by comparing tables.
+      m_looking(options.mesh, "peerd-run", spreads ? std::vector<std::string>{"push_pull_interval=1s"} : std::vector<std::string>{}),
       m_here(host_of(m_looking.self().address())),
       m_news_fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
       m_calls(m_looking.self().root_context()) {
@@ -102,6 +103,7 @@ machines::machines(const across_options& options)
     // All that run here read it, and what these start in turn.
     m_order.key = covey::net::cluster_key::generate().to_text();
     m_key = secret_file(m_order.key, secret::of_all_children);
+    if (spreads) m_scaling.emplace();
 }
 
 machines::~machines() {
@@ -117,21 +119,28 @@ machines::~machines() {
 
 covey::task<void> machines::join() { co_await m_calls.join(); }
 
+std::optional<machines::machine> machines::machine_at(const covey::member& daemon) const {
+    if (!daemon.is_live() || !daemon.label(deploy_label)) return std::nullopt;
+    machine found;
+    found.id = daemon.id();
+    found.name = daemon.name();
+    found.address = host_of(daemon.address());
+    if (m_scaling) found.type = type_of(daemon);
+    // The launcher starts the peers of this machine itself. On loopback each daemon stands for a machine of its own, for trying things out,
+    // and so does a node of an autoscaler.
+    if (found.address == m_here && !daemon.address().is_loopback() && !found.type) return std::nullopt;
+    return found;
+}
+
 std::vector<machines::machine> machines::find_all(bool& is_taken_here) {
     const covey::mesh::view view = m_looking.view();
-    const bool is_loopback = m_looking.self().address().is_loopback();
+    if (m_scaling) m_looking.self().run(exchange_with(demand_collectors(view), {}));
     std::vector<machine> all;
     for (const covey::member& m : view.members) {
-        if (!m.is_live() || !m.label(deploy_label)) continue;
-        machine found;
-        found.id = m.id();
-        found.name = m.name();
-        found.address = host_of(m.address());
-        // The launcher starts the peers of this machine itself. On loopback each daemon stands for a machine of its own, for trying things out.
-        if (found.address == m_here && !is_loopback) {
+        if (std::optional<machine> found = machine_at(m)) {
+            all.push_back(std::move(*found));
+        } else if (m.is_live() && m.label(deploy_label)) {
             is_taken_here = true;
-        } else {
-            all.push_back(std::move(found));
         }
     }
     std::sort(all.begin(), all.end(), [](const machine& a, const machine& b) { return std::tie(a.name, a.id) < std::tie(b.name, b.id); });
@@ -141,6 +150,7 @@ std::vector<machines::machine> machines::find_all(bool& is_taken_here) {
 unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers, unsigned threads) {
     const std::string path = path_of(argv[0]);
     bool is_taken_here = false;
+    m_order.threads = threads;
     m_all = find_all(is_taken_here);
     if (peers == 0) peers = static_cast<unsigned>(m_all.size()) + 1;
     if (m_all.empty() && !is_taken_here && peers > 1) {
@@ -165,26 +175,27 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers,
         m_looking.wait_for(m.id);
     }
     m_order.argv = argv;
-    m_order.threads = threads;
     m_order.peers = peers;
     m_order.by = own_name();
     m_order.environment = job_environment(m_options.environment);
-    if (!m_all.empty()) send_program(path, peer_name(argv[0], 0));
+    if (!m_all.empty() || m_scaling) m_bundle = collect_bundle(path, m_options.bundle);
+    send_program();
     return here;
 }
 
-void machines::send_program(const std::string& path, const std::string& name) {
-    const bundle files = collect_bundle(path, m_options.bundle);
+void machines::send_program() {
     std::vector<covey::task<void>> all;
-    for (machine& m : m_all) all.push_back(bring(m, files, name.substr(0, name.rfind('-'))));
+    for (machine& m : m_all) all.push_back(bring(m));
     const auto run_all = [](std::vector<covey::task<void>> each) -> covey::task<void> { co_await covey::when_all(std::move(each)); };
     m_looking.self().run(run_all(std::move(all)));
 }
 
-covey::task<void> machines::bring(machine& to, const bundle& what, std::string name) {
+covey::task<void> machines::bring(machine& to) {
+    std::string name = peer_name(m_order.argv[0], 0);
+    name.resize(name.rfind('-'));
     std::string why;
     try {
-        const sent_bundle sent = co_await send_bundle(to.id, what);
+        const sent_bundle sent = co_await send_bundle(to.id, *m_bundle);
         to.program = sent.hash;
         const std::uint64_t bytes = sent.bytes;
         if (bytes == 0) co_return;
@@ -196,7 +207,8 @@ covey::task<void> machines::bring(machine& to, const bundle& what, std::string n
     throw std::runtime_error(to.name + ": " + why);
 }
 
-const std::string& machines::machine_of(unsigned number) const {
+std::string machines::machine_of(unsigned number) const {
+    const std::lock_guard lock(m_mutex);
     const auto found =
         std::find_if(m_all.begin(), m_all.end(), [number](const machine& m) { return number >= m.first && number < m.first + m.count; });
     return found != m_all.end() ? found->name : m_here;
@@ -208,6 +220,10 @@ void machines::add_to(std::vector<std::string>& environment) const {
     // Those are for the mesh of the machines.
     for (const char* const name : {"COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE"})
         environment.emplace_back(name);
+    if (!m_scaling) return;
+    const std::lock_guard lock(m_mutex);
+    environment.push_back(m_scaling->variable());
+    environment.push_back(node_types_variable(m_types));
 }
 
 std::string machines::start(const std::string& cluster, const std::string& main_address) {
@@ -215,40 +231,72 @@ std::string machines::start(const std::string& cluster, const std::string& main_
     m_order.environment.push_back("COVEY_CLUSTER=" + cluster);
     m_order.environment.push_back("COVEY_JOIN=" + main_address);
     std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
+    const std::lock_guard lock(m_mutex);
     for (const machine& m : m_all) {
-        job_order own = m_order;
-        own.program = m.program;
-        own.bind = m.address + ":0";
-        own.first = m.first;
-        own.count = m.count;
-        m_calls.spawn(follow(m, std::move(own)));
+        m_calls.spawn(follow(m));
         line += ", " + std::to_string(m.count) + " on " + m.name;
     }
     return line;
 }
 
 void machines::report_processes(const std::shared_ptr<job_monitor>& monitor) {
+    m_monitor = monitor;
+    for (const covey::peer_id each : daemons()) report_processes_to(each);
+}
+
+void machines::report_processes_to(covey::peer_id daemon) {
     constexpr std::size_t copies = 2;
-    for (std::size_t i = 0; i < std::min(m_all.size(), copies); ++i) m_calls.spawn(report_to_daemon(m_all[i].id, monitor));
+    const std::lock_guard lock(m_mutex);
+    if (m_informed.size() < copies && m_informed.insert(daemon).second) m_calls.spawn(keep_reporting_processes(daemon));
 }
 
-void machines::report_pauses(const job_pause& pause) {
-    std::vector<covey::peer_id> daemons;
-    daemons.reserve(m_all.size());
-    for (const machine& m : m_all) daemons.push_back(m.id);
-    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), pause);
+covey::task<void> machines::keep_reporting_processes(covey::peer_id daemon) {
+    co_await report_to_daemon(daemon, m_monitor);
+    const std::lock_guard lock(m_mutex);
+    m_informed.erase(daemon);
 }
 
-covey::task<void> machines::follow(machine on, job_order order) {
+std::vector<covey::peer_id> machines::daemons() const {
+    const std::lock_guard lock(m_mutex);
+    std::vector<covey::peer_id> ids;
+    ids.reserve(m_all.size());
+    for (const machine& m : m_all) ids.push_back(m.id);
+    return ids;
+}
+
+void machines::report_pauses(const job_pause& pause) { m_pauses.emplace(m_calls, m_order.job, daemons(), pause); }
+
+job_order machines::order_for(const machine& on) const {
+    job_order own = m_order;
+    own.program = on.program;
+    own.bind = on.address + ":0";
+    own.first = on.first;
+    own.count = on.count;
+    own.peers = std::max(own.peers, on.first + on.count);
+    const std::lock_guard lock(m_mutex);
+    if (m_scaling) add_scaling(own, on);
+    return own;
+}
+
+covey::task<void> machines::follow(machine on) {
     std::vector<bool> has_ended(on.count, false);
+    bool was_idle = false;
     std::string why = "its peerd has ended";
     try {
+        if (on.is_added) co_await bring(on);
+        job_order order = order_for(on);
         covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
         for (;;) {
             std::optional<happening> next = co_await all.next();
             if (!next) break;
             if (next->kind != happening::what::stopped && (next->peer < on.first || next->peer - on.first >= on.count)) continue;
+            if (next->kind == happening::what::added) continue;
+            if (next->kind == happening::what::failed && on.is_added) {
+                why = "it cannot be started: " + next->text;  // which does not end a job that runs
+                continue;
+            }
             if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
+            was_idle = on.type && next->kind == happening::what::ended && next->status == 0;
             co_await pass_on(std::move(*next));
         }
     } catch (const std::exception& e) {
@@ -263,6 +311,8 @@ covey::task<void> machines::follow(machine on, job_order order) {
         lost.text = why;
         co_await pass_on(std::move(lost));
     }
+    const std::lock_guard lock(m_mutex);
+    m_ended.push_back({on.id, was_idle});
 }
 
 covey::task<void> machines::pass_on(happening what) {
@@ -281,7 +331,8 @@ void machines::poke() noexcept {
 }
 
 void machines::end(bool now) {
-    for (const machine& m : m_all) m_calls.spawn(ask_to_end(m.id, now));
+    stop_spreading();
+    for (const covey::peer_id each : daemons()) m_calls.spawn(ask_to_end(each, now));
 }
 
 covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
@@ -303,7 +354,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     const char* const usual_key = std::getenv("COVEY_KEY_FILE");
     options.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? std::exchange(job.key_file, {}) : usual_key;
     try {
-        machines others(options);
+        machines others(options, !is_count_given);
         pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
         job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0, job.threads);
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);

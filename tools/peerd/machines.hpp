@@ -2,9 +2,11 @@
 #pragma once
 
 #include <peerd/bundle.hpp>
+#include <peerd/demand.hpp>
 #include <peerd/deploy.hpp>
 #include <peerd/job.hpp>
 #include <peerd/job_monitor.hpp>
+#include <peerd/job_scaling.hpp>
 #include <peerd/observer.hpp>
 #include <peerd/pause.hpp>
 #include <peerd/process.hpp>
@@ -14,7 +16,9 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -29,8 +33,8 @@ struct across_options {
 /// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
 class machines {
 public:
-    /// Looks who is there. Makes threads: block the signals before that they are not to take.
-    explicit machines(const across_options& options);
+    /// Looks who is there. Makes threads: block the signals before that they are not to take. `spreads`: see `spread`.
+    machines(const across_options& options, bool spreads);
     /// What still runs elsewhere is ended there.
     ~machines();
     machines(const machines&) = delete;
@@ -40,9 +44,9 @@ public:
     /// Throws std::runtime_error, start_failure.
     unsigned prepare(const std::vector<std::string>& argv, unsigned peers, unsigned threads);
 
-    /// On other machines. They have the numbers after those that run here.
+    /// On other machines, at the start. They have the numbers after those that run here.
     unsigned peers() const noexcept { return m_peers; }
-    const std::string& machine_of(unsigned number) const;
+    std::string machine_of(unsigned number) const;
     /// What a peer of the job that runs here has to know.
     void add_to(std::vector<std::string>& environment) const;
     /// `cluster`, `main_address`: of the job's own mesh. Gives a line that says what runs where.
@@ -53,6 +57,10 @@ public:
     void report_processes(const std::shared_ptr<job_monitor>& monitor);
     /// After `start`: keeps the daemons informed of the job's pauses.
     void report_pauses(const job_pause& pause);
+    /// After these: if the job spreads, starts a peer on each machine that joins, and reports the job's demand to the autoscaler. On an
+    /// autoscaler's nodes a peer is started only for demand, and leaves when it is idle.
+    void spread(unsigned next_number);
+    void stop_spreading();
     /// Null before that.
     pause_reporter* pauses() noexcept { return m_pauses ? &*m_pauses : nullptr; }
 
@@ -73,22 +81,54 @@ private:
         std::string address;  // without a port
         unsigned first = 0;
         unsigned count = 0;
-        std::string program;  // the hash of what it has been sent
+        std::string program;                   // the hash of what it has been sent
+        std::optional<covey::node_type> type;  // if an autoscaler has started it, and the job spreads
+        bool is_added = false;                 // after the start
+        bool has_joined = false;
     };
+    static constexpr std::chrono::milliseconds spread_interval{100};
+
+    /// Returns nothing for a member that takes no peers of this job.
+    std::optional<machine> machine_at(const covey::member& daemon) const;
 
     std::vector<machine> find_all(bool& is_taken_here);
-    void send_program(const std::string& path, const std::string& name);
-    covey::task<void> bring(machine& to, const bundle& what, std::string name);
-    covey::task<void> follow(machine on, job_order order);
+    std::vector<covey::peer_id> daemons() const;
+    void send_program();
+    covey::task<void> bring(machine& to);
+    job_order order_for(const machine& on) const;
+    covey::task<void> follow(machine on);
+    void report_processes_to(covey::peer_id daemon);
+    covey::task<void> keep_reporting_processes(covey::peer_id daemon);
     covey::task<void> pass_on(happening what);
     covey::task<void> ask_to_end(covey::peer_id who, bool now);
     covey::task<void> join();
 
+    // machines_spreading.cpp; the first two need the mutex once the job runs
+    std::optional<covey::node_type> type_of(const covey::member& daemon) const;
+    void add_scaling(job_order& order, const machine& on) const;
+    covey::task<void> exchange_with(std::vector<covey::peer_id> daemons, launcher_demand report);
+    launcher_demand current_demand();
+    std::vector<machine> choose_new_machines(std::vector<covey::demand> waiting);
+    covey::task<void> keep_reporting();
+    covey::task<void> keep_spreading();
+
     const across_options m_options;
     observer m_looking;
     std::string m_here;  // the address of this machine that faces the others, without a port
-    std::vector<machine> m_all;
     unsigned m_peers = 0;
+    std::optional<bundle> m_bundle;
+    std::shared_ptr<job_monitor> m_monitor;
+    std::optional<job_scaling> m_scaling;  // if the job spreads
+
+    mutable std::mutex m_mutex;                            // guards the next seven
+    std::vector<machine> m_all;                            // that have peers
+    std::vector<std::pair<covey::peer_id, bool>> m_ended;  // still in that list, and whether their peer left for lack of work
+    std::set<covey::peer_id> m_finished;                   // that get no more
+    std::set<covey::peer_id> m_informed;                   // of the processes that run here
+    std::vector<covey::node_type> m_types;
+    unsigned m_next_number = 0;
+    bool m_is_ending = false;
+
     job_order m_order;  // what is the same for all
     descriptor m_key;
     descriptor m_news_fd;

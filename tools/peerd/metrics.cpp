@@ -3,6 +3,7 @@
 #include <peerd/job_picture.hpp>
 
 #include <covey/core/detail/metric_rules.hpp>
+#include <covey/impl/demand_metrics.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -175,6 +176,34 @@ bool add_sample(exposition& out, const std::string& peer, const covey::metrics::
     return true;
 }
 
+/// Returns what the requests of a series of demand_metric need in all, by the label of one resource.
+double demanded_amount(const covey::metrics::sample& s, std::string_view resource) {
+    double each = 0;
+    for (const auto& [name, value] : s.labels) {
+        if (name == resource) std::from_chars(value.data(), value.data() + value.size(), each);
+    }
+    return std::isfinite(each * s.value) ? std::max(each * s.value, 0.0) : 0;
+}
+
+/// One series each, which is there without demand too, so that an external autoscaler needs no query.
+void add_demand_totals(exposition& out) {
+    const auto add = [&out](const char* name, const char* help, std::string_view resource, double unit) {
+        double total = 0;
+        for (const metric_source& source : out.registered) {
+            for (const covey::metrics::family& f : source.values->families) {
+                if (!source.is_live || f.name != covey::detail::demand_metric) continue;
+                for (const covey::metrics::sample& s : f.samples) total += demanded_amount(s, resource);
+            }
+        }
+        out.begin(name, "gauge", help);
+        out.add({}, exact_number(total * unit), {});
+    };
+    out.job.clear();
+    add("covey_demand_cores", "Cores that waiting calls, actors, gangs and queued jobs need.", "cores", 1);
+    add("covey_demand_gpus", "GPUs that waiting calls, actors, gangs and queued jobs need.", "gpus", 1);
+    add("covey_demand_memory_bytes", "Memory that waiting calls, actors, gangs and queued jobs need.", "memory_mib", 1 << 20);
+}
+
 /// Members may run different programs, and one bad line would make Prometheus refuse the whole text. So conflicts are left out and counted.
 void add_registered(exposition& out) {
     constexpr const char* dropped_name = "covey_metrics_dropped";
@@ -212,6 +241,7 @@ std::string metrics_text(const picture* mesh, const std::vector<const job_pictur
         out.job = clean(job->id());
         job->add_metrics(out);
     }
+    add_demand_totals(out);
     add_registered(out);
     return out.finish();
 }
@@ -222,6 +252,7 @@ void job_picture::add_metrics(exposition& out) const {
     out.begin("covey_job_failures_total", "counter", "Processes of a job that crashed, failed or could not start.");
     out.add({}, failure_count());
     m_mesh.add_metrics(out);
+    if (m_state == "queued") out.registered.push_back({out.job, {}, &m_queued_demand, true});
 }
 
 void picture::add_metrics(exposition& out) const {

@@ -15,7 +15,7 @@ job_pause::job_pause()
     : m_file(secret_file("", secret::of_one_child)), m_path("/proc/" + std::to_string(getpid()) + "/fd/" + std::to_string(m_file.get())) {}
 
 pause_reporter::pause_reporter(covey::scope& calls, std::string job, std::vector<covey::peer_id> daemons, const job_pause& pause)
-    : m_calls(calls), m_job(std::move(job)), m_daemons(std::move(daemons)), m_file(pause.path()) {
+    : m_calls(calls), m_job(std::move(job)), m_file(pause.path()), m_daemons(std::move(daemons)) {
     m_calls.spawn(watch());
 }
 
@@ -26,6 +26,16 @@ void pause_reporter::set_suspended(bool suspended) {
     report_change();
     lock.lock();
     m_replied.wait_for(lock, std::chrono::seconds(2), [this] { return m_in_flight == 0; });
+}
+
+void pause_reporter::add(covey::peer_id daemon) {
+    const std::lock_guard lock(m_mutex);
+    m_daemons.push_back(daemon);
+}
+
+void pause_reporter::remove(covey::peer_id daemon) {
+    const std::lock_guard lock(m_mutex);
+    std::erase(m_daemons, daemon);
 }
 
 /// Polls, because only the debugger is notified of a breakpoint.
@@ -42,8 +52,9 @@ void pause_reporter::report_change() {
     if (std::exchange(m_reported, state) == state) return;
     const std::uint64_t sequence = ++m_sequence;
     m_in_flight += m_daemons.size();
+    const std::vector<covey::peer_id> daemons = m_daemons;
     lock.unlock();
-    for (const covey::peer_id daemon : m_daemons) m_calls.spawn(send(daemon, state, sequence));
+    for (const covey::peer_id daemon : daemons) m_calls.spawn(send(daemon, state, sequence));
 }
 
 covey::task<void> pause_reporter::send(covey::peer_id daemon, job_state state, std::uint64_t sequence) {

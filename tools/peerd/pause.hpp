@@ -40,6 +40,10 @@ public:
 
     /// Reports the change, and waits up to two seconds for the daemons.
     void set_suspended(bool suspended);
+    /// Reports later changes to this daemon too, or no longer. @{
+    void add(covey::peer_id daemon);
+    void remove(covey::peer_id daemon);
+    /// @}
 
 private:
     covey::task<void> watch();
@@ -48,9 +52,9 @@ private:
 
     covey::scope& m_calls;
     const std::string m_job;
-    const std::vector<covey::peer_id> m_daemons;
     const covey::detail::pause_file m_file;
     std::mutex m_mutex;  // guards the rest
+    std::vector<covey::peer_id> m_daemons;
     std::condition_variable m_replied;
     bool m_is_suspended = false;
     job_state m_reported = job_state::running;

@@ -131,7 +131,8 @@ void watch::follow(job_census census) {
         followed_job& job = m_jobs.try_emplace(id, id, found, now).first->second;
         job.last_found = now;
         job.shown.see_processes(std::move(found.parts), now);
-        if (found.queued_for) job.shown.see_queued(*found.queued_for, now);
+        if (found.usage) job.shown.see_usage(*found.usage);
+        if (found.queued_for) job.shown.see_queued(*found.queued_for, found.queued_peers, now);
         if (!job.shown.is_running() || job.pending.valid()) continue;
         job.pending = std::async(std::launch::async, [&job, client = m_reader.client(), relays = std::move(found.relays)] {
             return job.reader.sample(client.get(), relays);
