@@ -44,6 +44,7 @@ SHORT_ARGUMENTS = {
     "serve": ["--calls 5000 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],
     "http": ["--seconds 1 --repeat 3"],
+    "map_sim": ["--peers 100"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
     "mesh_sim": ["--peers 100,1000 --seeds 1"],
     "object": ["--repeat 3"],
