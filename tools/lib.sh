@@ -103,16 +103,16 @@ need_to_build() {
     need nlohmann-json3-dev "peerd's JSON output" have_header nlohmann/json.hpp
     need libcpp-httplib-dev "peerd's dashboard" have_header httplib.h
     need pkg-config "finds the last one" have pkg-config
+    need libsqlite3-dev "peerd's job records, and the studies of covey::tune" have_header sqlite3.h
+    need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
+    need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
     need 'libboost1.81-dev|libboost-dev' "the parser of covey::http (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
 
 need_to_test() {
     need ccache "caches compilations" have ccache
-    need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
-    need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
     need bubblewrap "runs jobs in images" have bwrap
-    need libsqlite3-dev "stores the studies of covey::tune" have_header sqlite3.h
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
     need libexpat1-dev "S3 in covey::storage" have_header expat.h
     need zlib1g-dev "the training examples read compressed files" have_header zlib.h
