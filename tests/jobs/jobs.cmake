@@ -23,3 +23,4 @@ if(TARGET nightly)
   covey_add_test(test_job_hosts hosts ${here}/processes/hosts.cpp cluster/process.cpp hosts/network.cpp)
   add_dependencies(test_job_hosts peerd nightly)
 endif()
+set_source_files_properties(hosts/network.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)  # it has its own operator+
