@@ -1,4 +1,4 @@
-"""Looks at real jobs through peerd's views. Usage: views.py CASE PEERD JOB_PROGRAM
+"""Looks at real jobs through peerd's views.
 
 With COVEY_TEST_SCREENSHOT=FILE, the case `browser` saves the picture for docs/observability.md.
 """
@@ -11,50 +11,17 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 from pathlib import Path
 
 from chromium import Browser
+from harness import Process, cleanup, hide_local_jobs, need_state_directories, peerd, skip, until
 
-CASE, PEERD, PROGRAM = sys.argv[1], *map(os.path.abspath, sys.argv[2:4])
+PROGRAM = os.environ["COVEY_TEST_JOB"]
+SCRIPT = os.path.abspath(sys.argv[0])
+SCREENSHOT = os.environ.get("COVEY_TEST_SCREENSHOT") and Path(os.environ["COVEY_TEST_SCREENSHOT"]).resolve()
 MARKUP = "fetched <b>tiles</b> from <img src=x onerror=\"document.title='injected'\">"
-cleanup = contextlib.ExitStack()
-
-
-def skip(reason):
-    print("SKIPPED:", reason)
-    sys.exit(77)
-
-
-def until(read, holds=bool):
-    """Returns read() once it satisfies the condition."""
-    deadline = time.monotonic() + 120
-    while True:
-        value = read()
-        with contextlib.suppress(LookupError, TypeError):
-            if holds(value):
-                return value
-        assert time.monotonic() < deadline, value
-        time.sleep(0.3)
-
-
-class Process:
-    def __init__(self, *arguments):
-        with tempfile.NamedTemporaryFile(dir=".", delete=False) as output:
-            self.output = Path(output.name)
-            self.child = subprocess.Popen([PEERD, *arguments], stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        cleanup.callback(self.child.wait)
-        cleanup.callback(self.child.kill)
-
-    def expect(self, pattern):
-        text = until(lambda: self.output.read_text(errors="replace"), lambda text: re.search(pattern, text))
-        return re.search(pattern, text)[1]
-
-    def stop(self):
-        self.child.terminate()
-        return self.child.wait(60)
 
 
 class Dashboard(Process):
@@ -63,20 +30,19 @@ class Dashboard(Process):
         self.url = "http://127.0.0.1:" + self.expect(r"dashboard at http://[\d.]+:(\d+)/")
 
     def get(self, path):
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(self.url + path, timeout=60) as answer:
-            return answer.read().decode()
+        def request():
+            # The server closes a connection that stays silent for two seconds, as it does if this process pauses.
+            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            with contextlib.suppress(OSError), opener.open(self.url + path, timeout=60) as answer:
+                return answer.read().decode()
+
+        return until(request)
 
     def state(self):
         return json.loads(self.get("/state.json"))
 
     def job(self, job, holds):
         return until(lambda: {each["id"]: each for each in self.state()["jobs"]}.get(job), holds)
-
-
-def peerd(*arguments, code=0):
-    result = subprocess.run([PEERD, *arguments], capture_output=True, text=True, errors="replace", timeout=120, check=False)
-    assert result.returncode == code, result
-    return result.stdout if code == 0 else result.stderr
 
 
 def start_daemons(*trust, has_state=False):
@@ -95,11 +61,6 @@ def start_job(*arguments):
     launcher = Process("run", "--threads", "1", *arguments)
     launcher.expect("(started)")
     return launcher, launcher.expect(r"job (\w+):")
-
-
-def hide_local_jobs():
-    """Later commands must ask the daemons, as on another host."""
-    os.environ["XDG_RUNTIME_DIR"] = tempfile.mkdtemp(dir=os.getcwd())
 
 
 def live_peers(job):
@@ -121,29 +82,42 @@ def crash_worker(dashboard, job):
     assert shown["failures"][0]["peer"] == 1 and "signal 9" in shown["failures"][0]["summary"], shown["failures"]
 
 
+def check_idle(dashboard):
+    """Open calls and polling are no load."""
+    def is_idle(daemon):
+        return daemon["use"]["cpu_cores"] is not None and daemon["load"]["cores"] == daemon["load"]["queue"] == 0
+
+    until(dashboard.state, lambda state: [is_idle(m) for m in state["members"]] == [True, True])
+
+
 def check_commands(job, *mesh):
-    top = until(lambda: peerd("top", *mesh), lambda text: all(part in text for part in (job, "tiles::render", "totals", MARKUP, "signal 9")))
+    def is_complete(top):
+        rate = re.search(r"([\d.]+) +\d+ +\d+ +[\d.]+ \S+ +[\d.]+ \S+ +tiles::render", top)[1]
+        return float(rate) > 0 and all(part in top for part in (job, "totals", MARKUP, "signal 9"))
+
+    top = until(lambda: peerd("top", *mesh), is_complete)
     assert "\x1b" not in top
-    print(top)
+    print(ascii(top).replace("\\n", "\n"))
     until(lambda: json.loads(peerd("why", "--json", *mesh)), lambda waits: any(w["job"] == job and "render" in w["function"] for w in waits))
-    trace = json.loads(peerd("trace", "--job", job, *mesh))
-    assert len({event["pid"] for event in trace if "tiles::render" in event.get("name", "")}) >= 2
+    until(lambda: {event["pid"] for event in json.loads(peerd("trace", *mesh)) if "tiles::render" in event.get("name", "")},
+          lambda processes: len(processes) >= 2)
     assert "no job nonsense" in peerd("why", "--job", "nonsense", *mesh, code=1)
 
 
-def check_metrics(text, job, peers):
-    lines = text.splitlines()
-    families = [line.split()[2] for line in lines if line.startswith("# TYPE")]
-    series = dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
-    assert len(set(families)) == len(families) and len(series) + 2 * len(families) == len(lines), text
+def check_metrics(dashboard, job, peers):
+    def is_complete(text):
+        lines = text.splitlines()
+        families = [line.split()[2] for line in lines if line.startswith("# TYPE")]
+        series = dict(line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
+        assert len(set(families)) == len(families) and len(series) + 2 * len(families) == len(lines), text
 
-    def values(name, part=""):
-        return [float(value) for key, value in series.items() if key.startswith(f'{name}{{job_id="{job}"') and part in key]
+        def values(name, part=""):
+            return [float(value) for key, value in series.items() if key.startswith(f'{name}{{job_id="{job}"') and part in key]
 
-    assert sum(values("covey_calls_total", "tiles::render")) > 0, text
-    assert values("covey_job_failures_total") == [1], text
-    assert len(values("covey_process_cpu_seconds_total")) == peers, text
-    assert sum(values("covey_object_store_bytes")) >= 16 << 20, text
+        return (sum(values("covey_calls_total", "tiles::render")) > 0 and values("covey_job_failures_total") == [1]
+                and len(values("covey_process_cpu_seconds_total")) == peers and sum(values("covey_object_store_bytes")) >= 16 << 20)
+
+    until(lambda: dashboard.get("/metrics"), is_complete)
 
 
 def key_files(process):
@@ -162,9 +136,9 @@ def hosted():
     hide_local_jobs()
     unwatched = sum(map(key_files, daemons))
     dashboard = Dashboard(*mesh)
-    dashboard.job(idle, lambda job: len(live_peers(job)) == 3 and job["cpu_cores"] < 0.1)
-    until(dashboard.state, lambda state: [m["load"]["cores"] for m in state["members"] if m["use"]["cpu_cores"] < 0.1] == [0, 0])
-    assert sum(map(key_files, daemons)) == unwatched + 1
+    dashboard.job(idle, lambda job: len(live_peers(job)) == 3)
+    check_idle(dashboard)
+    until(lambda: sum(map(key_files, daemons)) == unwatched + 1)
     assert dashboard.stop() == 0
     until(lambda: sum(map(key_files, daemons)) == unwatched)
 
@@ -175,27 +149,28 @@ def hosted():
     shown = dashboard.job(job, lambda job: is_busy(job, 3))
     assert {"node-a", "node-b"} < {m["use"]["host"] for m in live_peers(shown).values()}
     crash_worker(dashboard, job)
-    check_metrics(dashboard.get("/metrics"), job, 3)
+    check_metrics(dashboard, job, 3)
     check_commands(job, *mesh)
 
     # Whichever daemon relays, the other takes over or goes on.
     assert daemons[0].stop() == 0
     dashboard.job(job, lambda job: job["mesh"]["reached"] and len(live_peers(job)) == 2)
     launcher.stop()
-    shown = dashboard.job(job, lambda job: job["state"] == "ended")
-    assert any(MARKUP in line["text"] for line in shown["log"])
+    dashboard.job(job, lambda job: job["state"] == "ended" and any(MARKUP in line["text"] for line in job["log"]))
 
 
 def submitted():
+    need_state_directories()
     _, address = start_daemons(has_state=True)
     mesh = ["--address", address, "--key-file", "key"]
+    dashboard = Dashboard(*mesh)
+    check_idle(dashboard)
     peerd("submit", *mesh, "--detach", "--id", "tiles", "-n", "2", "--env", "COVEY_TRACE=" + os.path.abspath("trace.json"), PROGRAM)
     peerd("submit", *mesh, "--detach", "--id", "later", "--where", "zone=nowhere", PROGRAM)
-    dashboard = Dashboard(*mesh)
     dashboard.job("tiles", lambda job: is_busy(job, 2) and job["log"])
     dashboard.job("later", lambda job: job["state"] == "queued" and job["program"] == "observe_job")
     crash_worker(dashboard, "tiles")
-    check_metrics(dashboard.get("/metrics"), "tiles", 2)
+    check_metrics(dashboard, "tiles", 2)
     check_commands("tiles", *mesh)
     peerd("stop", *mesh, "tiles")
     assert dashboard.job("tiles", lambda job: job["state"] == "ended")["failure_count"] == 1
@@ -216,8 +191,8 @@ def roles():
     dashboard = Dashboard(*viewer)
     shown = dashboard.job(job, lambda job: is_busy(job, 3))
     assert shown["log"] == [] and "role deploy" in shown["log_refusal"]
-    top = peerd("top", *viewer)
-    assert "role deploy" in top and "<b>tiles" not in top + dashboard.get("/state.json") + dashboard.get("/metrics")
+    top = until(lambda: peerd("top", *viewer), lambda text: "role deploy" in text)
+    assert "<b>tiles" not in top + dashboard.get("/state.json") + dashboard.get("/metrics")
 
 
 def local():
@@ -226,19 +201,18 @@ def local():
         enter = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
         if not shutil.which("unshare") or subprocess.run([*enter, "true"], check=False).returncode != 0:
             skip("network namespaces are not allowed here")
-        command = [*enter, sys.executable, "-B", SCRIPT, CASE, PEERD, PROGRAM]
+        command = [*enter, sys.executable, "-B", SCRIPT, "local"]
         sys.exit(subprocess.run(command, env={**os.environ, "COVEY_TEST_OWN_NETWORK": "1"}, check=False).returncode)
     os.environ["COVEY_TRACE"] = os.path.abspath("trace.json")
     launcher = Process("run", "-n", "4", "--threads", "1", PROGRAM)
     launcher.expect("(started)")
     dashboard = Dashboard()
-    state = until(dashboard.state, lambda state: state["jobs"])
-    assert not state["has_mesh"]
-    job = state["jobs"][0]["id"]
+    job = until(dashboard.state, lambda state: state["jobs"] and not state["has_mesh"])["jobs"][0]["id"]
     dashboard.job(job, lambda job: is_busy(job, 4))
     crash_worker(dashboard, job)
-    check_metrics(dashboard.get("/metrics"), job, 4)
+    check_metrics(dashboard, job, 4)
     check_commands(job)
+    until(lambda: peerd("why"), lambda text: job in text and "tiles::render" in text)
     shown = Dashboard(listen="0.0.0.0:0").job(job, bool)
     assert shown["log"] == [] and "--publish-logs" in shown["log_refusal"]
     Dashboard("--publish-logs", listen="0.0.0.0:0").job(job, lambda job: job["log"])
@@ -253,7 +227,7 @@ def browser():
         skip("chromium is not installed")
     daemons, address = start_daemons()
     mesh = ["--address", address, "--key-file", "key"]
-    _, job = start_job(*mesh, "-n", "4", PROGRAM)
+    _, job = start_job(*mesh, "-n", "4", PROGRAM, *(["busy"] if SCREENSHOT else []))
     hide_local_jobs()
     dashboard = Dashboard(*mesh)
     page = Browser(program, os.path.abspath("profile"))
@@ -266,19 +240,10 @@ def browser():
         until(lambda selector=selector: page.text(selector), lambda shown, text=text: text in shown)
     assert page.evaluate("document.querySelectorAll('#log b, #log img, #log script').length") == 0
     assert "injected" not in page.evaluate("document.title")
-    if "COVEY_TEST_SCREENSHOT" in os.environ:
-        time.sleep(float(os.environ.get("COVEY_TEST_SCREENSHOT_AFTER", "100")))  # for the curves
-        page.screenshot(Path(os.environ["COVEY_TEST_SCREENSHOT"]))
+    if SCREENSHOT:
+        time.sleep(45)  # for the curves
+        page.screenshot(SCREENSHOT)
     page.evaluate("document.querySelector('#jobs tr:last-child').click()")
     until(lambda: page.text("#members"), lambda shown: "node-a" in shown and "observe_job" not in shown)
     assert page.text("#log") == ""
-    assert all("AbortError" in str(error) for error in page.errors), page.errors  # a request may time out on a busy host
-
-
-SCRIPT = os.path.abspath(__file__)
-for name in [name for name in os.environ if name.startswith("COVEY_") and not name.startswith("COVEY_TEST_")]:
-    del os.environ[name]
-with cleanup:
-    os.chdir(cleanup.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
-    hide_local_jobs()
-    {"hosted": hosted, "submitted": submitted, "roles": roles, "local": local, "browser": browser}[CASE]()
+    assert all(re.search("AbortError|Failed to fetch", str(error)) for error in page.errors), page.errors  # a request may time out

@@ -1,5 +1,5 @@
 // A job to look at, with a map, an actor, an object, exceptions and output. It runs until it is stopped. With the argument "idle" it
-// only waits.
+// only waits, and with "busy" it computes all the time.
 #include <covey/covey.hpp>
 
 #include <chrono>
@@ -8,11 +8,13 @@
 #include <numeric>
 #include <stdexcept>
 #include <string_view>
+#include <thread>
 #include <vector>
 
 namespace {
 
 bool is_idle = false;
+bool is_busy = false;
 
 }  // namespace
 
@@ -23,9 +25,10 @@ struct totals {
     int sum = 0;
 };
 
-/// Uses 5 ms of CPU time.
+/// Occupies its thread, mostly by sleeping.
 int render(int tile) {
-    for (const std::clock_t end = std::clock() + CLOCKS_PER_SEC / 200; std::clock() < end;) {}
+    for (const std::clock_t end = std::clock() + CLOCKS_PER_SEC / (is_busy ? 200 : 2000); std::clock() < end;) {}
+    if (!is_busy) std::this_thread::sleep_for(std::chrono::milliseconds(50));
     if (tile % 500 == 7) throw std::runtime_error("damaged tile");
     return 1;
 }
@@ -43,7 +46,7 @@ covey::task<int> render_forever(covey::peer& self) {
     std::puts("started");
     std::fflush(stdout);
     while (is_idle) co_await covey::schedule_after(std::chrono::seconds(1));
-    const auto totals = co_await covey::spawn_actor<tiles::totals>({.name = "totals"});
+    const auto totals = co_await covey::spawn_actor<tiles::totals>({.target = self.id(), .name = "totals"});
     const std::vector<char> bytes(std::size_t{16} << 20, 'x');
     const auto atlas = co_await covey::put(bytes);
     std::vector<int> inputs(2000);
@@ -64,5 +67,6 @@ covey::task<int> render_forever(covey::peer& self) {
 
 int main(int argc, char** argv) {
     is_idle = argc > 1 && std::string_view(argv[1]) == "idle";
+    is_busy = argc > 1 && std::string_view(argv[1]) == "busy";
     return covey::run(argc, argv, render_forever);
 }

@@ -1,0 +1,44 @@
+"""peerd stays small."""
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+from harness import PEERD, Process, need_state_directories, peerd, skip, until
+
+MAX_STRIPPED_BYTES = 8_000_000
+MAX_IDLE_RESIDENT_BYTES = 20_000_000
+
+
+def need_release_build():
+    if os.environ["COVEY_TEST_IS_RELEASE"] != "1":
+        skip("peerd's size and memory are checked in release builds without sanitizers")
+
+
+def size():
+    need_release_build()
+    subprocess.run(["strip", "-o", "stripped", PEERD], check=True)
+    stripped = os.path.getsize("stripped")
+    print("stripped:", stripped, "bytes")
+    assert stripped <= MAX_STRIPPED_BYTES
+
+
+def memory():
+    need_release_build()
+    need_state_directories()
+    peerd("keygen", "key")
+    daemon = Process("up", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state")
+    mesh = ["--address", daemon.expect(r"up at (\S+),"), "--key-file", "key"]
+    peerd("submit", *mesh, "true")  # so that the records and the program cache have been used
+
+    def resident_bytes():
+        return 1024 * int(re.search(r"VmRSS:\s*(\d+) kB", Path(f"/proc/{daemon.child.pid}/status").read_text())[1])
+
+    print("resident:", until(resident_bytes, lambda resident: resident <= MAX_IDLE_RESIDENT_BYTES), "bytes")
+
+
+def libraries():
+    shared = subprocess.run(["ldd", PEERD], capture_output=True, text=True, check=True).stdout
+    assert "libc." in shared and not re.search(r"lib(arrow|parquet|torch|c10)\w*\.so", shared), shared
+    assert not re.search(rb"_ZN(5arrow|7parquet|5torch|3c10)", Path(PEERD).read_bytes())  # linked statically

@@ -1,0 +1,26 @@
+"""The program test_observe: it runs the case that its argument names, or lists the cases for support/register_cases.cmake."""
+
+import sys
+
+import footprint
+import views
+from harness import run_case
+
+CASES = {
+    "local": (views.local, "[waits]"),
+    "hosted": (views.hosted, "[waits]"),
+    "submitted": (views.submitted, "[waits]"),
+    "roles": (views.roles, "[waits]"),
+    "browser": (views.browser, "[busy]"),
+    "size": (footprint.size, "[waits]"),
+    "memory": (footprint.memory, "[waits]"),
+    "libraries": (footprint.libraries, "[waits]"),
+}
+
+if sys.argv[1:] == ["--list-for-ctest"]:
+    for name, (_, tags) in CASES.items():
+        print(f'covey_register_case({name} {name} "{tags}[timeout=400]")')
+elif len(sys.argv) == 2 and sys.argv[1] in CASES:
+    run_case(CASES[sys.argv[1]][0])
+else:
+    sys.exit("usage: test_observe " + "|".join(CASES))
