@@ -43,6 +43,10 @@ if(sources)
   if(COVEY_HAVE_FABRIC)
     target_link_libraries(peerd PRIVATE covey::fabric)
     target_compile_definitions(peerd PRIVATE COVEY_HAVE_FABRIC=1)
+    # libfabric_loader.cpp defines what would be imported, so the linker drops libfabric.
+    target_link_options(peerd PRIVATE LINKER:--as-needed)
+    target_link_libraries(peerd PRIVATE ${CMAKE_DL_LIBS})
+    set_source_files_properties(peerd/libfabric_loader.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     # To try GPUDirect, with CUDA's runtime in the program itself: machines that have none run it, too.
     if(COVEY_HAVE_CUDA AND TARGET CUDA::cudart_static)
       target_link_libraries(peerd PRIVATE $<TARGET_FILE:covey_gpu> covey::compiled CUDA::cudart_static)

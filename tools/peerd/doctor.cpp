@@ -146,8 +146,12 @@ finding look_at_shared_memory() {
 finding look_at_fabric() {
 #ifdef COVEY_HAVE_FABRIC
     std::string taken;
-    for (const covey::fabric::provider& p : covey::fabric::providers()) {
-        if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
+    try {
+        for (const covey::fabric::provider& p : covey::fabric::providers()) {
+            if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
+        }
+    } catch (const std::exception& e) {
+        return {"RDMA", kind::note, e.what(), "objects go through TCP; install libfabric to use RDMA"};
     }
     if (!taken.empty()) return {"RDMA", kind::good, taken};
     return {"RDMA", kind::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
