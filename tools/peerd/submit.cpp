@@ -36,13 +36,13 @@ class log_follower {
 public:
     log_follower(std::string id, bool json) : m_id(std::move(id)), m_printer(json) {}
 
-    /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later.
-    void poll(observer& looking, const std::vector<covey::member>& daemons) {
+    /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
+    void poll(observer& looking, const std::vector<covey::member>& daemons, bool is_last) {
         constexpr int pages_max = 16;
         std::multimap<std::int64_t, log_piece> pieces;
         for (const covey::member& m : daemons) {
             source& from = m_sources[daemon_id_of(m)];
-            if (from.failed_peer == m.id() && steady_ms() < from.retry_at) continue;
+            if (!is_last && from.failed_peer == m.id() && steady_ms() < from.retry_at) continue;
             try {
                 for (int i = 0; i < pages_max; ++i) {
                     log_page page = ask_daemon(looking, m.id(), 5s, tell_job_log, m_id, from.cursor);
@@ -118,7 +118,7 @@ private:
             if (std::count(m_addresses.begin(), m_addresses.end(), address) == 0) m_addresses.push_back(address);
         }
         std::optional<job_record> job = ask_daemon(*m_looking, daemons[0].id(), records_deadline, find_job, m_id);
-        if (m_log != nullptr) m_log->poll(*m_looking, daemons);
+        if (m_log != nullptr) m_log->poll(*m_looking, daemons, !job || job->has_ended());
         return job;
     }
 
@@ -262,8 +262,12 @@ std::optional<std::vector<std::string>> program_arguments(const CLI::App& comman
 
 std::vector<covey::member> state_daemons(observer& looking) {
     std::vector<covey::member> all = looking.view().members;
-    std::erase_if(all, [](const covey::member& m) { return m.state() != covey::member_state::alive || daemon_id_of(m) == 0; });
-    if (!all.empty()) looking.wait_for(all[0].id());
+    std::erase_if(all, [](const covey::member& m) { return daemon_id_of(m) == 0; });
+    if (all.empty()) return all;
+    // A suspected daemon stays in the list, because it may be only slow and have a job's output.
+    const auto alive = std::find_if(all.begin(), all.end(), [](const covey::member& m) { return m.state() == covey::member_state::alive; });
+    if (alive != all.end()) std::rotate(all.begin(), alive, alive + 1);
+    looking.wait_for(all[0].id());
     return all;
 }
 
@@ -323,7 +327,7 @@ std::optional<int> print_submitted_log(observer& looking, const mesh_options& me
     if (follows) {
         job_waiter(looking, mesh, id, &log).wait();
     } else {
-        log.poll(looking, state_daemons(looking));
+        log.poll(looking, state_daemons(looking), true);
     }
     log.finish();
     return worked;
