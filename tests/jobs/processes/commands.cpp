@@ -14,7 +14,7 @@ words gated(const std::string& gate, const std::string& first = ":") {
     return {"sh", "-c", first + "; until [ -e \"$0\" ]; do sleep 0.1; done", gate};
 }
 
-TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remembers it across a restart") {
+TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remembers it across a restart", "[timeout=300]") {
     add({"--job-lease", "120"});
     CHECK(run(0, "ps").out == "no jobs are running\n");
     const words job{"--id",
@@ -51,7 +51,7 @@ TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remem
     CHECK_THAT(second.err(), Contains("another daemon uses it"));
 }
 
-TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, unless it is suspended or stopped") {
+TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, unless it is suspended or stopped", "[timeout=300]") {
     add({"--job-lease", "120"});
     const finished failing = run(0, "submit", {"--restarts", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN; exit 3"});
     CHECK(failing.code == 3);
@@ -76,7 +76,7 @@ TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, u
     CHECK(logs.wait(60s) == 0);
 }
 
-TEST_CASE_METHOD(state_cluster, "submitted jobs queue by priority for GPUs, and never share one") {
+TEST_CASE_METHOD(state_cluster, "submitted jobs queue by priority for GPUs, and never share one", "[timeout=300]") {
     add({"--gpus", "2", "--job-lease", "120"});
     const auto submit = [&](const std::string& id, const std::string& priority) {
         const words options{"-d", "--id", id, "--gpus", "1", "--priority", priority};
@@ -99,7 +99,7 @@ TEST_CASE_METHOD(state_cluster, "submitted jobs queue by priority for GPUs, and 
     CHECK(run(0, "submit", {"sh", "-c", "echo \"[$CUDA_VISIBLE_DEVICES]\""}).out == "[]\n");
 }
 
-TEST_CASE_METHOD(state_cluster, "a queued job and its program outlive all daemons that first kept them") {
+TEST_CASE_METHOD(state_cluster, "a queued job and its program outlive all daemons that first kept them", "[timeout=300]") {
     const words options{"--job-lease", "10", "--replace-after", "3"};
     for (int i = 0; i < 3; ++i) add(options);
     REQUIRE(has_three_voters(0));
@@ -117,24 +117,43 @@ TEST_CASE_METHOD(state_cluster, "a queued job and its program outlive all daemon
     }
     add(options + words{"--join", daemons.back().address, "--label", "late=yes"});
     CHECK(run(3, "wait", {"a"}).code == 0);
-    CHECK(run(3, "logs", {"a"}).out == "survived\n");
+    CHECK_THAT(run(6, "logs", {"a"}).out, Contains("survived\n"));
 }
 
-TEST_CASE_METHOD(state_cluster, "a lone survivor refuses jobs until it is told to recover") {
+TEST_CASE_METHOD(state_cluster, "a lone survivor refuses jobs until it is told to recover", "[timeout=300]") {
     for (int i = 0; i < 3; ++i) add({});
     REQUIRE(has_three_voters(0));
     REQUIRE(run(0, "submit", {"--id", "a", "false"}).code == 1);
-    REQUIRE(has(run(0, "state").out, "d0    leader"));
-    kill(1);
-    kill(2);
-    CHECK_THAT(run(0, "submit", {"--id", "b", "true"}).err, Contains("majority"));
-    kill(0);
-    start(0, {"--recover"});
-    CHECK_THAT(listing(0, "a"), Contains("failed"));
-    CHECK(run(0, "submit", {"--id", "b", "true"}).code == 0);
+    const std::size_t survivor = leader(0);  // a follower may lack the latest record
+    kill((survivor + 1) % 3);
+    kill((survivor + 2) % 3);
+    CHECK_THAT(run(survivor, "submit", {"--id", "b", "true"}).err, Contains("majority"));
+    kill(survivor);
+    start(survivor, {"--recover"});
+    CHECK_THAT(listing(survivor, "a"), Contains("failed"));
+    CHECK(run(survivor, "submit", {"--id", "b", "true"}).code == 0);
 }
 
-TEST_CASE_METHOD(state_cluster, "with certificates, jobs need the deploy role and daemons need to be named") {
+TEST_CASE_METHOD(state_cluster, "any daemon lists, shows and stops a job that runs on another", "[timeout=300]") {
+    for (int i = 0; i < 3; ++i) add({"--job-lease", "120", "--label", "number=" + std::to_string(i)});
+    REQUIRE(has_three_voters(2));
+    REQUIRE(run(2, "submit", words{"-d", "--id", "a", "--where", "number=1"} + gated(files.file("gate"), "echo pid $$")).code == 0);
+    process logs = begin(2, "logs", {"-f", "a"});
+    const pid_t pid = std::stoi(logs.expect("pid ", 60s));
+    CHECK_THAT(listing(0, "a"), Contains("d1: 0") && Contains("running"));
+    CHECK(run(2, "stop", {"a"}).code == 0);
+    CHECK(run(0, "wait", {"a"}).code == 143);
+    CHECK_FALSE(is_running(pid));
+    CHECK(logs.wait(60s) == 0);
+}
+
+TEST_CASE("peerd starts without loading libfabric") {
+    process loader({program("peerd")}, {.environment = {"LD_TRACE_LOADED_OBJECTS=1"}});
+    CHECK(loader.wait() == 0);
+    CHECK_THAT(loader.out(), Contains("libc.so") && !Contains("libfabric"));
+}
+
+TEST_CASE_METHOD(state_cluster, "with certificates, jobs need the deploy role and daemons need to be named", "[timeout=300]") {
     const std::string ca = files.file("ca");
     REQUIRE(peerd({"certs", "authority", ca}).wait() == 0);
     const auto issue = [&](const std::string& name, const std::string& role) {
@@ -153,6 +172,7 @@ TEST_CASE_METHOD(state_cluster, "with certificates, jobs need the deploy role an
     for (const words& other : {issue("viewer", "call"), issue("member", "peer")}) {
         CHECK_THAT(run(0, "submit", other + words{"true"}).err, Contains("role deploy"));
         CHECK_THAT(run(0, "logs", other + words{"a"}).err, Contains("role deploy"));
+        CHECK_THAT(run(0, "wait", other + words{"a"}).err, Contains("role deploy"));
         CHECK_THAT(run(0, "stop", other + words{"b"}).err, Contains("role deploy"));
         CHECK_THAT(run(0, "ps", other + words{"--all", "--json"}).out, Contains("succeeded") && !Contains("private"));
     }

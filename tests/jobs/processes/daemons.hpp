@@ -48,8 +48,12 @@ struct state_cluster {
     state_cluster() { REQUIRE(peerd({"keygen", key}).wait() == 0); }
 
     /// Daemon N is named "dN", and joins the first one.
-    void add(const words& options, std::string address = "", const words& in_front = {}) {
-        if (address.empty()) address = "127.0.0.1:" + std::to_string(free_port());
+    void add(words options, std::string address = "", const words& in_front = {}) {
+        if (address.empty()) {
+            address = "127.0.0.1:" + std::to_string(free_port());
+            // On loopback a killed daemon refuses connections, so silence only means a busy machine.
+            options = options + words{"--set", "suspicion_floor=60s"};
+        }
         const std::string name = "d" + std::to_string(daemons.size());
         words all = words{"--name", name, "--bind", address, "--state-dir", files.file(name), "--storage", files.file("storage")} + options;
         if (!daemons.empty()) all = all + words{"--join", daemons[0].address};
@@ -92,12 +96,13 @@ struct state_cluster {
             return count(out, " leader ") == 1 && count(out, " voter ") == 2;
         });
     }
-    /// Returns the number of the daemon that has the job's main peer.
-    std::size_t host_of(std::size_t at, const std::string& id) const {
-        const std::string line = listing(at, id);
-        const std::size_t colon = line.find(": 0");
-        REQUIRE(colon != std::string::npos);
-        return static_cast<std::size_t>(line[colon - 1] - '0');
+    std::size_t leader(std::size_t at) const {
+        std::string out;
+        REQUIRE(comes_true([&] {
+            out = run(at, "state").out;
+            return has(out, " leader ");
+        }));
+        return static_cast<std::size_t>(out[out.find_last_not_of(' ', out.find(" leader "))] - '0');
     }
 
     temporary_directory files;

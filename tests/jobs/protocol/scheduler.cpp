@@ -16,6 +16,7 @@ struct scene {
         job_record job;
         job.spec.id = id;
         job.spec.peers = peers;
+        job.spec.needs = needs;
         job.spec.needs.gpus = gpus;
         job.spec.priority = priority;
         job.spec.max_restarts = 1;
@@ -39,6 +40,7 @@ struct scene {
 
     job_scheduler scheduler{0ms};
     std::vector<host_report> hosts;
+    job_resources needs;  // of the next job, besides its GPUs
     record_map active;
     std::map<std::string, job_record> jobs;
     std::int64_t now_ms = 0;
@@ -61,6 +63,17 @@ TEST_CASE_METHOD(scene, "queued jobs start by priority, and a large one does not
     CHECK(jobs["small"].phase == job_phase::queued);
     exit("urgent", 0);
     CHECK(jobs["large"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(scene, "jobs queue for CPUs, memory and custom resources") {
+    hosts[1].capacity = {3, 0, 3, {{"seats", 3}}};
+    needs = GENERATE(job_resources{2, 0, 0, {}}, job_resources{0, 0, 2, {}}, job_resources{0, 0, 0, {{"seats", 2}}});
+    submit("first", 1, 0);
+    CHECK(jobs["first"].shares.at(0).daemon == 2);
+    submit("second", 1, 0);
+    CHECK_THAT(jobs["second"].reason, Catch::StartsWith("waits for capacity"));
+    exit("first", 0);
+    CHECK(jobs["second"].phase == job_phase::running);
 }
 
 TEST_CASE_METHOD(scene, "a failed job restarts after a pause and within its limit, and a suspended one does not") {
