@@ -49,7 +49,7 @@ public:
         return m_requests;
     }
 
-    environment variables;
+    s3_environment variables;
 
 private:
     static std::string header_of(const std::string& request, const std::string& name) {

@@ -1,7 +1,7 @@
 #include <covey/storage/impl/s3/settings.hpp>
 #include <covey/wire/codec.hpp>
 #include <storage/mock_s3.hpp>
-#include <storage/seaweedfs.hpp>
+#include <support/seaweedfs.hpp>
 #include <support/skip.hpp>
 
 #include <sys/mman.h>
@@ -35,12 +35,17 @@ TEST_CASE("SeaweedFS meets the contract", "[storage][s3][timeout=400]") {
     const char* const weed = std::getenv("COVEY_TEST_WEED");
     if (weed == nullptr || *weed == '\0') return skip("COVEY_TEST_WEED does not name the program `weed` of SeaweedFS");
     const seaweedfs server(weed);
+    server.wait_until_writable([] {
+        s3_environment impatient;
+        impatient.set("AWS_MAX_ATTEMPTS", "1");
+        put(store::open("s3://test-bucket"), "ready", "yes");
+    });
     const bool long_form = std::getenv("COVEY_TEST_LONG") != nullptr;
     check_contract("s3://test-bucket/some prefix", long_form ? 15 : 3);  // a race takes seconds on this server
     if (long_form) check_several_pages(store::open("s3://test-bucket/many"));
 
     CHECK_THROWS_WITH(get(store::open("s3://no-such-bucket"), "a"), Contains("NoSuchBucket"));
-    environment wrong;
+    s3_environment wrong;
     wrong.set("AWS_SECRET_ACCESS_KEY", "another-secret");
     CHECK_THROWS_WITH(get(store::open("s3://test-bucket"), "ready"), Contains("SignatureDoesNotMatch"));
 }
@@ -117,7 +122,7 @@ TEST_CASE("credentials stay out of messages and serialized stores", "[storage][s
 TEST_CASE("invalid S3 settings fail before any request", "[storage][s3]") {
     mock_s3 server(script{{200}});
     const auto check = [](const char* name, const std::string& value) {
-        environment changed;
+        s3_environment changed;
         changed.set(name, value);
         CHECK_THROWS_WITH(get(bucket(), "a"), Contains(name) && !Contains("hidden"));
     };

@@ -1,24 +1,43 @@
-// SeaweedFS on loopback, without the Arrow client that tests/data/s3_server.hpp needs.
+// An S3 server on loopback: SeaweedFS.
 #pragma once
 
-#include <storage/support.hpp>
+#include <cluster/process.hpp>
+#include <support/s3_environment.hpp>
 
+#include <concepts>
 #include <cstdio>
 #include <set>
+#include <stdexcept>
 #include <thread>
 
-namespace covey_test::storage {
+namespace covey_test {
 
-/// Starts a server with the bucket "test-bucket", and points the AWS environment variables at it.
+/// Starts a server, and points the AWS environment variables at it.
 class seaweedfs {
 public:
-    explicit seaweedfs(const std::string& weed) : m_port(unused_port()), m_server(arguments(weed)) {
-        m_environment.use_s3_at(m_port);
-        wait_until_writable();
-    }
+    explicit seaweedfs(const std::string& weed) : m_port(unused_port()), m_server(arguments(weed)) { m_environment.use_s3_at(m_port); }
     /// The server puts a socket for each gRPC port in /tmp.
     ~seaweedfs() {
         for (const std::string& socket : m_sockets) std::remove(socket.c_str());
+    }
+
+    /// Returns "127.0.0.1:PORT".
+    std::string endpoint() const { return "127.0.0.1:" + m_port; }
+
+    /// Repeats `upload` until it does not throw, which takes about 15 seconds. The first upload creates its bucket.
+    void wait_until_writable(std::invocable auto upload) const {
+        const auto deadline = std::chrono::steady_clock::now() + limit(std::chrono::seconds(120));
+        for (;;) {
+            try {
+                return upload();
+            } catch (const std::exception& failure) {
+                if (std::chrono::steady_clock::now() > deadline || !is_running(m_server.pid())) {
+                    throw std::runtime_error(std::string("the S3 server did not start: ") + failure.what() + "\n" +
+                                             read_file(m_folder.file("log")));
+                }
+                std::this_thread::sleep_for(std::chrono::milliseconds(100));
+            }
+        }
     }
 
 private:
@@ -31,8 +50,8 @@ private:
 
     std::vector<std::string> arguments(const std::string& weed) {
         const std::string identities = std::string(R"({"identities": [{"name": "test", "actions": ["Admin", "Read", "Write", "List"], )") +
-                                       R"("credentials": [{"accessKey": ")" + environment::access_key + R"(", "secretKey": ")" +
-                                       environment::secret_key + R"("}]}]})";
+                                       R"("credentials": [{"accessKey": ")" + s3_environment::access_key + R"(", "secretKey": ")" +
+                                       s3_environment::secret_key + R"("}]}]})";
         const std::string script = R"(cd "$0" && exec "$@" -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false)"
                                    " -master.volumeSizeLimitMB=64 -master.peers=none -volume.max=100 -volume.minFreeSpace=0"
                                    " -s3 -s3.port.iceberg=0 >log 2>&1";
@@ -49,29 +68,12 @@ private:
         return result;
     }
 
-    /// The first upload creates the bucket.
-    void wait_until_writable() const {
-        environment impatient;
-        impatient.set("AWS_MAX_ATTEMPTS", "1");
-        const auto deadline = std::chrono::steady_clock::now() + limit(std::chrono::seconds(120));
-        for (;;) {
-            try {
-                return put(store::open("s3://test-bucket"), "ready", "yes");
-            } catch (const storage_error& failure) {
-                if (std::chrono::steady_clock::now() > deadline || !is_running(m_server.pid())) {
-                    FAIL("the S3 server did not start: " << failure.what() << "\n" << read_file(m_folder.file("log")));
-                }
-                std::this_thread::sleep_for(std::chrono::milliseconds(100));
-            }
-        }
-    }
-
     temporary_directory m_folder;
     std::set<unsigned short> m_ports;
     std::vector<std::string> m_sockets;
     std::string m_port;
-    environment m_environment;
+    s3_environment m_environment;
     process m_server;
 };
 
-}  // namespace covey_test::storage
+}  // namespace covey_test
