@@ -70,6 +70,25 @@ covey::task<app_launch> prepare_app_launch(app_build build) {
     co_return launch;
 }
 
+/// Replaces the record of that version. A write whose outcome is unknown, as after a change of leader, is read back and repeated.
+covey::task<void> store_app(std::string key, std::uint64_t version, app_record app) {
+    constexpr int max_attempts = 10;
+    const std::string value = encode_app(app);
+    const std::string pins = pinned_files_prefix + key;
+    for (int i = 0; i < max_attempts; ++i) {
+        const record pinned = co_await record_store::here().get(pins);
+        record_request request;
+        request.writes.push_back({key, version, value});
+        request.writes.push_back({pins, pinned.version, pin_list(files_of_builds(app.builds))});
+        const record_result result = co_await record_store::here().execute(request);
+        if (result.status == record_status::done) co_return;
+        const record stored = co_await record_store::here().get(key);
+        if (stored.value == value) co_return;
+        if (stored.version != version) throw std::runtime_error("the app was changed on another machine meanwhile; see peerd app list");
+    }
+    throw std::runtime_error("the record store did not confirm the change; see peerd app list");
+}
+
 /// The records are authoritative. Thread-safe.
 class app_host {
 public:
@@ -97,7 +116,6 @@ public:
         const std::string key = app_key(name);
         const record stored = co_await record_store::here().get(key);
         app_record app = next_record(stored, std::move(listen), std::move(build), allow_unauthenticated);
-        const std::vector<std::string> files = files_of_builds(app.builds);
         const std::vector<std::string> new_files = files_of_builds({app.builds.front()});
         const app_launch launch = co_await prepare_app_launch(app.builds.front());
         co_await job_service::here().replicate(new_files);
@@ -114,14 +132,7 @@ public:
         if (failure && stored.version == 0) co_await close(name);
         if (failure) std::rethrow_exception(failure);
 
-        const std::string pins = pinned_files_prefix + key;
-        const record pinned = co_await record_store::here().get(pins);
-        record_request request;
-        request.writes.push_back({key, stored.version, encode_app(app)});
-        request.writes.push_back({pins, pinned.version, pin_list(files)});
-        const record_result result = co_await record_store::here().execute(request);
-        if (result.status != record_status::done)
-            throw std::runtime_error("the record store did not confirm the change; see peerd app list");
+        co_await store_app(key, stored.version, app);
         server->promote();
         set_build(name, app.builds.front().number);
         co_return app;
@@ -213,8 +224,13 @@ private:
         if (served.server && (!is_here || served.server->address() != app.listen)) co_await close(name);
         if (!is_here || all()[name].build == app.builds.front().number) co_return;
         const std::shared_ptr<app_server> server = open(name, app.listen);  // clients queue up meanwhile
-        const app_launch launch = co_await prepare_app_launch(app.builds.front());
-        server->restore(launch);
+        try {
+            const app_launch launch = co_await prepare_app_launch(app.builds.front());
+            server->restore(launch);
+        } catch (const std::exception& e) {
+            server->refuse(e.what());
+            throw;
+        }
         set_build(name, app.builds.front().number);
     }
 

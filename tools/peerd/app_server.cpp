@@ -118,6 +118,13 @@ void app_server::restore(app_launch launch) {
     const std::lock_guard lock(m_mutex);
     retire(m_current);
     m_launch = std::move(launch);
+    m_failure.clear();
+    wake();
+}
+
+void app_server::refuse(std::string why) {
+    const std::lock_guard lock(m_mutex);
+    if (!m_launch) m_failure = std::move(why);
     wake();
 }
 
@@ -210,7 +217,7 @@ void app_server::route() {
 
 void app_server::wait_and_relay(std::unique_lock<std::mutex>& lock) {
     clock::time_point now = clock::now();
-    const bool accepts = !m_close_deadline && m_launch && now >= m_next_accept;
+    const bool accepts = !m_close_deadline && (m_launch || !m_failure.empty()) && now >= m_next_accept;
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}, {accepts ? m_listener.get() : -1, POLLIN, 0}};
     std::vector<clock::time_point> deadlines;
     deadlines.reserve(m_connections.size());

@@ -36,6 +36,8 @@ public:
     void discard();
     /// Replaces the build without trying it first.
     void restore(app_launch launch);
+    /// Until there is a build, answers requests with status 503 and reports `why`.
+    void refuse(std::string why);
     /// Closes the port and retires all processes, which the destructor awaits for some seconds.
     void close();
 

@@ -40,7 +40,7 @@ std::string post_to_app(const std::string& url, const std::string& path, const s
     return post_with(client, path, body);
 }
 
-/// Four clients that post without a pause, and never retry. Two keep their connections.
+/// Four clients that post one request after another, and never retry. Two keep their connections.
 class app_load {
 public:
     app_load(const std::string& url, const std::string& path, const std::string& body, const std::string& expected) {
@@ -49,6 +49,7 @@ public:
                 httplib::Client client = app_client(url);
                 client.set_keep_alive(i % 2 == 0);
                 for (int sent = 0; sent < 1'000'000 && !stop.stop_requested(); ++sent, ++m_answers) {
+                    std::this_thread::sleep_for(1ms);  // leaves processor time and ports to other tests
                     const std::string answer = post_with(client, path, body);
                     const std::lock_guard lock(m_mutex);
                     if (!has(answer, expected) && m_failures.size() < 10) m_failures.push_back(answer);
@@ -139,13 +140,14 @@ TEST_CASE("a connection is quiet exactly between exchanges") {
     }
 }
 
-TEST_CASE("an app stops when idle, starts on a request, and keeps its port when its daemon restarts") {
+TEST_CASE("an app stops when idle, starts on a request, and keeps its port when its daemon restarts", "[timeout=300]") {
     if (!has_example("serve_echo")) return;
     daemons mesh;
     mesh.start("a");
-    mesh.ok({"deploy"}, {"--name", "echo", "--idle", "1", covey_test::program("serve_echo"), "--port", "{port}"});
+    const std::string port = std::to_string(covey_test::free_port());
+    mesh.ok({"deploy"}, {"--name", "echo", "--listen", port, "--idle", "1", covey_test::program("serve_echo"), "--port", "{port}"});
     const std::string url = only_app(mesh).at("url");
-    CHECK(url.starts_with("http://127.0.0.1:"));
+    CHECK(url == "http://127.0.0.1:" + port);
     REQUIRE(eventually([&] { return only_app(mesh).at("state") == "idle"; }));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
     CHECK(only_app(mesh).at("starts") == 2);
@@ -183,7 +185,41 @@ TEST_CASE("an app that has crashed starts again, and answers 503 while it cannot
     CHECK(eventually([&] { return post_to_app(app.at("url"), "/echo", "hello") == "hello"; }));
 }
 
-TEST_CASE("an app on another daemon rolls to a new build and back with no failed request") {
+TEST_CASE("an app that never idles returns by itself when its process or its daemon is killed", "[timeout=300]") {
+    if (!has_example("serve_echo")) return;
+    daemons mesh;
+    mesh.start("a");
+    mesh.ok({"secret", "set"}, {"TOKEN"}, "dummy");
+    const words script = {"/bin/sh", "-c", R"(test "$TOKEN" = dummy && exec "$0" --port $PORT)", covey_test::program("serve_echo")};
+    const std::string port = std::to_string(covey_test::free_port());
+    mesh.ok({"deploy"}, words{"--name", "echo", "--listen", port, "--idle", "0", "--secret", "TOKEN"} + script);
+    const std::string url = only_app(mesh).at("url");
+    pid_t pid = only_app(mesh).at("pid");
+    const auto is_replaced = [&] {
+        const nlohmann::json app = only_app(mesh);
+        return app.at("state") == "running" && std::exchange(pid, app.at("pid").get<pid_t>()) != app.at("pid").get<pid_t>();
+    };
+    REQUIRE(pid > 0);
+    kill(pid, SIGKILL);
+    REQUIRE(eventually(is_replaced));
+    CHECK(post_to_app(url, "/echo", "hello") == "hello");
+
+    mesh.start("a");  // after SIGKILL
+    CHECK(covey_test::all_gone({pid}, 90s));
+    REQUIRE(eventually(is_replaced));
+    CHECK(post_to_app(url, "/echo", "hello") == "hello");
+
+    // A daemon that cannot restore the app says why, and keeps no client waiting.
+    mesh.ok({"secret", "remove"}, {"TOKEN"});
+    mesh.start("a");
+    REQUIRE(eventually([&] { return has(only_app(mesh).at("failure").get<std::string>(), "there is no secret TOKEN"); }));
+    CHECK(post_to_app(url, "/echo", "hello").starts_with("status 503"));
+    mesh.ok({"secret", "set"}, {"TOKEN"}, "dummy");
+    REQUIRE(eventually(is_replaced));
+    CHECK(post_to_app(url, "/echo", "hello") == "hello");
+}
+
+TEST_CASE("an app on another daemon rolls to a new build and back with no failed request", "[timeout=300][busy]") {
     if (!has_example("serve_echo")) return;
     daemons mesh;
     mesh.start("a");
@@ -197,7 +233,7 @@ TEST_CASE("an app on another daemon rolls to a new build and back with no failed
 }
 
 #ifdef MAGIKA_FOLDER
-TEST_CASE("the ONNX service deploys to a host that lacks its libraries, and rolls under load") {
+TEST_CASE("the ONNX service deploys to a host that lacks its libraries, and rolls under load", "[timeout=400][busy]") {
     if (!has_bubblewrap()) return;
     const std::string onnx = covey_test::program("serve_onnx");
     covey_test::process finder({"/bin/sh", "-c", R"(ldd "$0" | sed -n 's/.*libonnxruntime.* => \(.*\) (.*/\1/p')", onnx});

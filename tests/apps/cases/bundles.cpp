@@ -39,16 +39,6 @@ struct bundle_host {
     peerd::program_store store{files.file("cache"), 1u << 30};
 };
 
-/// Writes a root file system that has only the C library.
-void make_root(const std::string& root) {
-    auto libraries = peerd::find_libraries("/bin/sh", {});
-    libraries["loader"] = peerd::read_elf("/bin/sh").interpreter;
-    for (const auto& each : libraries) {
-        fs::create_directories(fs::path(root + each.second).parent_path());
-        fs::copy_file(each.second, root + each.second, fs::copy_options::skip_existing);
-    }
-}
-
 std::string add_oci_blob(const std::string& layout, const std::string& file) {
     const std::string hash = peerd::hash_of_file(file);
     fs::create_directories(layout + "/blobs/sha256");
@@ -159,7 +149,7 @@ TEST_CASE("a program runs in an OCI image with whiteouts, and in a root file sys
     if (!has_bubblewrap()) return;
     bundle_host host;
     const temporary_directory& files = host.files;
-    make_root(files.file("lower"));
+    make_root(files.file("lower"), "/bin/sh");
     for (const char* const each :
          {"lower/opt/gone", "lower/opt/kept", "lower/srv/old", "upper/opt/.wh.gone", "upper/srv/.wh..wh..opq", "upper/srv/new"})
         files.write(each, "");

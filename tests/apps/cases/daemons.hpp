@@ -37,20 +37,24 @@ public:
     void start(const std::string& name, const words& options = {}, const words& in_front = {}) {
         running.erase(name);
         words argv = in_front +
-                     words{covey_test::program("peerd"), "up", "--deploy", "--name", name, "--bind", "127.0.0.1:0", "--profile", "lan"} +
+                     words{covey_test::program("peerd"), "up", "--deploy", "--name", name, "--bind", "127.0.0.1:0", "--profile", "wan"} +
                      words{"--state-dir", files.file(name), "--secrets-key", files.file("secrets.key")} + proof + options;
         if (!running.empty()) argv = argv + words{"--join", address};
         const std::string line = running.try_emplace(name, argv).first->second.expect("up at ", 60s);
         address = addresses[name] = line.substr(0, line.find(','));
     }
 
+    /// A command waits only seconds for a daemon's first answer, so it is repeated while its exit code says that none came.
     command_result run(const words& command, const words& arguments = {}, const std::string& input = {}) const {
-        covey_test::process child =
-            covey_test::peerd(command + words{"--address", address} + proof + arguments, {"XDG_CACHE_HOME=" + files.file("client")});
-        if (!input.empty()) child.send(input);
-        child.close_input();
-        const int code = child.wait(120s);
-        return {code, child.out(), child.err()};
+        constexpr int no_answer = 3;
+        for (int attempts_left = 10;; --attempts_left) {
+            covey_test::process child = covey_test::peerd(command + words{"--address", address} + proof + arguments,
+                                                          {"XDG_CACHE_HOME=" + files.file("client"), "COVEY_PROFILE=wan"});
+            if (!input.empty()) child.send(input);
+            child.close_input();
+            const int code = child.wait(120s);
+            if (code != no_answer || attempts_left == 0) return {code, child.out(), child.err()};
+        }
     }
 
     /// Returns the output of a command that must succeed.

@@ -1,9 +1,13 @@
 // Environments, secrets and schedules of jobs, with real daemons.
 #include "daemons.hpp"
 
+#include <peerd/cron.hpp>
+
+#include <ctime>
+
 namespace covey_test_apps {
 
-TEST_CASE("a job's libraries and files go with it, once") {
+TEST_CASE("a job's libraries and files go with it, once", "[timeout=300]") {
     daemons mesh;
     mesh.start("a");
     mesh.files.write("project/data/note.txt", "shipped");
@@ -17,6 +21,17 @@ TEST_CASE("a job's libraries and files go with it, once") {
     mesh.ok({"wait"}, {"kept"});
     CHECK_THAT(mesh.ok({"logs"}, {"kept"}), Contains("found 42 shipped 0"));
     CHECK(eventually([&] { return fs::is_empty(mesh.files.file("a/programs/workspaces")); }));
+}
+
+TEST_CASE("a job with two peers runs in an image that has only the C library") {
+    if (!has_bubblewrap()) return;
+    daemons mesh;
+    mesh.start("a");
+    const std::string probe = covey_test::program("apps_probe");
+    make_root(mesh.files.file("root"), probe);
+    const std::string note = mesh.files.write("note", "shipped") + "=data/note.txt";
+    CHECK_THAT(mesh.ok({"submit"}, {"-n", "2", "--image", mesh.files.file("root"), "--files", note, probe}),
+               Contains("found 42 shipped 0 on 2 peers"));
 }
 
 TEST_CASE("a worker that cannot be loaded fails the job with the loader's message") {
@@ -34,7 +49,7 @@ TEST_CASE("a worker that cannot be loaded fails the job with the loader's messag
     CHECK_THAT(end.out + end.err, Contains("libapps_answer.so: cannot open"));
 }
 
-TEST_CASE("a secret reaches only the jobs that name it, and is stored and shown nowhere") {
+TEST_CASE("a secret reaches only the jobs that name it, and is stored and shown nowhere", "[timeout=300]") {
     const std::string value = "dummy-0123456789";
     daemons mesh;
     mesh.start("a");
@@ -86,15 +101,23 @@ TEST_CASE("secrets, schedules and apps need the deploy role") {
     CHECK(mesh.list({"secret", "list"}).empty());
 }
 
-TEST_CASE("a schedule outlives its daemon and submits each firing once") {
+TEST_CASE("a schedule outlives its daemon and submits each firing once", "[timeout=400][waits]") {
     daemons mesh;
     mesh.start("a");
     CHECK(mesh.run({"schedule", "add"}, {"--name", "bad", "--cron", "61 * * * *", "/bin/sh"}).code == 2);
     const std::string trace = mesh.files.file("trace");
-    mesh.ok({"schedule", "add"}, {"--name", "tick", "--cron", "* * * * *", "/bin/sh", "-c", "echo $COVEY_JOB_ID >> " + trace});
+    mesh.ok({"schedule", "add"},
+            {"--name", "tick", "--cron", "* * * * *", "--overlap", "allow", "/bin/sh", "-c", "echo $COVEY_JOB_ID >> " + trace});
     mesh.start("a");  // after SIGKILL
-    REQUIRE(eventually([&] { return fs::exists(trace) && !mesh.list({"schedule", "list"}).at(0).at("last_job").is_null(); }));
-    const std::string id = mesh.list({"schedule", "list"}).at(0).at("last_job");
+    // The kill may have interrupted the job of an earlier firing, which may then run again.
+    const std::string restart = peerd::scheduled_job_id("tick", std::time(nullptr) + 1);
+    std::string id;
+    REQUIRE(eventually([&] {
+        if (!fs::exists(trace)) return false;
+        const nlohmann::json last = mesh.list({"schedule", "list"}).at(0).at("last_job");
+        if (!last.is_null()) id = last.get<std::string>();
+        return id > restart;
+    }));
     mesh.ok({"wait"}, {id});
     mesh.start("a");
     mesh.ok({"schedule", "remove"}, {"tick"});

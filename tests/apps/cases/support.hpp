@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cluster/process.hpp>
+#include <peerd/libraries.hpp>
 #include <support/skip.hpp>
 
 #include <catch2/catch.hpp>
@@ -30,6 +31,17 @@ inline std::string sample(const std::string& name) { return read_file(COVEY_TEST
 /// Runs a shell script with arguments, and returns its exit code.
 inline int shell(const std::string& script, const words& arguments = {}) {
     return covey_test::process(words{"/bin/sh", "-ec", script, "sh"} + arguments).wait(120s);
+}
+
+/// Writes a root file system that has only the parts of the C library that a program needs.
+inline void make_root(const std::string& root, const std::string& program) {
+    auto libraries = peerd::find_libraries(program, {});
+    std::erase_if(libraries, [](const auto& each) { return peerd::source_of_library(each.first) != peerd::library_source::host; });
+    libraries["loader"] = peerd::read_elf(program).interpreter;
+    for (const auto& each : libraries) {
+        fs::create_directories(fs::path(root + each.second).parent_path());
+        fs::copy_file(each.second, root + each.second, fs::copy_options::skip_existing);
+    }
 }
 
 /// Skips the test case if it returns false.
