@@ -1,5 +1,6 @@
 // Routing, deadlines, batches and streams in virtual time.
 #include <covey/serve/detail/wait.hpp>
+#include <covey/task/scope.hpp>
 
 #include "scene.hpp"
 
@@ -116,6 +117,43 @@ TEST_CASE("a wrong result count, or an exception that forbids a second run, fail
     CHECK(s.run(1, s.service.call<&worker::twice>(2)) == 4);
     for (auto* each : failing) CHECK_THROWS_WITH(s.finish(*each), Catch::Contains(bad == dropped ? "1 results for 2 inputs" : "broken"));
     CHECK(observed.batches == std::vector<std::size_t>{2, 1});
+}
+
+/// Takes ten seconds for each batch, whether it is cancelled or not.
+struct stubborn {
+    task<std::vector<std::string>> repeat(std::span<const std::string> batch) const {
+        observed.batches.push_back(batch.size());
+        const task_context& here = co_await get_context();
+        scope unstoppable(*here.scheduler);
+        unstoppable.spawn(serve::detail::sleep_for(10s));
+        co_await unstoppable.join();
+        co_return std::vector<std::string>(batch.begin(), batch.end());
+    }
+    using batched = methods<&stubborn::repeat>;
+};
+
+TEST_CASE("running and queued batches finish, once, when their peer is asked to stop", "[serve]") {
+    scene s({.min_instances = 0});
+    const auto service = s.run(0, serve::deploy<stubborn>({.gpus = 1, .max_batch_size = 2, .max_batch_wait = 1s, .idempotent = true}));
+    const std::vector<std::string> words{std::string(100, 'a'), std::string(100, 'b'), std::string(100, 'c')};
+    std::vector<started<std::string>*> all;
+    all.reserve(words.size());
+    for (const std::string& each : words) all.push_back(&s.submit(service.call<&stubborn::repeat>(each)));
+    REQUIRE(s.sim.run_until([] { return !observed.batches.empty(); }, 5s));
+    for (const std::size_t host : {2U, 3U}) s.peers[host]->request_stop();
+    for (std::size_t i = 0; i < words.size(); ++i) CHECK(s.finish(*all[i]) == words[i]);
+    CHECK(observed.batches == std::vector<std::size_t>{2, 1});
+}
+
+TEST_CASE("a batch that returns after drain_timeout fails, and does not run again", "[serve]") {
+    scene s({.min_instances = 0});
+    const auto service =
+        s.run(0, serve::deploy<stubborn>({.max_batch_size = 2, .max_batch_wait = 1s, .idempotent = true, .drain_timeout = 1s}));
+    const std::vector both{&s.submit(service.call<&stubborn::repeat>("word")), &s.submit(service.call<&stubborn::repeat>("word"))};
+    REQUIRE(s.sim.run_until([] { return !observed.batches.empty(); }, 5s));
+    s.submit(service.stop());
+    for (auto* each : both) CHECK_THROWS_WITH(s.finish(*each), Catch::Contains("drain_timeout"));
+    CHECK(observed.batches == std::vector<std::size_t>{2});
 }
 
 TEST_CASE("a stream is retried only before its first item", "[serve]") {

@@ -27,7 +27,7 @@ public:
         const time_point before = m_policy.due();
         m_policy.add(item, now(), item->deadline);
         if (m_policy.due() < before) m_changed.set();
-        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(run(m_owner->shared_from_this()));
+        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(run_while_wanted(m_owner->shared_from_this()));
     }
     void cancel(const std::shared_ptr<batch_item>& item) {
         const std::lock_guard lock(m_mutex);
@@ -40,6 +40,14 @@ private:
     time_point now() const noexcept { return m_owner->host().calls().env().now(); }
     bool is_wanted(const batch_item& item) const noexcept {
         return !item.cancelled.is_set() && (item.deadline == never || now() < item.deadline);
+    }
+
+    /// Like other served calls, batches go on after peer::request_stop. A closing peer ends them by cancelling their members.
+    task<void> run_while_wanted(std::shared_ptr<instance> owner) {
+        task_context unstoppable = co_await get_context();
+        unstoppable.stop = stop_token();
+        task<void> batches = run(std::move(owner));
+        co_await covey::detail::with_context(batches, unstoppable);
     }
 
     task<void> run(std::shared_ptr<instance> owner) {
@@ -78,19 +86,22 @@ private:
     task<void> run_isolated(batch_view batch) {
         std::exception_ptr thrown;
         bool has_invalid_input = false;
+        bool has_returned = false;
         m_sizes.observe(static_cast<double>(batch.size()));
         try {
-            co_await when_any(wait_until_cancelled(batch), m_owner->until_expiry(invoke(batch)));
+            co_await when_any(wait_until_cancelled(batch), m_owner->until_expiry(invoke(batch, &has_returned)));
         } catch (const std::invalid_argument&) {
             thrown = std::current_exception();
             has_invalid_input = true;
         } catch (...) {
             thrown = std::current_exception();
         }
+        // A method may return although it was cancelled, and has then used up its inputs.
+        const bool may_isolate = thrown && !has_returned && batch.size() > 1;
         for (std::size_t i = 0; i < batch.size(); ++i) {
             batch_item& item = *batch[i];
             const bool may_repeat = item.header.is_idempotent || (has_invalid_input && !item.header.is_at_most_once);
-            if (thrown && batch.size() > 1 && may_repeat && is_wanted(item)) {
+            if (may_isolate && may_repeat && is_wanted(item)) {
                 co_await run_isolated(batch.subspan(i, 1));
                 continue;
             }
@@ -99,12 +110,13 @@ private:
         }
     }
 
-    task<void> invoke(batch_view batch) {
+    task<void> invoke(batch_view batch, bool* has_returned) {
         const task_context& here = co_await get_context();
         const peer_id self = m_owner->host().calls().self();
         context about(self, self, here);
         m_owner->show_resources(about);
         co_await m_method(&m_owner->object(), &about, batch);
+        *has_returned = true;
     }
     static task<void> wait_until_cancelled(batch_view batch) {
         for (const std::shared_ptr<batch_item>& item : batch) co_await item->cancelled.wait();
