@@ -102,8 +102,10 @@ struct simulated_disk {
     std::vector<std::pair<std::string, std::optional<blob>>> unsynced;
     defect flaw = defect::none;
     double failure_rate = 0;
+    bool loses_power_in_next_write = false;
     covey::time_point full_until{};
     unsigned boots = 0, torn_writes = 0, refused_writes = 0, ambiguous_writes = 0, snapshots = 0, premature_writes = 0;
+    unsigned unreachable_operations = 0;
 
 private:
     static void apply(std::map<std::string, blob>& to, const std::string& key, const std::optional<blob>& value) {
@@ -112,7 +114,7 @@ private:
     }
 };
 
-/// The view of one process, which can be killed or paused between any two effects.
+/// The view of one process, which can be killed, paused or cut off from storage between any two effects.
 class simulated_io final : public covey::durable::detail::journal_io {
 public:
     simulated_io(random_scheduler& clock, simulated_disk& disk, covey::scope& background)
@@ -161,13 +163,16 @@ public:
     std::uint64_t random() override { return m_clock.random(); }
 
     bool is_killed = false;
-    covey::time_point paused_until{};
+    covey::time_point paused_until{}, cut_off_until{};
 
 private:
     task<void> delay() {
         co_await covey::schedule_after(microseconds(m_clock.dice.below(m_clock.dice.chance(0.02) ? 30'000 : 1000)));
         if (m_clock.now() < paused_until) co_await covey::schedule_at(paused_until);
         if (is_killed || m_boot != m_disk.boots) throw process_died();
+        if (m_clock.now() >= cut_off_until) co_return;
+        ++m_disk.unreachable_operations;
+        throw covey::storage::storage_error("network is unreachable");
     }
     bool fails(double weight) { return m_clock.dice.chance(m_disk.failure_rate * weight); }
     void maybe_fail(double weight) {
@@ -199,6 +204,7 @@ private:
             throw covey::storage::storage_error("timed out");
         }
         const bool is_written = land(m_disk, key, data, replaces);
+        if (std::exchange(m_disk.loses_power_in_next_write, false)) m_disk.lose_power(m_clock.dice);
         co_await delay();
         if (fails(1)) {
             ++m_disk.ambiguous_writes;

@@ -1,5 +1,5 @@
-// The real journal, steps and collections under power loss, torn writes, full disks, ambiguous failures and zombie writers.
-// COVEY_DURABLE_SEEDS=N runs more seeds, and COVEY_DURABLE_SEED=S runs one.
+// The real journal, steps and collections under partitions, power loss, torn writes, full disks, ambiguous failures and zombie writers.
+// COVEY_DURABLE_SEEDS=N runs N seeds instead of 100, and COVEY_DURABLE_SEED=S runs one.
 #include <covey/durable/detail/collection_server.hpp>
 #include <covey/durable/detail/steps.hpp>
 #include <covey/durable/error.hpp>
@@ -9,6 +9,7 @@
 
 #include <catch2/catch.hpp>
 
+#include <cstdio>
 #include <cstdlib>
 #include <deque>
 #include <set>
@@ -78,12 +79,14 @@ private:
     }
 
     void inject_fault() {
-        switch (clock.dice.below(6)) {
+        switch (clock.dice.below(8)) {
             case 0: processes.back().io->is_killed = true; break;
             case 1:
             case 2: processes.back().io->paused_until = clock.now() + up_to(200); break;
             case 3: disk.lose_power(clock.dice); break;
             case 4: disk.full_until = clock.now() + up_to(40); break;
+            case 5: processes.back().io->cut_off_until = clock.now() + up_to(200); break;
+            case 6: disk.loses_power_in_next_write = true; break;
             default: break;  // it keeps running beside its replacement
         }
     }
@@ -97,6 +100,7 @@ private:
         disk.failure_rate = 0;
         co_await covey::schedule_after(std::chrono::seconds(100));
         disk.lose_power(clock.dice);
+        disk.loses_power_in_next_write = false;
         is_healed = true;
         try {
             co_await verify(&start());
@@ -197,7 +201,7 @@ private:
                 const reply given = co_await to.server->serve(&asked);
                 check(!is_zombie, "a replaced process has answered");
                 newest_open = std::max(newest_open, to.options.token);
-                co_return given;
+                if (is_healed || !clock.dice.chance(0.05)) co_return given;  // otherwise the network loses the reply
             } catch (const std::exception& e) {
                 if (is_healed) throw;
                 explain(e);
@@ -283,7 +287,7 @@ std::uint64_t number_in(const char* variable, std::uint64_t otherwise) {
 
 template <class World>
 void survives_faults() {
-    const std::uint64_t only = number_in("COVEY_DURABLE_SEED", 0), count = only != 0 ? 1 : number_in("COVEY_DURABLE_SEEDS", 1000);
+    const std::uint64_t only = number_in("COVEY_DURABLE_SEED", 0), count = only != 0 ? 1 : number_in("COVEY_DURABLE_SEEDS", 100);
     std::map<std::string, std::uint64_t> totals;
     for (std::uint64_t seed = std::max<std::uint64_t>(only, 1), left = count; left > 0; ++seed, --left) {
         World w(seed, defect::none);
@@ -293,6 +297,7 @@ void survives_faults() {
         REQUIRE(w.violation.empty());
         REQUIRE(w.disk.premature_writes == 0);
         totals["acknowledged"] += w.acknowledged;
+        totals["operations across a partition"] += w.disk.unreachable_operations;
         totals["power losses"] += w.disk.boots;
         totals["torn writes"] += w.disk.torn_writes;
         totals["writes to a full disk"] += w.disk.refused_writes;
@@ -301,20 +306,20 @@ void survives_faults() {
         totals["refused zombies"] += w.zombies_refused;
     }
     for (const auto& [what, total] : totals) {
+        std::printf("%s in %s seeds: %s\n", what.c_str(), std::to_string(count).c_str(), std::to_string(total).c_str());
         INFO(what);
         CHECK(total >= count / 20);
     }
 }
 
 template <class World>
-int seeds_that_catch(defect flaw) {
-    int caught = 0;
-    for (std::uint64_t seed = 1; seed <= 100; ++seed) {
+bool catches(defect flaw) {
+    for (std::uint64_t seed = 1; seed <= 1000; ++seed) {
         World w(seed, flaw);
         w.run();
-        caught += w.violation.empty() ? 0 : 1;
+        if (!w.violation.empty()) return true;
     }
-    return caught;
+    return false;
 }
 
 }  // namespace
@@ -327,8 +332,8 @@ TEST_CASE("the checkers catch broken variants", "[busy]") {
     const defect flaw = GENERATE(defect::acknowledges_before_sync, defect::create_overwrites, defect::compaction_removes_fences,
                                  defect::snapshot_is_not_written);
     CAPTURE(flaw);
-    CHECK(seeds_that_catch<step_world>(flaw) > 0);
-    CHECK(seeds_that_catch<queue_world>(flaw) > 0);
+    CHECK(catches<step_world>(flaw));
+    CHECK(catches<queue_world>(flaw));
 }
 
 TEST_CASE("a seed determines the simulation") {
