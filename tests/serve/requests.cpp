@@ -156,6 +156,36 @@ TEST_CASE("a batch that returns after drain_timeout fails, and does not run agai
     CHECK(observed.batches == std::vector<std::size_t>{2});
 }
 
+/// Counts in `observed.stops` the streams whose locals were destroyed.
+struct ticker {
+    struct local {
+        ~local() { ++observed.stops; }
+    };
+    stream<int> ticks() const {
+        const local held;
+        for (int i = 0; i < 1000; ++i) {
+            co_await schedule_after(1s);
+            co_yield i;
+        }
+    }
+    task<void> hold(duration time) const { co_await schedule_after(time); }
+};
+
+TEST_CASE("an abandoned stream is destroyed with exclusive access after its peer is asked to stop", "[serve]") {
+    scene s({.min_instances = 0});
+    const auto service = s.run(0, serve::deploy<ticker>({.max_concurrency = 2, .gpus = 1}));
+    stream<int> ticks = service.call<&ticker::ticks>();
+    CHECK(s.run(1, detail::next_of(ticks)) == 0);
+    auto& holding = s.submit(service.call<&ticker::hold>(10s));
+    s.sim.run_for(3s);
+    for (const std::size_t host : {2U, 3U}) s.peers[host]->request_stop();
+    ticks = {};
+    s.sim.run_for(3s);
+    CHECK(observed.stops == 0);
+    s.finish(holding);
+    CHECK(s.sim.run_until([] { return observed.stops == 1; }, 5s));
+}
+
 TEST_CASE("a stream is retried only before its first item", "[serve]") {
     scene s({.gpus = 1, .idempotent = true});
     const std::size_t host = s.run(1, s.work(1ms)).peer == s.id(2) ? 2 : 3;

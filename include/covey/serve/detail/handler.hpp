@@ -4,6 +4,7 @@
 #include <covey/call/crash.hpp>
 #include <covey/serve/detail/instance.hpp>
 #include <covey/serve/detail/method.hpp>
+#include <covey/serve/detail/wait.hpp>
 
 #include <memory>
 #include <optional>
@@ -142,7 +143,7 @@ struct open_stream {
             if (!self->is_suspended) return;
             self->stop.request_stop();
             service_host& host = self->slot->host();
-            if (!host.calls().is_closed()) host.spawn(abandon(std::move(self)));
+            if (!host.calls().is_closed()) host.spawn(without_stop(abandon(std::move(self))));
         }
     };
     static task<void> abandon(std::unique_ptr<open_stream> self) {

@@ -27,7 +27,7 @@ public:
         const time_point before = m_policy.due();
         m_policy.add(item, now(), item->deadline);
         if (m_policy.due() < before) m_changed.set();
-        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(run_while_wanted(m_owner->shared_from_this()));
+        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(without_stop(run(m_owner->shared_from_this())));
     }
     void cancel(const std::shared_ptr<batch_item>& item) {
         const std::lock_guard lock(m_mutex);
@@ -40,14 +40,6 @@ private:
     time_point now() const noexcept { return m_owner->host().calls().env().now(); }
     bool is_wanted(const batch_item& item) const noexcept {
         return !item.cancelled.is_set() && (item.deadline == never || now() < item.deadline);
-    }
-
-    /// Like other served calls, batches go on after peer::request_stop. A closing peer ends them by cancelling their members.
-    task<void> run_while_wanted(std::shared_ptr<instance> owner) {
-        task_context unstoppable = co_await get_context();
-        unstoppable.stop = stop_token();
-        task<void> batches = run(std::move(owner));
-        co_await covey::detail::with_context(batches, unstoppable);
     }
 
     task<void> run(std::shared_ptr<instance> owner) {
