@@ -10,6 +10,7 @@ CASES = {
     "local": (views.local, "[waits]"),
     "hosted": (views.hosted, "[waits]"),
     "submitted": (views.submitted, "[waits]"),
+    "app": (views.app, "[waits]"),
     "roles": (views.roles, "[waits]"),
     "browser": (views.browser, "[busy]"),
     "size": (footprint.size, "[waits]"),

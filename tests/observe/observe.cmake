@@ -11,11 +11,16 @@ target_link_libraries(observe_job PRIVATE covey::compiled)
 covey_test_code(observe_job)
 add_dependencies(test_observe observe_job peerd)
 add_dependencies(covey_tests test_observe)
+set(service "")
+if(TARGET serve_echo)
+  set(service $<TARGET_FILE:serve_echo>)
+  add_dependencies(test_observe serve_echo)
+endif()
 
 # A script stands in for a Catch2 program, so that the cases are registered like all others.
 set(program $<TARGET_FILE_DIR:observe_job>/test_observe)
 file(GENERATE OUTPUT ${program} CONTENT "#!/bin/sh
-export COVEY_TEST_PEERD='$<TARGET_FILE:peerd>' COVEY_TEST_JOB='$<TARGET_FILE:observe_job>'
+export COVEY_TEST_PEERD='$<TARGET_FILE:peerd>' COVEY_TEST_JOB='$<TARGET_FILE:observe_job>' COVEY_TEST_SERVICE='${service}'
 export COVEY_TEST_HAS_SQLITE=$<BOOL:$<TARGET_PROPERTY:covey_deps::sqlite,INTERFACE_COMPILE_DEFINITIONS>>
 export COVEY_TEST_IS_RELEASE=$<AND:$<CONFIG:Release>,$<STREQUAL:${COVEY_SANITIZE},none>>
 exec '${Python3_EXECUTABLE}' -B '${CMAKE_CURRENT_LIST_DIR}/main.py' \"$@\"\n"

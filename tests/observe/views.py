@@ -24,19 +24,23 @@ SCREENSHOT = os.environ.get("COVEY_TEST_SCREENSHOT") and Path(os.environ["COVEY_
 MARKUP = "fetched <b>tiles</b> from <img src=x onerror=\"document.title='injected'\">"
 
 
+def fetch(url):
+    def request():
+        # The dashboard closes a connection that stays silent for two seconds, as it does if this process pauses.
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with contextlib.suppress(OSError), opener.open(url, timeout=60) as answer:
+            return answer.read().decode()
+
+    return until(request, lambda text: text is not None)
+
+
 class Dashboard(Process):
     def __init__(self, *arguments, listen="127.0.0.1:0"):
         super().__init__("dashboard", "--listen", listen, *arguments)
         self.url = "http://127.0.0.1:" + self.expect(r"dashboard at http://[\d.]+:(\d+)/")
 
     def get(self, path):
-        def request():
-            # The server closes a connection that stays silent for two seconds, as it does if this process pauses.
-            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with contextlib.suppress(OSError), opener.open(self.url + path, timeout=60) as answer:
-                return answer.read().decode()
-
-        return until(request)
+        return fetch(self.url + path)
 
     def state(self):
         return json.loads(self.get("/state.json"))
@@ -174,6 +178,31 @@ def submitted():
     check_commands("tiles", *mesh)
     peerd("stop", *mesh, "tiles")
     assert dashboard.job("tiles", lambda job: job["state"] == "ended")["failure_count"] == 1
+
+
+def app():
+    need_state_directories()
+    if not os.environ["COVEY_TEST_SERVICE"]:
+        skip("the example serve_echo is not built")
+    _, address = start_daemons(has_state=True)
+    mesh = ["--address", address, "--key-file", "key"]
+    dashboard = Dashboard(*mesh)
+
+    def deploy():
+        """Returns the app as shown after one request to its new process."""
+        peerd("deploy", *mesh, "--name", "web", os.environ["COVEY_TEST_SERVICE"], "--port", "{port}")
+        [listed] = until(lambda: json.loads(peerd("app", "list", *mesh, "--json")), lambda apps: apps[0]["pid"])
+        fetch(listed["url"] + "/echo")
+        return dashboard.job("app:web", lambda job: live_peers(job)["serve_echo-0"]["use"]["pid"] == listed["pid"]
+                             and job["mesh"]["deployments"][0] and any("listening on" in line["text"] for line in job["log"]))
+
+    deploy()
+    until(lambda: dashboard.get("/metrics"), lambda text: 'covey_serve_requests_total{job_id="app:web"' in text)
+    pid = live_peers(deploy())["serve_echo-0"]["use"]["pid"]
+    rolled = dashboard.job("app:web", lambda job: len(job["mesh"]["events"]) >= 2)
+    assert rolled["failure_count"] == 0 and {event["what"] for event in rolled["mesh"]["events"]} == {"joined", "left"}, rolled
+    os.kill(pid, signal.SIGKILL)
+    dashboard.job("app:web", lambda job: job["state"] == "ended" and "signal 9" in job["failures"][0]["summary"])
 
 
 def roles():

@@ -52,7 +52,7 @@ program app_program(const app_build& build, const std::vector<std::string>& secr
 }
 
 /// The workspace is made once for each build, so that a start after idleness costs only the exec.
-covey::task<app_launch> prepare_app_launch(app_build build) {
+covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
     job_service& service = job_service::here();
     const std::vector<std::string> hashes = files_of_builds({build});
     co_await service.fetch(hashes);
@@ -65,6 +65,7 @@ covey::task<app_launch> prepare_app_launch(app_build build) {
         folder->apply(what);
         return what;
     };
+    launch.app = {std::move(name), build.argv.at(0), build.by};
     launch.idle_limit = std::chrono::seconds(build.idle_s);
     launch.ready_limit = std::chrono::seconds(build.ready_limit_s);
     co_return launch;
@@ -117,7 +118,7 @@ public:
         const record stored = co_await record_store::here().get(key);
         app_record app = next_record(stored, std::move(listen), std::move(build), allow_unauthenticated);
         const std::vector<std::string> new_files = files_of_builds({app.builds.front()});
-        const app_launch launch = co_await prepare_app_launch(app.builds.front());
+        const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
         co_await job_service::here().replicate(new_files);
 
         const std::shared_ptr<app_server> server = open(name, app.listen);
@@ -225,7 +226,7 @@ private:
         if (!is_here || all()[name].build == app.builds.front().number) co_return;
         const std::shared_ptr<app_server> server = open(name, app.listen);  // clients queue up meanwhile
         try {
-            const app_launch launch = co_await prepare_app_launch(app.builds.front());
+            const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
             server->restore(launch);
         } catch (const std::exception& e) {
             server->refuse(e.what());

@@ -52,12 +52,15 @@ void app_process::start() {
     m_port = ntohs(address.sin_port);
 
     // Without a key, every local user could join the process's mesh.
-    const descriptor key = secret_file(covey::net::cluster_key::generate().to_text(), secret::of_one_child);
+    const std::string key_text = covey::net::cluster_key::generate().to_text();
+    const descriptor key = secret_file(key_text, secret::of_one_child);
     program what = m_launch.make_program(m_port);
     what.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key.get()));
     what.inherited_fd = key.get();
     what.detached = true;
+    m_monitor.emplace(m_launch.app, what, key_text);
     m_child.emplace(what);
+    m_monitor->on_start(m_child->pid());
     m_exit = descriptor(static_cast<int>(syscall(SYS_pidfd_open, m_child->pid(), 0)));
     if (!m_exit) throw std::system_error(errno, std::generic_category(), "pidfd_open");
 }
@@ -101,6 +104,7 @@ void app_process::read_output(std::string& log) {
             if (n == 0) from->reset();
             if (n <= 0) break;
             log.append(bytes, static_cast<std::size_t>(n));
+            m_monitor->on_output(from == &m_child->err, {bytes, static_cast<std::size_t>(n)});
             if (from == &m_child->err) m_last_errors.append(bytes, static_cast<std::size_t>(n));
         }
     }
@@ -125,9 +129,12 @@ void app_process::update(std::string& log, bool has_requests) {
         m_was_signalled = true;
         m_since = clock::now();
     }
+    if (m_monitor) m_monitor->read_address();  // last, because a program reports it before it listens
 }
 
 void app_process::end(std::string failure) {
+    if (m_monitor) m_monitor->on_end(failure);
+    m_monitor.reset();
     m_last_errors.erase(m_last_errors.find_last_not_of('\n') + 1);
     m_failure = failure.empty() || m_last_errors.empty() ? std::move(failure) : failure + ": " + m_last_errors;
     m_phase = phase::ended;

@@ -1,6 +1,7 @@
 // One run of an app's program, from its start to its end.
 #pragma once
 
+#include <peerd/app_monitor.hpp>
 #include <peerd/process.hpp>
 
 #include <chrono>
@@ -19,6 +20,7 @@ struct app_launch {
     std::function<program(std::uint16_t port)> make_program;
     std::chrono::milliseconds idle_limit{0};  ///< 0: it always runs
     std::chrono::milliseconds ready_limit{60'000};
+    app_description app;
 };
 
 /// Belongs to the thread that made it. The destructor kills the process.
@@ -53,6 +55,7 @@ private:
     app_launch m_launch;
     descriptor m_reservation;  // keeps the port from being given to anybody else
     std::uint16_t m_port = 0;
+    std::optional<app_monitor> m_monitor;
     std::optional<child> m_child;
     descriptor m_exit;
     phase m_phase = phase::starting;

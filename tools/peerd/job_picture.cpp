@@ -1,10 +1,12 @@
 #include <peerd/job_picture.hpp>
 
+#include <peerd/app_monitor.hpp>
 #include <peerd/mesh_reader.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <utility>
 
 namespace peerd {
 
@@ -50,7 +52,7 @@ void job_picture::see_processes(job_parts parts, time_point now) {
     m_parts = std::move(parts);
     m_use.clear();
     for (const auto& [source, report] : m_parts) {
-        m_failure_counts[source] = report.failure_count;
+        if (report.failure_count != 0) m_failure_counts[source] = report.failure_count;
         for (const peer_report& each : report.peers) {
             const std::optional<double> cores = m_meters.update(source + "/" + std::to_string(each.pid), each.usage);
             m_use[each.name] = {report.host, each.pid, cores, each.usage};
@@ -75,10 +77,14 @@ void job_picture::see_queued(const std::string& why, time_point now) {
 }
 
 void job_picture::see_mesh(const mesh_sample& sample, time_point now) {
-    const auto end_of = [&sample](covey::peer_id id) -> std::optional<covey::member_state> {
+    // Each process of an app has a mesh of its own, so no member knows how the previous one ended.
+    const bool has_new_failure = std::exchange(m_failures_at_sample, failure_count()) != failure_count();
+    const bool is_app = m_id.starts_with(app_job_prefix);
+    const auto end_of = [&](covey::peer_id id) -> std::optional<covey::member_state> {
         for (const auto& [gone, has_left] : sample.gone) {
             if (gone == id) return has_left ? covey::member_state::left : covey::member_state::dead;
         }
+        if (is_app) return has_new_failure ? covey::member_state::dead : covey::member_state::left;
         return std::nullopt;
     };
     m_mesh.see(view_of(sample), end_of, now);

@@ -69,6 +69,7 @@ private:
     picture m_mesh;
     job_parts m_parts;
     std::map<std::string, std::uint64_t> m_failure_counts;  // by source, including those that are gone
+    std::uint64_t m_failures_at_sample = 0;
     cpu_meters m_meters;
     std::map<std::string, measured_use> m_use;  // by peer name
 };

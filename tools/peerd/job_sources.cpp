@@ -139,7 +139,7 @@ job_reader::job_reader(std::string id, const found_job& job) : m_id(std::move(id
 
 mesh_sample job_reader::sample(observer* client, const std::vector<covey::peer_id>& relays) {
     if (m_local) return m_local->sample();
-    if (client == nullptr || relays.empty()) throw std::runtime_error("its main peer is not listening yet");
+    if (client == nullptr || relays.empty()) throw std::runtime_error("its program has started no covey peer yet");
     // It stays with one daemon, because counts from two could arrive out of order.
     auto at = std::find(relays.begin(), relays.end(), m_relay);
     if (at != relays.end() && m_has_failed) ++at;

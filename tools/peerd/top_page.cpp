@@ -322,8 +322,9 @@ std::string first_line(const json& state, const top_layout& layout) {
         if (job.at("id") == layout.job) return "job " + layout.job + " of " + text_of(job.at("by"));
         if (job.at("state") != "running") continue;
         ++running;
-        is_measuring = is_measuring || !job.at("mesh").at("is_measured").get<bool>();
-        rate += job.at("mesh").at("calls_per_second").get<double>();
+        const json& mesh = job.at("mesh");
+        is_measuring = is_measuring || (mesh.at("reached").get<bool>() && !mesh.at("is_measured").get<bool>());
+        rate += mesh.at("calls_per_second").get<double>();
     }
     std::string totals = (state.at("jobs").empty() ? "" : counted(running, "running job") + ", ") + rate_text(rate) + " calls/s";
     if (is_measuring) totals += " (still measuring)";
