@@ -161,6 +161,26 @@ TEST_CASE("a thread that is idle takes the next call; one that is idle for long 
     }
 }
 
+TEST_CASE("the threads of a burst end although single calls keep coming", "[sched]") {
+    pool on({.threads = 1});
+    side_pool side(8, 200ms);
+    std::atomic<unsigned> inside{0};
+    const auto meet = [&] {
+        ++inside;
+        static_cast<void>(wait_until([&] { return inside >= 8; }));
+    };
+    const auto calls = [&](int count) -> task<void> {
+        std::vector<task<void>> all(static_cast<std::size_t>(count));
+        for (task<void>& each : all) each = blocking_on(side, meet);
+        co_await when_all(std::move(all));
+    };
+    sync_wait(on, calls(8));
+    CHECK(wait_until([&] {
+        sync_wait(on, calls(1));
+        return side.threads() <= 3;
+    }));
+}
+
 TEST_CASE("a stop request before the function has started ends the wait in line", "[sched]") {
     pool on({.threads = 1});
     side_pool side(1);

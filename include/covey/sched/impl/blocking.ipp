@@ -100,17 +100,21 @@ COVEY_INLINE bool side_pool::start_thread(std::exception_ptr& why) noexcept {
 COVEY_INLINE void side_pool::run(unsigned index) noexcept {
     const monitored_thread monitored;
     std::unique_lock lock(m_mutex);
+    auto end_at = std::chrono::steady_clock::now() + m_idle_limit;
     for (;;) {
         if (side_request* const request = m_first) {
             unlink(*request);
+            // Idle threads are woken in turn, so a few periodic calls would otherwise keep all threads of a burst alive.
+            const bool is_needed = m_idle <= m_queued;
             lock.unlock();
             request->m_run(*request);
+            if (is_needed) end_at = std::chrono::steady_clock::now() + m_idle_limit;
             lock.lock();
             continue;
         }
         if (m_closed) break;
         ++m_idle;
-        const bool idle_too_long = m_work.wait_for(lock, m_idle_limit) == std::cv_status::timeout;
+        const bool idle_too_long = m_work.wait_until(lock, end_at) == std::cv_status::timeout;
         --m_idle;
         if (idle_too_long && m_first == nullptr) break;
     }
