@@ -16,6 +16,8 @@
 #include <cstdio>
 #include <filesystem>
 
+#include <malloc.h>
+
 namespace peerd {
 
 /// Returns nothing unless this daemon is confirmed as the leader.
@@ -120,6 +122,7 @@ struct job_service::state {
     covey::task<void> tick_records() { return records.tick(); }
     covey::task<void> report();
     covey::task<void> watch_lease();
+    covey::task<void> release_memory();
     covey::task<void> keep_files();
     covey::task<void> fetch_for_launch(std::vector<std::string> hashes);
     covey::task<void> shut_down();
@@ -173,6 +176,14 @@ covey::task<void> job_service::state::report() {
 
 covey::task<void> job_service::state::watch_lease() {
     runner->check_lease();
+    co_return;
+}
+
+/// glibc keeps what a burst of commands or output has freed, which would make an idle daemon large.
+covey::task<void> job_service::state::release_memory() {
+#ifdef __GLIBC__
+    malloc_trim(0);
+#endif
     co_return;
 }
 
@@ -354,6 +365,7 @@ void job_service::start(covey::peer& self) {
     s.tasks->spawn(s.repeat(&state::watch_lease, s.never, s.lease() / 20));
     s.tasks->spawn(s.repeat(&state::schedule, s.wake_schedule, 250ms));
     s.tasks->spawn(s.repeat(&state::keep_files, s.wake_files, 1s));
+    s.tasks->spawn(s.repeat(&state::release_memory, s.never, 10s));
     for (const auto& make : s.background) s.tasks->spawn(keep_running(make));
 }
 
