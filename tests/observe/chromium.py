@@ -20,7 +20,9 @@ class Browser:
         # Chromium reads descriptor 3 and writes descriptor 4.
         self.process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh", program, *flags, "about:blank"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0, preexec_fn=os.setpgrp)
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0, start_new_session=True)
+        assert self.process.stdin and self.process.stdout
+        self.requests, self.replies = self.process.stdin, self.process.stdout
         self.unread, self.number, self.session, self.errors = b"", 0, {}, []
 
     def open(self, url):
@@ -35,7 +37,7 @@ class Browser:
 
     def call(self, method, **params):
         self.number += 1
-        self.process.stdin.write(json.dumps({"id": self.number, "method": method, "params": params, **self.session}).encode() + b"\0")
+        self.requests.write(json.dumps({"id": self.number, "method": method, "params": params, **self.session}).encode() + b"\0")
         while True:
             message = self.receive()
             if message.get("method") in ("Runtime.exceptionThrown", "Runtime.consoleAPICalled"):
@@ -46,8 +48,8 @@ class Browser:
 
     def receive(self):
         while b"\0" not in self.unread:
-            assert select.select([self.process.stdout], [], [], 180)[0], "Chromium does not answer"
-            piece = self.process.stdout.read(1 << 20)
+            assert select.select([self.replies], [], [], 180)[0], "Chromium does not answer"
+            piece = self.replies.read(1 << 20)
             assert piece, "Chromium has ended"
             self.unread += piece
         text, self.unread = self.unread.split(b"\0", 1)

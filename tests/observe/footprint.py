@@ -33,7 +33,7 @@ def memory():
     peerd("submit", *mesh, "true")  # so that the records and the program cache have been used
 
     def resident_bytes():
-        return 1024 * int(re.search(r"VmRSS:\s*(\d+) kB", Path(f"/proc/{daemon.child.pid}/status").read_text())[1])
+        return 1024 * int(re.findall(r"VmRSS:\s*(\d+) kB", Path(f"/proc/{daemon.child.pid}/status").read_text())[0])
 
     print("resident:", until(resident_bytes, lambda resident: resident <= MAX_IDLE_RESIDENT_BYTES), "bytes")
 

@@ -52,7 +52,8 @@ class Dashboard(Process):
 def start_daemons(*trust, has_state=False):
     """Returns two daemons, and the address of the first."""
     peerd("keygen", "key")
-    daemons, join = [], []
+    daemons = []
+    join: list[str] = []
     for name in ("node-a", "node-b"):
         daemons.append(Process("up", "--bind", "127.0.0.1:0", "--deploy", "--name", name, "--programs", os.path.abspath(name),
                                "--key-file", "key", *trust, *join, *(["--state-dir", name + "-state"] if has_state else [])))
@@ -72,7 +73,7 @@ def live_peers(job):
 
 
 def is_busy(job, peers):
-    render = [f for f in job["mesh"]["calls"] if "tiles::render" in f["function"]][0]
+    render = {f["function"]: f for f in job["mesh"]["calls"]}["tiles::render"]
     uses = [m["use"] for m in live_peers(job).values()]
     return (len(uses) == peers and all(use["cpu_cores"] > 0 and use["resident_bytes"] > 1 << 20 for use in uses)
             and render["per_second"] > 0 and render["errors"]["exception"] > 0 and job["mesh"]["actors"][0]["name"] == "totals"
@@ -96,7 +97,7 @@ def check_idle(dashboard):
 
 def check_commands(job, *mesh):
     def is_complete(top):
-        rate = re.search(r"([\d.]+) +\d+ +\d+ +[\d.]+ \S+ +[\d.]+ \S+ +tiles::render", top)[1]
+        rate = re.findall(r"([\d.]+) +\d+ +\d+ +[\d.]+ \S+ +[\d.]+ \S+ +tiles::render", top)[0]
         return float(rate) > 0 and all(part in top for part in (job, "totals", MARKUP, "signal 9"))
 
     top = until(lambda: peerd("top", *mesh), is_complete)
@@ -212,7 +213,7 @@ def roles():
         peerd("certs", "issue", "ca", role, "--role", role)
         return ["--certificate", f"ca/{role}.crt", "--private-key", f"ca/{role}.key", "--authority", "ca/authority.crt"]
 
-    daemons, address = start_daemons(*certificate("peer"))
+    _, address = start_daemons(*certificate("peer"))
     deployer, viewer = (["--address", address, *certificate(role)] for role in ("deploy", "call"))
     _, job = start_job(*deployer, PROGRAM)
     hide_local_jobs()
@@ -254,7 +255,7 @@ def browser():
     program = shutil.which("chromium") or shutil.which("chromium-browser")
     if not program:
         skip("chromium is not installed")
-    daemons, address = start_daemons()
+    _, address = start_daemons()
     mesh = ["--address", address, "--key-file", "key"]
     _, job = start_job(*mesh, "-n", "4", PROGRAM, *(["busy"] if SCREENSHOT else []))
     hide_local_jobs()
