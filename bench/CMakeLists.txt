@@ -99,3 +99,14 @@ foreach(source IN LISTS sources)
   endif()
   covey_own_target(${name})
 endforeach()
+
+# jobs.py drives peerd and an example. Like the other programs, it names the compiler in its figures.
+if(TARGET peerd AND TARGET serve_echo)
+  string(REGEX MATCH "^[0-9]+\\.[0-9]+" version ${CMAKE_CXX_COMPILER_VERSION})
+  string(TOLOWER "${CMAKE_CXX_COMPILER_ID} ${version}" compiler)
+  string(REPLACE gnu g++ compiler ${compiler})
+  file(GENERATE OUTPUT $<TARGET_FILE_DIR:peerd>/jobs_bench.json CONTENT "{\"compiler\": \"${compiler}\"}\n")
+  add_custom_target(jobs_bench ALL
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/jobs.py $<TARGET_FILE_DIR:peerd>/bench_jobs)
+  add_dependencies(jobs_bench peerd serve_echo)
+endif()

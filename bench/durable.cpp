@@ -87,6 +87,7 @@ int main(int argc, char** argv) {
         const bench::figure& line = out.add(bench::compare(each.name, self.threads(), "1/s", ours, disk, "fsync", each.goal));
         std::printf("%-22s %8.0f/s  replayed %8.0f/s  fsync %6.0f/s  %s %s\n", each.name, ours.median(), replayed.median(), disk.median(),
                     line.goal_text().c_str(), line.verdict());
+        if (each.chains == 1) out.add(bench::compare("fsync of the disk", 1, "1/s", disk, disk, "fsync", {}));
     }
     return out.write();
 }

@@ -12,7 +12,7 @@ Row = dict[str, str]
 BENCH = Path(__file__).resolve().parent
 RESULTS = BENCH / "results.csv"
 # Figures without a goal are stored, but shown only if they match this.
-ALSO_SHOWN = re.compile(r"x256 rate$|: mixed at ")
+ALSO_SHOWN = re.compile(r"x256 rate$|: mixed at |^fsync |^steps, one")
 # Label, program, and a pattern for the figure's name. The first match is used.
 HEADLINES = [
     ("Call round trip, shared memory", "call", r"by memory, polling x1 p50"),

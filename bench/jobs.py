@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""Measures how soon a cached program starts after `peerd submit`, and how soon a stopped app answers a request.
+
+The build links it as bin/bench_jobs, next to peerd and serve_echo. The submitted program is `date`, which prints the time at which it
+runs. Its baseline is `peerd run date`, and that of the stopped app is the running one.
+"""
+
+import argparse
+import contextlib
+import csv
+import http.client
+import json
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+BIN = Path(sys.argv[0]).absolute().parent
+PEERD = str(BIN / "peerd")
+Row = dict[str, object]
+
+
+def figure(name: str, unit: str, ours: list[float], goal: int, baseline_name: str = "", baseline: list[float] | None = None) -> Row:
+    median, other = statistics.median(ours), baseline or [0.0]
+    print(f"{name}: median {median:.1f} {unit}, max {max(ours):.1f}, goal <= {goal}")
+    compiler = json.loads((BIN / "jobs_bench.json").read_text())["compiler"]
+    return {
+        "program": "jobs", "benchmark": name, "threads": 1, "unit": unit, "covey": median, "covey_min": min(ours),
+        "peer": statistics.median(other), "peer_min": min(other), "peer_name": baseline_name,
+        "goal": f"<= {goal} {unit}", "met": "yes" if median <= goal else "NO", "compiler": compiler,
+    }  # fmt: skip
+
+
+@contextlib.contextmanager
+def cluster(daemons: int, directory: str) -> Iterator[tuple[list[str], int]]:
+    """Starts daemons that share a store. Yields the options that reach them, and the first one's pid."""
+    with tempfile.TemporaryDirectory(dir=directory) as folder, contextlib.ExitStack() as running:
+        key = ["--key-file", f"{folder}/key"]
+        subprocess.run([PEERD, "keygen", key[1]], check=True, capture_output=True)
+        started: list[tuple[str, int]] = []
+        for i in range(daemons):
+            command = [PEERD, "up", "--json", "--bind", "127.0.0.1:0", *key, "--state-dir", f"{folder}/{i}"]
+            command += ["--join", started[0][0]] if started else []
+            up = running.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
+            running.callback(up.terminate)
+            assert up.stdout is not None
+            started.append((json.loads(up.stdout.readline())["address"], up.pid))
+        mesh = ["--address", started[0][0], *key]
+        start_ms(["submit", *mesh])
+        wait_for_voters(mesh, daemons)
+        yield mesh, started[0][1]
+
+
+def wait_for_voters(mesh: list[str], count: int) -> None:
+    for _ in range(300):
+        if all(len(each["voters"]) == count for each in json.loads(subprocess.check_output([PEERD, "state", "--json", *mesh]))):
+            return
+        time.sleep(0.2)
+    raise TimeoutError("the daemons did not form a store")
+
+
+def start_ms(arguments: list[str]) -> float:
+    begin = time.time_ns()
+    done = subprocess.run([PEERD, *arguments, "date", "+%s%N"], check=True, capture_output=True, timeout=120)
+    return (int(done.stdout) - begin) / 1e6
+
+
+def resident_mb(pid: int) -> float:
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:")) * 1024 / 1e6
+
+
+def measure_submit(daemons: int, repeat: int, directory: str) -> list[Row]:
+    where = "one daemon" if daemons == 1 else f"{daemons} daemons"
+    with cluster(daemons, directory) as (mesh, pid):
+        times = [start_ms(["submit", *mesh]) for _ in range(repeat)]
+        baseline = [start_ms(["run"]) for _ in range(repeat)]
+        time.sleep(25)  # idle threads end, and freed memory is returned
+        return [figure(f"submit, {where}", "ms", times, 200, "peerd run", baseline), figure(f"idle memory, {where}", "MB", [resident_mb(pid)], 20)]
+
+
+def request_ms(address: str) -> float:
+    start = time.perf_counter()
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=60)) as connection:
+        connection.request("POST", "/echo", b"hello")
+        if (answer := connection.getresponse().read()) != b"hello":
+            raise RuntimeError(f"unexpected answer: {answer!r}")
+        return (time.perf_counter() - start) * 1000
+
+
+def wait_until_stopped(mesh: list[str]) -> None:
+    for _ in range(100):
+        time.sleep(1.5)
+        if json.loads(subprocess.check_output([PEERD, "app", "list", "--json", *mesh]))[0]["state"] == "idle":
+            return
+    raise TimeoutError("the app does not stop")
+
+
+def measure_app(repeat: int, directory: str) -> Row:
+    with cluster(1, directory) as (mesh, _):
+        deploy = [PEERD, "deploy", "--json", "--name", "echo", "--idle", "1", *mesh, str(BIN / "serve_echo"), "--port", "{port}"]
+        address = json.loads(subprocess.check_output(deploy))["url"].removeprefix("http://")
+        stopped, running = [], []
+        for _round in range(repeat):
+            wait_until_stopped(mesh)
+            stopped.append(request_ms(address))
+            running.append(request_ms(address))
+        return figure("first request to a stopped app", "ms", stopped, 200, "running app", running)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--repeat", type=int, default=11)
+    parser.add_argument("--directory", default="build", help="on the disk to measure")
+    parser.add_argument("--csv", type=Path, metavar="FILE", help="append the figures")
+    given = parser.parse_args()
+    rows = [row for daemons in (1, 3) for row in measure_submit(daemons, given.repeat, given.directory)]
+    rows.append(measure_app(given.repeat, given.directory))
+    if given.csv:
+        with given.csv.open("a", newline="") as file:
+            writer = csv.DictWriter(file, list(rows[0]), lineterminator="\n")
+            if file.tell() == 0:
+                writer.writeheader()
+            writer.writerows(rows)
+
+
+if __name__ == "__main__":
+    main()
