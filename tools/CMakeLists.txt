@@ -56,11 +56,11 @@ if(sources)
     endif()
   endif()
   add_executable(covey::peerd ALIAS peerd)
-  # peerd mostly waits, so its own files trade speed for compile time. The library keeps the build's optimization.
+  # peerd mostly waits, so its own files trade speed for size and compile time. The library keeps the build's optimization.
   if(NOT COVEY_SANITIZE STREQUAL "none")
     target_compile_options(peerd PRIVATE -O0)
   else()
-    target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-O1>)
+    target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-Os>)
   endif()
   if(COVEY_UNITY)
     set_target_properties(peerd PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13)  # most of the work are the headers that all of them include
