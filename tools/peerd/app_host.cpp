@@ -309,9 +309,9 @@ covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx) {
     co_return apps;
 }
 
-app_status tell_app_status(covey::context& ctx, std::string name) { return apps_for(ctx).find(name)->status(); }
+app_status tell_app_status(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->status(); }
 
-std::string tell_app_log(covey::context& ctx, std::string name) { return apps_for(ctx).find(name)->log(); }
+std::string tell_app_log(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->log(); }
 
 }  // namespace peerd
 

@@ -28,7 +28,7 @@ covey::task<app_record> roll_back_app(covey::context& ctx, std::string name);
 covey::task<bool> remove_app(covey::context& ctx, std::string name);
 /// Any daemon may be asked. Leaves out arguments and environment.
 covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx);
-app_status tell_app_status(covey::context& ctx, std::string name);
-std::string tell_app_log(covey::context& ctx, std::string name);
+app_status tell_app_status(covey::context& ctx, const std::string& name);
+std::string tell_app_log(covey::context& ctx, const std::string& name);
 
 }  // namespace peerd

@@ -2,13 +2,10 @@
 #pragma once
 
 #include <peerd/bundle.hpp>
+#include <peerd/cli_fwd.hpp>
 
 #include <covey/core/id.hpp>
 #include <covey/task/task.hpp>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

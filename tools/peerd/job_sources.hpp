@@ -1,6 +1,7 @@
 // Finds the jobs on a mesh's daemons and on this host, and reads their meshes.
 #pragma once
 
+#include <peerd/cli_fwd.hpp>
 #include <peerd/job_picture.hpp>
 #include <peerd/mesh_reader.hpp>
 
@@ -9,10 +10,6 @@
 #include <optional>
 #include <string>
 #include <vector>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

@@ -60,6 +60,7 @@ covey::task<std::vector<std::optional<member_news>>> ask_some(covey::peer& self,
                                                               const std::set<covey::peer_id>& without_actors,
                                                               const std::set<covey::peer_id>& without_metrics) {
     std::vector<covey::task<std::optional<member_news>>> all;
+    all.reserve(whom.size());
     for (const covey::peer_id who : whom) all.push_back(ask(self, who, !without_actors.contains(who), !without_metrics.contains(who)));
     co_return co_await covey::when_all(std::move(all));
 }

@@ -124,7 +124,7 @@ struct record_store::state {
     void publish();
     covey::task<void> send(covey::peer_id to, replica_message message);
     covey::task<void> tick();
-    void remember_seeds(std::vector<covey::member> members);
+    void remember_seeds(const std::vector<covey::member>& members);
     covey::task<void> create_store_if_first();
     covey::task<record_result> ask_leader(covey::peer_id leader, const record_request& request);
 
@@ -193,7 +193,7 @@ covey::task<void> record_store::state::send(covey::peer_id to, replica_message m
 }
 
 /// Keeps the voters' addresses, so that they find each other after a restart even if the daemon named by --join is gone.
-void record_store::state::remember_seeds(std::vector<covey::member> members) {
+void record_store::state::remember_seeds(const std::vector<covey::member>& members) {
     const std::vector<daemon_id>& voters = replica.leader().voters;
     std::vector<std::string> updated = seeds;
     for (const covey::member& m : members) {
@@ -213,7 +213,7 @@ covey::task<void> record_store::state::tick() {
     std::transform(members.begin(), members.end(), ids.begin(), daemon_id_of);
     const auto advance = [&] {
         replica.tick(steady_ms(), ids);
-        remember_seeds(std::move(members));
+        remember_seeds(members);
     };
     co_await step(advance);
 }

@@ -1,14 +1,12 @@
 // `peerd secret`: values that are stored encrypted, and become environment variables of the jobs and apps that name them.
 #pragma once
 
+#include <peerd/cli_fwd.hpp>
+
 #include <covey/task/task.hpp>
 
 #include <string>
 #include <vector>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

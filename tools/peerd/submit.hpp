@@ -2,16 +2,13 @@
 #pragma once
 
 #include <peerd/bundle.hpp>
+#include <peerd/cli_fwd.hpp>
 #include <peerd/job_record.hpp>
 #include <peerd/observer.hpp>
 
 #include <optional>
 #include <string>
 #include <vector>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

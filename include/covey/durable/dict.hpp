@@ -55,7 +55,7 @@ public:
 private:
     using op = detail::operation;
 
-    task<detail::reply> write(op what, const Key& key, const Value& value, std::optional<std::string> expected) const {
+    task<detail::reply> write(op what, const Key& key, const Value& value, std::optional<std::string>&& expected) const {
         return m_items.call({.what = what, .key = detail::encode(key), .value = detail::encode(value), .expected = std::move(expected)});
     }
 

@@ -104,7 +104,7 @@ void roll_and_roll_back(const daemons& mesh, const std::string& example, const w
     CHECK(executable_of(only_app(mesh)) == example);
     CHECK(covey_test::all_gone({second.at("pid").get<pid_t>()}, 90s));
     REQUIRE(load.goes_on());
-    CHECK(load.finish() == words{});
+    CHECK_THAT(load.finish(), Catch::Matchers::Equals(words{}));
 }
 
 }  // namespace

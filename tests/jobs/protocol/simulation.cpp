@@ -336,7 +336,7 @@ TEST_CASE("simulated faults lose no acknowledged job, and never run one twice at
     unsigned seeds = 0;
     covey_test::run_seeds(40, [&](std::uint64_t seed) {
         INFO("replay with COVEY_SIM_SEED=" << seed);
-        REQUIRE(cluster(seed, defect::none, seen).run() == "");
+        REQUIRE_THAT(cluster(seed, defect::none, seen).run(), Catch::Matchers::Equals(""));
         ++seeds;
     });
     std::printf("%u seeds: %u jobs, %u increments, %u torn writes, %u writes to full disks, %u replaced voters, %u requeues\n", seeds,

@@ -35,15 +35,14 @@ template <class T, class... Seen>
 consteval bool shows_handle() {
     if constexpr (is_object_handle<T>) {
         return true;
-    } else if constexpr ((std::same_as<T, Seen> || ...) || !std::is_class_v<T>) {
-        return false;
-    } else if constexpr (wire::has_layout<T>) {
-        return any_shows_handle<T, Seen...>(typename wire::layout<T>::parts{});
-    } else if constexpr (wire::plain_aggregate<T>) {
-        return any_shows_handle<T, Seen...>(wire::member_types<T>{});
-    } else {
-        return false;
+    } else if constexpr (std::is_class_v<T> && !(std::same_as<T, Seen> || ...)) {
+        if constexpr (wire::has_layout<T>) {
+            return any_shows_handle<T, Seen...>(typename wire::layout<T>::parts{});
+        } else if constexpr (wire::plain_aggregate<T>) {
+            return any_shows_handle<T, Seen...>(wire::member_types<T>{});
+        }
     }
+    return false;
 }
 
 /// Returns what `write` appends. Throws errc::bad_argument if that holds a handle or is too large to record.

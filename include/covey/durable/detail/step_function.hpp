@@ -64,6 +64,7 @@ struct step_function : step_signature<decltype(F)> {
         return step_request(name, options, hash, &start);
     }
 
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the context outlives the call
     static task<std::string> run(context& call, std::string key, unsigned attempt, std::string arguments) {
         typename signature::values values = signature::decode_arguments(arguments);
         const step_context step{std::move(key), attempt, call.gpus()};
