@@ -55,6 +55,10 @@ if(sources)
   if(COVEY_HAVE_FABRIC)
     target_link_libraries(peerd PRIVATE covey::fabric)
     target_compile_definitions(peerd PRIVATE COVEY_HAVE_FABRIC=1)
+    # libfabric_loader.cpp defines what would be imported, so the linker drops libfabric.
+    target_link_options(peerd PRIVATE LINKER:--as-needed)
+    target_link_libraries(peerd PRIVATE ${CMAKE_DL_LIBS})
+    set_source_files_properties(peerd/libfabric_loader.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     # To try GPUDirect, with CUDA's runtime in the program itself: machines that have none run it, too.
     if(COVEY_HAVE_CUDA AND TARGET CUDA::cudart_static)
       target_link_libraries(peerd PRIVATE $<TARGET_FILE:covey_gpu> covey::compiled CUDA::cudart_static)
@@ -64,11 +68,11 @@ if(sources)
     endif()
   endif()
   add_executable(covey::peerd ALIAS peerd)
-  # peerd mostly waits, so its own files trade speed for compile time. The library keeps the build's optimization.
+  # peerd mostly waits, so its own files trade speed for size and compile time. The library keeps the build's optimization.
   if(NOT COVEY_SANITIZE STREQUAL "none")
     target_compile_options(peerd PRIVATE -O0)
   else()
-    target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-O1>)
+    target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-Os>)
   endif()
   if(COVEY_UNITY)
     set_target_properties(peerd PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13)  # most of the work are the headers that all of them include

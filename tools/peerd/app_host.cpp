@@ -52,7 +52,7 @@ program app_program(const app_build& build, const std::vector<std::string>& secr
 }
 
 /// The workspace is made once for each build, so that a start after idleness costs only the exec.
-covey::task<app_launch> prepare_app_launch(app_build build) {
+covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
     job_service& service = job_service::here();
     const std::vector<std::string> hashes = files_of_builds({build});
     co_await service.fetch(hashes);
@@ -65,9 +65,29 @@ covey::task<app_launch> prepare_app_launch(app_build build) {
         folder->apply(what);
         return what;
     };
+    launch.app = {std::move(name), build.argv.at(0), build.by};
     launch.idle_limit = std::chrono::seconds(build.idle_s);
     launch.ready_limit = std::chrono::seconds(build.ready_limit_s);
     co_return launch;
+}
+
+/// Replaces the record of that version. A write whose outcome is unknown, as after a change of leader, is read back and repeated.
+covey::task<void> store_app(std::string key, std::uint64_t version, app_record app) {
+    constexpr int max_attempts = 10;
+    const std::string value = encode_app(app);
+    const std::string pins = pinned_files_prefix + key;
+    for (int i = 0; i < max_attempts; ++i) {
+        const record pinned = co_await record_store::here().get(pins);
+        record_request request;
+        request.writes.push_back({key, version, value});
+        request.writes.push_back({pins, pinned.version, pin_list(files_of_builds(app.builds))});
+        const record_result result = co_await record_store::here().execute(request);
+        if (result.status == record_status::done) co_return;
+        const record stored = co_await record_store::here().get(key);
+        if (stored.value == value) co_return;
+        if (stored.version != version) throw std::runtime_error("the app was changed on another machine meanwhile; see peerd app list");
+    }
+    throw std::runtime_error("the record store did not confirm the change; see peerd app list");
 }
 
 /// The records are authoritative. Thread-safe.
@@ -97,9 +117,8 @@ public:
         const std::string key = app_key(name);
         const record stored = co_await record_store::here().get(key);
         app_record app = next_record(stored, std::move(listen), std::move(build), allow_unauthenticated);
-        const std::vector<std::string> files = files_of_builds(app.builds);
         const std::vector<std::string> new_files = files_of_builds({app.builds.front()});
-        const app_launch launch = co_await prepare_app_launch(app.builds.front());
+        const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
         co_await job_service::here().replicate(new_files);
 
         const std::shared_ptr<app_server> server = open(name, app.listen);
@@ -114,14 +133,7 @@ public:
         if (failure && stored.version == 0) co_await close(name);
         if (failure) std::rethrow_exception(failure);
 
-        const std::string pins = pinned_files_prefix + key;
-        const record pinned = co_await record_store::here().get(pins);
-        record_request request;
-        request.writes.push_back({key, stored.version, encode_app(app)});
-        request.writes.push_back({pins, pinned.version, pin_list(files)});
-        const record_result result = co_await record_store::here().execute(request);
-        if (result.status != record_status::done)
-            throw std::runtime_error("the record store did not confirm the change; see peerd app list");
+        co_await store_app(key, stored.version, app);
         server->promote();
         set_build(name, app.builds.front().number);
         co_return app;
@@ -213,8 +225,13 @@ private:
         if (served.server && (!is_here || served.server->address() != app.listen)) co_await close(name);
         if (!is_here || all()[name].build == app.builds.front().number) co_return;
         const std::shared_ptr<app_server> server = open(name, app.listen);  // clients queue up meanwhile
-        const app_launch launch = co_await prepare_app_launch(app.builds.front());
-        server->restore(launch);
+        try {
+            const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
+            server->restore(launch);
+        } catch (const std::exception& e) {
+            server->refuse(e.what());
+            throw;
+        }
         set_build(name, app.builds.front().number);
     }
 
@@ -292,9 +309,9 @@ covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx) {
     co_return apps;
 }
 
-app_status tell_app_status(covey::context& ctx, std::string name) { return apps_for(ctx).find(name)->status(); }
+app_status tell_app_status(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->status(); }
 
-std::string tell_app_log(covey::context& ctx, std::string name) { return apps_for(ctx).find(name)->log(); }
+std::string tell_app_log(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->log(); }
 
 }  // namespace peerd
 
