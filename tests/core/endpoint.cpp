@@ -16,6 +16,7 @@ TEST_CASE("addresses are read and written", "[core]") {
     CHECK(endpoint::parse("255.255.255.255:65535") == endpoint::v4(255, 255, 255, 255, 65535));
     for (const char* text : {"[::1]:7400", "[::]:0", "[2001:db8::5]:65535", "10.1.2.3:80"}) CHECK(to_string(endpoint::parse(text)) == text);
     CHECK_FALSE(endpoint::parse("[::1]:1").is_v4());
+    CHECK(endpoint::parse("[10.0.0.1]:7400") == endpoint::v4(10, 0, 0, 1, 7400));
     // The mapped form is the IPv4 address.
     CHECK(endpoint::parse("[::ffff:1.2.3.4]:5") == endpoint::v4(1, 2, 3, 4, 5));
 }
@@ -23,7 +24,7 @@ TEST_CASE("addresses are read and written", "[core]") {
 TEST_CASE("what is no address is refused with its text and a hint", "[core]") {
     for (const char* text :
          {"", ":", "127.0.0.1", "127.0.0.1:", ":7400", "127.0.0.1:65536", "127.0.0.1:-1", "127.0.0.1:+1", "127.0.0.1:80x", "127.0.0.1: 80",
-          "127.0.0:80", "256.0.0.1:80", "example.org:80", "::1:80", "[::1:80", "[]:80", "[zz]:80", "[127.0.0.1]:80"}) {
+          "127.0.0:80", "256.0.0.1:80", "example.org:80", "::1:80", "[::1:80", "[]:80", "[zz]:80", "[127.0.0]:80"}) {
         INFO(text);
         try {
             (void)endpoint::parse(text);

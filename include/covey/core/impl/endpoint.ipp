@@ -25,12 +25,14 @@ COVEY_INLINE endpoint endpoint::parse(std::string_view text) {
     if (host == "localhost") host = "127.0.0.1";
     in_addr four{};
     in6_addr six{};
+    // A template such as "[$(POD_IP)]:7400" does not know the address family.
+    const bool has_brackets = host.size() > 2 && host.front() == '[' && host.back() == ']';
+    if (has_brackets) host = host.substr(1, host.size() - 2);
     if (inet_pton(AF_INET, host.c_str(), &four) == 1) {
         const auto* b = reinterpret_cast<const std::uint8_t*>(&four);
         return v4(b[0], b[1], b[2], b[3], e.port);
     }
-    if (host.size() > 2 && host.front() == '[' && host.back() == ']' &&
-        inet_pton(AF_INET6, host.substr(1, host.size() - 2).c_str(), &six) == 1) {
+    if (has_brackets && inet_pton(AF_INET6, host.c_str(), &six) == 1) {
         std::memcpy(e.address.data(), &six, 16);
         return e;
     }
