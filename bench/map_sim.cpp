@@ -21,7 +21,7 @@ int main(int argc, char** argv) {
             covey::map_options options;
             if (mode == "calls") options.in_flight = std::max<std::size_t>(1024, std::size_t{2} * peers);  // the default without ranges
             bench::figure f;
-            f.benchmark = mode + ": utilization at " + size + " peers";
+            f.benchmark.append(mode).append(": utilization at ").append(size).append(" peers");
             f.unit = "%";
             const double real_s = bench::seconds([&] { f.ours = 100 * mesh.utilization(peers * given.number("--inputs", 250), options); });
             if (mode == "ranges") f.goal = {bench::goal::kind::at_least, 90};

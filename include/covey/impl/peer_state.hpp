@@ -420,7 +420,7 @@ struct peer::state final : net::link_events {
     task<void> leave_in_time(unique_function<void()> done, duration limit) {
         const std::weak_ptr<int> weak = alive;
         detail::timed_drain drain(*calls, limit);
-        co_await drain.run(*work);
+        co_await drain.run(work);
         if (const std::shared_ptr<int> held = weak.lock()) membership->leave(std::move(done));
     }
 

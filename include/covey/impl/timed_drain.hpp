@@ -27,11 +27,11 @@ public:
           m_end(calls.env().now() + m_limit - std::min<duration>(m_limit / 8, std::chrono::seconds(2))) {}
 
     /// Throws nothing.
-    task<void> run(place::placement& work) {
+    task<void> run(place::placement* work) {
         m_calls.records().leaves.store(true, std::memory_order_relaxed);
         m_calls.records().leave_by.store(m_end, std::memory_order_relaxed);
         try {
-            const bool has_finished = co_await until(m_half, work.hand_over());
+            const bool has_finished = co_await until(m_half, work->hand_over());
             if (!has_finished) evict();
             task_context on_workers = m_calls.root_context();
             on_workers.stop = {};

@@ -121,7 +121,8 @@ TEST_CASE_METHOD(growing_cluster, "a submitted job survives a preemption that si
     const words options{"--id", "j", "--peers", "3", "--cpus", "1", "--env", "COVEY_PROFILE=lan", program("scaling_job")};
     process job = begin(0, "submit", options + words{"members=3", "store", "members=2", "load"});
     job.expect("store: ok", 120s);
-    process& node = *daemons[host_of(0, "j") == 2 ? 1 : 2].running;
+    REQUIRE(is_listed(0, "j", ": 0"));
+    process& node = *daemons[has(listing(0, "j"), "d2: 0") ? 1 : 2].running;  // not that of the main process
     const std::string tasks = "/proc/" + std::to_string(node.pid()) + "/task";
     for (const auto& thread : std::filesystem::directory_iterator(tasks)) {
         std::ifstream children(thread.path() / "children");

@@ -39,7 +39,7 @@ inline std::string unescape_node_text(std::string_view text) {
     for (std::size_t i = 0; i < text.size(); ++i) {
         auto byte = static_cast<unsigned char>(text[i]);
         if (byte == '%') {
-            const std::string_view digits = text.substr(i + 1, 2);
+            const std::string digits(text.substr(i + 1, 2));
             const char* const end = digits.data() + digits.size();
             if (digits.size() != 2 || std::from_chars(digits.data(), end, byte, 16).ptr != end)
                 throw_bad_node_type(text, "has a % without two hex digits");

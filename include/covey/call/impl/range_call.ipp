@@ -155,6 +155,7 @@ struct stop_served_range {
     void operator()(served_range* range) const noexcept { range->stop(); }
 };
 
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns its context
 inline stream<std::vector<range_outcome>> serve_range(context& ctx, range_order order) {
     const task_context& here = co_await get_context();
     call_service& calls = calls_of(here);
