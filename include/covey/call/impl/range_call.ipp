@@ -125,10 +125,12 @@ private:
         } catch (...) {
             outcome.failure = captured_error::current(m_calls.self());
         }
-        if (!outcome.failure || outcome.failure->code != static_cast<std::uint16_t>(errc::shut_down)) add(std::move(outcome));
+        add(std::move(outcome));
     }
 
     void add(range_outcome outcome) {
+        // The end of this peer is not the call's error. Without an outcome it counts as lost, and is retried.
+        if (outcome.failure && outcome.failure->code == static_cast<std::uint16_t>(errc::shut_down)) return;
         std::unique_lock lock(m_mutex);
         m_outcomes.push_back(std::move(outcome));
         if (m_outcomes.size() != 1) return;
