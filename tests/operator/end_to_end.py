@@ -59,7 +59,12 @@ class Scenarios:
         self.api.call("PATCH", f"{RESOURCES}/{path}", {"spec": spec})
 
     def wait(self, path, name):
-        until(f"{path} is {name}", lambda: condition(self.get(path), name)["status"] == "True")
+        def holds():
+            resource = self.get(path)
+            assert name == "Failed" or condition(resource, "Failed")["status"] != "True", resource["status"]
+            return condition(resource, name)["status"] == "True"
+
+        until(f"{path} is {name}", holds)
         return self.get(path)["status"]
 
     def delete(self, path):

@@ -283,7 +283,6 @@ class Kubelet:
         for space in {pod.space for pod in self.pods.values()}:
             lines = [f"{pod.ip} {service['metadata']['name']}\n" for service in headless for pod in self.select(service["spec"]["selector"])
                      if service["metadata"]["namespace"] == pod.space == space]
-            lines += [f"{pod.ip} {pod.name}\n" for pod in self.pods.values() if pod.space == space]
             (self.etc(space) / "new").write_text("".join(lines))
             (self.etc(space) / "new").rename(self.etc(space) / "hosts")
 

@@ -142,7 +142,7 @@ TEST_CASE("a submitted job is stopped before its resource goes", "[operator]") {
     cluster.settle();
     job.seen.cluster = cluster.seen.owner;
     job.settle();
-    CHECK_THAT(job.container("Job", "app-1")["command"].dump(), Catch::EndsWith(R"("--","app","--id","a b"])"));
+    CHECK_THAT(job.container("Job", "app-1")["command"].dump(), Catch::EndsWith(R"("100","app","--id","a b"])"));
     CHECK_FALSE(job.container("Job", "app-1").contains("resources"));
 
     job.seen.owner["metadata"]["deletionTimestamp"] = "now";

@@ -33,7 +33,7 @@ json daemon_pod(const pod_group& group, bool is_voter) {
     if (spec.contains("storage")) append(command, json::array({"--storage", spec["storage"]}));
     if (group.settings.contains("price")) append(command, json::array({"--price", group.settings["price"].dump()}));
     append(command, field(spec, "args"));
-    container["env"].push_back(variable("COVEY_ADDRESS", "$(POD_NAME):" + std::to_string(mesh_port)));  // in its /etc/hosts
+    container["env"].push_back(variable("COVEY_ADDRESS", "$(COVEY_BIND)"));
     container["volumeMounts"].push_back({{"name", "covey-state"}, {"mountPath", "/var/lib/covey"}});
     if (!is_voter) pod["spec"]["volumes"].push_back({{"name", "covey-state"}, {"emptyDir", json::object()}});
     container["readinessProbe"] = peerd_probe("ps", 10, 3);  // a read of the records, which needs a majority of the voters

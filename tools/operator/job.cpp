@@ -182,7 +182,6 @@ private:
         if (const std::int64_t mib = group.memory_mib()) append(command, json::array({"--memory-mib", std::to_string(mib)}));
         for (const json& each : field(m_next.spec, "env")) append(command, json::array({"--env", field(each, "name")}));
         append(command, field(m_next.spec, "submitArgs"));
-        command.push_back("--");
         append(command, field(m_next.spec, "command"));
         return command;
     }
