@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from control_plane import PROGRAMS, ControlPlane, until
-from kubelet import Kubelet
+from kubelet import Kubelet, persist
 
 OPERATOR = Path(__file__).resolve().parents[2] / "tools/operator"
 IMAGE, NEW_IMAGE, MISSING_IMAGE = (f"registry.example.org/app:{tag}" for tag in ["1", "2", "missing"])
@@ -158,10 +158,10 @@ class Scenarios:
         path, cluster = "coveyclusters/shared", {"covey.io/cluster": "shared"}
 
         def peerd(*command):
-            return self.node.one({**cluster, "covey.io/group": "voters"}).execute("peerd", *command)
+            return persist(lambda: self.node.one({**cluster, "covey.io/group": "voters"}).execute("peerd", *command))
 
         def roles():
-            return sorted((each["name"].split("-")[1].isdigit(), each["role"] != "spare") for each in json.loads(peerd("state", "--json")))
+            return sorted(each["role"] for each in json.loads(peerd("state", "--json")))
 
         self.apply_example("submit")
         until("the job waits", lambda: "does not exist" in condition(self.get("coveyjobs/queued"), "Ready")["message"])
@@ -169,7 +169,7 @@ class Scenarios:
         self.wait(path, "Ready")
         job_id = self.wait("coveyjobs/queued", "Complete")["jobId"]
         assert PRIMES in self.logs({"covey.io/job": "queued"})
-        until("exactly the voters vote", lambda: roles() == [(False, False)] * 2 + [(True, True)] * 3)
+        until("exactly the voters vote", lambda: roles() == ["leader", "voter", "voter", "worker", "worker"])
         gpu = self.node.one({**cluster, "covey.io/group": "gpu"})
         assert gpu.container["resources"]["limits"] == {"nvidia.com/gpu": "2"} and gpu.passes(gpu.container["livenessProbe"])
         self.delete("coveyjobs/queued")

@@ -19,7 +19,7 @@ import time
 from control_plane import ADDRESS, PORT, run, until
 
 GATEWAY = "10.244.0.1"
-ERRORS = (OSError, ValueError, http.client.HTTPException)
+ERRORS = (OSError, RuntimeError, ValueError, http.client.HTTPException)
 
 
 def expand(text, variables):
@@ -27,7 +27,7 @@ def expand(text, variables):
 
 
 def persist(action):
-    """Repeats a request while the API server restarts."""
+    """Repeats a request while its server restarts."""
     for _ in range(600):
         with contextlib.suppress(*ERRORS):
             return action()
@@ -206,7 +206,7 @@ class Pod:
             else:
                 socket.create_connection((self.ip, self.port(probe["tcpSocket"]["port"])), 30).close()
             return True
-        except (*ERRORS, RuntimeError):
+        except ERRORS:
             return False
 
     def report(self, phase, state, is_ready=False):
