@@ -17,7 +17,7 @@ list(TRANSFORM parts REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/tools/peerd/\\1.cpp")
 file(GLOB cases CONFIGURE_DEPENDS ${here}/logic/*.cpp)
 covey_add_test(test_autoscale sim ${cases} ${parts})
 target_include_directories(test_autoscale PRIVATE ${PROJECT_SOURCE_DIR}/tools)
-target_compile_definitions(test_autoscale PRIVATE COVEY_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+target_compile_definitions(test_autoscale PRIVATE COVEY_TESTS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
 target_link_libraries(test_autoscale PRIVATE covey_deps::toml nlohmann_json::nlohmann_json)
 
 add_executable(autoscale_burst ${here}/programs/burst.cpp)

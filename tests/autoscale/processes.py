@@ -10,11 +10,11 @@ from pathlib import Path
 
 import mock_kubernetes
 import slurm
-from cluster import PATIENT_MESH, Cluster, Process, cleanup, enter_temporary_directory, until
+from cluster import NO_ANSWER, PATIENT_MESH, Cluster, Process, cleanup, enter_temporary_directory, until
 
 CASE, PEERD, BURST = sys.argv[1], *map(os.path.abspath, sys.argv[2:4])
 LOCAL = 'kind = "local"\ndirectory = "nodes"'
-SMALL = "[node.small]\ncpus = 1\nmax = 8\nprice = 36"
+SMALL = '[node.small]\ncpus = 1\nmemory = "512MiB"\nmax = 8\nprice = 36'
 
 
 def running_calls():
@@ -119,6 +119,7 @@ def case_queued(cluster):
     until(lambda: cluster.job("wide"), lambda job: "even when idle" in job["reason"])
     assert not list(Path("machines").iterdir())
 
+    follower = Process(cluster.program, "logs", "--follow", "wide")
     autoscaler = cluster.start_autoscaler()
     assert "sold out" in autoscaler.wait_for("refused")["reason"]
     until(lambda: cluster.job("wide"), lambda job: job["state"] == "running" and job["node_seconds"] > 0)
@@ -130,6 +131,7 @@ def case_queued(cluster):
     shown = dashboard_job(cluster, "wide")
     assert abs(shown["cost"] - shown["node_seconds"]) < 1e-6, shown
 
+    until(follower.output, lambda text: "on node-type" in text or follower.child.poll() == NO_ANSWER)
     Path("end").touch()
     cluster.peerd("wait", "wide")
     autoscaler.stop()

@@ -1,13 +1,10 @@
 // `peerd autoscale`, and the options of `peerd up` that belong to it.
 #pragma once
 
+#include <peerd/cli_fwd.hpp>
 #include <peerd/mesh.hpp>
 
 #include <memory>
-
-namespace CLI {
-class App;
-}
 
 namespace covey {
 class peer;

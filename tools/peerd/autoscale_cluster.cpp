@@ -38,7 +38,7 @@ class daemon_connection final : public scaled_cluster {
 public:
     daemon_connection(mesh_options mesh, covey::peer* own) : m_mesh(std::move(mesh)), m_own(own), m_addresses{m_mesh.address} {
         if (own != nullptr) return;
-        find_state_daemon(m_observer.emplace(m_mesh, "peerd-autoscale"));
+        find_state_daemon(m_observer.emplace(m_mesh, "peerd-autoscale", following_members()));
         m_observer->members();
     }
 
@@ -69,7 +69,7 @@ private:
         if (m_own == nullptr && (!m_observer || (m_has_failed && steady_ms() - m_answered > observer_renewal_time))) {
             m_answered = steady_ms();
             m_mesh.address = m_addresses[++m_attempt % m_addresses.size()];
-            m_observer.emplace(m_mesh, "peerd-autoscale").members();
+            m_observer.emplace(m_mesh, "peerd-autoscale", following_members()).members();
         }
         std::map<covey::peer_id, std::string> fixed;
         for (const covey::member& m : self().mesh_members()) {

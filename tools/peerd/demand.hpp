@@ -1,6 +1,8 @@
 // Carries demand from jobs to the autoscaler, and node types back.
 #pragma once
 
+#include <peerd/cli_fwd.hpp>
+
 #include <covey/call/context.hpp>
 #include <covey/call/demand.hpp>
 #include <covey/mesh/view.hpp>
@@ -8,10 +10,6 @@
 #include <optional>
 #include <string>
 #include <vector>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

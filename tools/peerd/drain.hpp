@@ -1,12 +1,10 @@
 // Draining a daemon: on SIGTERM or `peerd drain`, its workers get time to move their work before it leaves.
 #pragma once
 
+#include <peerd/cli_fwd.hpp>
+
 #include <chrono>
 #include <cstddef>
-
-namespace CLI {
-class App;
-}
 
 namespace peerd {
 

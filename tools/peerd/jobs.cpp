@@ -266,7 +266,7 @@ int run_stop(const jobs_options& options) {
 }
 
 int run_logs(const jobs_options& options) {
-    observer looking(options.mesh, "peerd-logs");
+    observer looking(options.mesh, "peerd-logs", following_members());
     const auto print_submitted = [&] { return print_submitted_log(looking, options.mesh, options.job, options.follows); };
     if (const auto code = try_submitted(options.job, print_submitted)) return *code;
     log_printer to(options.mesh.json);

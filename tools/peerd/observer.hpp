@@ -17,6 +17,9 @@ void set_trust(covey::peer_config& config, const mesh_options& options);
 /// Returns "ADDRESS:0" with the address of this machine that packets to "host:port" come from. Sends nothing. Throws covey::error.
 std::string address_toward(const std::string& host_and_port);
 
+/// The `settings` of an observer that must reach members which join after it. It hears of them only by comparing tables.
+inline std::vector<std::string> following_members() { return {"push_pull_interval=500ms"}; }
+
 /// Joins the mesh of the member at `options.address` without becoming one, until it is destroyed. Logs nothing of its own.
 class observer {
 public:

@@ -137,7 +137,7 @@ private:
     std::optional<job_record> poll() {
         if (m_looking == nullptr) {
             m_mesh.address = m_addresses[++m_attempt % m_addresses.size()];
-            m_looking = &m_own.emplace(m_mesh, "peerd-wait");
+            m_looking = &m_own.emplace(m_mesh, "peerd-wait", following_members());
         }
         const std::vector<covey::member> daemons = state_daemons(*m_looking);
         if (daemons.empty()) throw std::runtime_error("no daemon with a state directory answers");
@@ -211,7 +211,7 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     const std::optional<std::vector<std::string>> argv = program_arguments(command);
     if (!argv) return misused;
     const mesh_options& mesh = options.job.mesh;
-    observer looking(mesh, "peerd-submit");
+    observer looking(mesh, "peerd-submit", following_members());
     submission made;
     try {
         made = send_submission(looking, options, *argv);
@@ -241,7 +241,7 @@ struct wait_command {
 };
 
 int run_wait(const wait_command& options) {
-    observer looking(options.mesh, "peerd-wait");
+    observer looking(options.mesh, "peerd-wait", following_members());
     if (!find_submitted(looking, options.id))
         throw std::runtime_error("no job " + options.id + " was submitted; `peerd ps --all` lists the jobs");
     return report_job_end(job_waiter(looking, options.mesh, options.id, nullptr).wait(), options.mesh.json);

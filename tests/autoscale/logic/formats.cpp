@@ -14,7 +14,7 @@ namespace covey_test_autoscale_formats {
 using namespace peerd;
 using namespace std::chrono_literals;
 
-const std::filesystem::path source_root = COVEY_SOURCE_DIR;
+const std::filesystem::path source_root = std::filesystem::path(COVEY_TESTS_DIR).parent_path();
 
 std::string text_of_file(const std::filesystem::path& path) {
     std::ostringstream text;
