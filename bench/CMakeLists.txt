@@ -109,4 +109,10 @@ if(TARGET peerd AND TARGET serve_echo)
   add_custom_target(jobs_bench ALL
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/jobs.py $<TARGET_FILE_DIR:peerd>/bench_jobs)
   add_dependencies(jobs_bench peerd serve_echo)
+  get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)
+  if(has_toml)
+    add_custom_target(autoscale_bench ALL
+      COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/autoscale.py $<TARGET_FILE_DIR:peerd>/bench_autoscale)
+    add_dependencies(autoscale_bench peerd primes)
+  endif()
 endif()

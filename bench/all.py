@@ -27,6 +27,7 @@ ARGUMENTS = {
 }
 SHORT_ARGUMENTS = {
     "actor": ["--threads 1 --repeat 3"],
+    "autoscale": ["--repeat 1"],
     "call": [f"--outstanding 1,256 --placement polling,default --rounds 10000 --links {links}" for links in ("network", "memory")],
     "call_bulk": ["--repeat 7"],
     "data": ["--rows 2000000 --repeat 1"],

@@ -1,89 +1,63 @@
 #!/usr/bin/env python3
 """Measures the time from demand to the autoscaler's first request for a node, with the local provider.
 
-    bench/autoscale.py build/release/bin [--repeat 10] [--directory build]
-
-It needs the test program autoscale_burst. A queued job is timed from before `peerd submit` starts,
-and a running job from before its first call.
+The build links it as bin/bench_autoscale, next to peerd and primes. The time begins before `peerd submit` starts. For a running job it
+therefore includes the start of the program, whose `map` is the demand.
 """
 
 import argparse
 import contextlib
 import json
 import random
-import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-GOAL_MS = 1000
+from jobs import BIN, PEERD, append_rows, cluster, figure
+
 CONFIG = 'name = "bench"\n[provider]\nkind = "local"\ndirectory = "nodes"\n[node.small]\ncpus = 1\nmax = 1\n'
+DEMANDS = {
+    "a queued job": ["--where", "node-type=small", "true"],
+    "a running job": ["--cpus", "1", "--max-peers", "2", str(BIN / "primes"), "20000000000"],
+}
 
 
-@contextlib.contextmanager
-def events_of(command: list[str], folder: Path) -> Iterator[Iterator[dict[str, Any]]]:
-    with subprocess.Popen([*command, "--json"], cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        try:
-            assert process.stdout is not None
-            yield map(json.loads, process.stdout)
-        finally:
-            process.kill()
+def run(*arguments: str) -> None:
+    subprocess.run([PEERD, *arguments], check=True, capture_output=True, timeout=400)
 
 
-def wait_for_file(path: Path) -> None:
-    for _ in range(600):
-        if path.exists():
-            return
-        time.sleep(0.1)
-    raise TimeoutError(f"{path} did not appear")
-
-
-def request_ms(programs: Path, folder: Path, is_queued: bool) -> float:
-    peerd = str(programs / "peerd")
-
-    def run(*arguments: str) -> None:
-        subprocess.run([peerd, *arguments], cwd=folder, check=True, capture_output=True, timeout=400)
-
-    (folder / "cluster.toml").write_text(CONFIG)
-    run("keygen", "key")
-    with contextlib.ExitStack() as running:
-        running.callback(run, "autoscale", "--stop-all", "cluster.toml")
-        daemon = running.enter_context(events_of([peerd, "up", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state"], folder))
-        mesh = ["--address", next(daemon)["address"], "--key-file", "key"]
-        events = running.enter_context(events_of([peerd, "autoscale", *mesh, "cluster.toml"], folder))
+def request_ms(job: list[str], directory: str) -> float:
+    with tempfile.TemporaryDirectory(dir=directory) as folder, cluster(1, directory) as (mesh, _), contextlib.ExitStack() as running:
+        config = Path(folder, "cluster.toml")
+        config.write_text(CONFIG)
+        run("submit", *mesh, str(BIN / "primes"), "3")  # caches the program
+        running.callback(run, "autoscale", "--stop-all", str(config))
+        autoscaler = running.enter_context(subprocess.Popen([PEERD, "autoscale", "--json", *mesh, config], stdout=subprocess.PIPE))
+        running.callback(autoscaler.terminate)
+        assert autoscaler.stdout is not None
+        events = map(json.loads, autoscaler.stdout)
         next(events)
-        if not is_queued:
-            run("submit", *mesh, "-d", "--max-peers", "2", str(programs / "autoscale_burst"), str(folder), "1")
-            wait_for_file(folder / "ready")
-        time.sleep(3 + random.random())  # past the start, and at any phase of the polls
-        demand_ms = time.time() * 1000
-        if is_queued:
-            run("submit", *mesh, "-d", "--where", "node-type=small", "true")
-        else:
-            (folder / "begin").touch()
+        time.sleep(2 + random.random())  # past its start, and at any phase of the polls
+        begin_ms = time.time() * 1000
+        run("submit", *mesh, "--detach", *job)
         requested_ms = float(next(event["at_ms"] for event in events if event["event"] == "start"))
-        if not is_queued:
-            demand_ms = float((folder / "demand-ms").read_text())
         next(event for event in events if event["event"] == "ready")
-        return requested_ms - demand_ms
+        return requested_ms - begin_ms
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("programs", type=Path, help="the folder with peerd and autoscale_burst")
-    parser.add_argument("--repeat", type=int, default=10)
-    parser.add_argument("--directory", default="build", help="where the daemons keep their state")
-    options = parser.parse_args()
-    for name, is_queued in (("queued job", True), ("waiting call", False)):
-        times = []
-        for _ in range(options.repeat):
-            with tempfile.TemporaryDirectory(dir=options.directory) as folder:
-                times.append(request_ms(options.programs.resolve(), Path(folder).resolve(), is_queued))
-        verdict = "yes" if max(times) <= GOAL_MS else "NO"
-        print(f"{name}: median {statistics.median(times):.0f} ms, max {max(times):.0f} ms, goal <= {GOAL_MS} ms: {verdict}")
+    parser.add_argument("--repeat", type=int, default=5)
+    parser.add_argument("--directory", default="build", help="on the disk to measure")
+    parser.add_argument("--csv", type=Path, metavar="FILE", help="append the figures")
+    given = parser.parse_args()
+    rows = []
+    for name, job in DEMANDS.items():
+        times = [request_ms(job, given.directory) for _ in range(given.repeat)]
+        rows.append(figure(f"first node requested for {name}", "ms", times, 1000) | {"program": "autoscale"})
+    if given.csv:
+        append_rows(given.csv, rows)
 
 
 if __name__ == "__main__":

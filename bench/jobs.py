@@ -34,6 +34,14 @@ def figure(name: str, unit: str, ours: list[float], goal: int, baseline_name: st
     }  # fmt: skip
 
 
+def append_rows(path: Path, rows: list[Row]) -> None:
+    with path.open("a", newline="") as file:
+        writer = csv.DictWriter(file, list(rows[0]), lineterminator="\n")
+        if file.tell() == 0:
+            writer.writeheader()
+        writer.writerows(rows)
+
+
 @contextlib.contextmanager
 def cluster(daemons: int, directory: str) -> Iterator[tuple[list[str], int]]:
     """Starts daemons that share a store. Yields the options that reach them, and the first one's pid."""
@@ -120,11 +128,7 @@ def main() -> None:
     rows = [row for daemons in (1, 3) for row in measure_submit(daemons, given.repeat, given.directory)]
     rows.append(measure_app(given.repeat, given.directory))
     if given.csv:
-        with given.csv.open("a", newline="") as file:
-            writer = csv.DictWriter(file, list(rows[0]), lineterminator="\n")
-            if file.tell() == 0:
-                writer.writeheader()
-            writer.writerows(rows)
+        append_rows(given.csv, rows)
 
 
 if __name__ == "__main__":
