@@ -13,6 +13,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include <cstdio>
 
 namespace peerd {
@@ -68,7 +69,19 @@ nlohmann::json app_json(const std::string& name, const app_record& app) {
             {"program", app.builds[0].argv.at(0)}};
 }
 
+void check_app_variable(const std::string& variable) {
+    const std::string name = variable_name(variable);
+    if (name == "PORT" || name == "COVEY_KEY_FILE")
+        throw std::runtime_error("the daemon sets " + name + " for an app; it cannot be overridden");
+}
+
 int report_deployment(const app_options& options, const app_record& app) {
+    const auto has_token = [](const app_build& build) {
+        return std::count(build.secrets.begin(), build.secrets.end(), "COVEY_HTTP_TOKEN") != 0;
+    };
+    if (app.builds.size() > 1 && has_token(app.builds[1]) && !has_token(app.builds[0]))
+        std::fputs("peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN, and this one does not; it may serve anyone\n",
+                   stderr);
     if (options.job.mesh.json) {
         print_json(app_json(options.name, app));
     } else {
@@ -188,8 +201,10 @@ void add_deploy_command(command_line& line) {
     command.add_flag("--allow-unauthenticated", options.allow_unauthenticated, "Listen beyond loopback without --secret COVEY_HTTP_TOKEN");
     command.add_option("--env", options.job.environment, "Environment variable; NAME alone copies the local value; may be repeated")
         ->type_name("NAME=VALUE")
-        ->allow_extra_args(false);
+        ->allow_extra_args(false)
+        ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);
+    command.get_option("--secret")->check(check_by(check_app_variable));
     add_bundle_options(command, options.job.bundle);
     add_json_option(command, options.job.mesh.json, "a JSON object");
     add_mesh_options(command, options.job.mesh);

@@ -19,7 +19,6 @@ namespace peerd {
 
 namespace {
 
-constexpr std::string_view apps_prefix = "app/";
 constexpr std::size_t max_apps = 256;
 
 std::string app_key(const std::string& name) {
@@ -51,20 +50,39 @@ program app_program(const app_build& build, const std::vector<std::string>& secr
     return what;
 }
 
+covey::task<void> deliver_app_secrets(std::vector<std::string> names, std::promise<std::vector<std::string>> result) {
+    try {
+        std::vector<std::string> variables = co_await reveal_secrets(names);
+        result.set_value(std::move(variables));
+    } catch (const std::exception& e) {
+        result.set_exception(std::make_exception_ptr(std::runtime_error(e.what())));
+    } catch (const covey::stopped&) {
+        result.set_exception(std::make_exception_ptr(std::runtime_error("this machine's peerd is shutting down")));
+    }
+}
+
 /// The workspace is made once for each build, so that a start after idleness costs only the exec.
 covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
     job_service& service = job_service::here();
     const std::vector<std::string> hashes = files_of_builds({build});
     co_await service.fetch(hashes);
-    const std::vector<std::string> secrets = co_await reveal_secrets(build.secrets);
+    co_await reveal_secrets(build.secrets);  // to fail early; each start reads them again
     const auto open = [&] { return std::make_shared<const workspace>(service.host().programs(), build.program); };
     const std::shared_ptr<const workspace> folder = co_await covey::blocking(open);
     app_launch launch;
-    launch.make_program = [build, secrets, folder](std::uint16_t port) {
+    launch.make_program = [build, folder](std::uint16_t port, const std::vector<std::string>& secrets) {
         program what = app_program(build, secrets, port);
         folder->apply(what);
         return what;
     };
+    if (!build.secrets.empty()) {
+        launch.read_secrets = [names = build.secrets] {
+            std::promise<std::vector<std::string>> result;
+            std::future<std::vector<std::string>> secrets = result.get_future();
+            job_service::here().spawn(deliver_app_secrets(names, std::move(result)));
+            return secrets;
+        };
+    }
     launch.app = {std::move(name), build.argv.at(0), build.by};
     launch.idle_limit = std::chrono::seconds(build.idle_s);
     launch.ready_limit = std::chrono::seconds(build.ready_limit_s);
@@ -153,8 +171,9 @@ public:
     std::shared_ptr<app_server> find(const std::string& name) const {
         const std::lock_guard lock(m_mutex);
         const auto found = m_apps.find(name);
-        if (found == m_apps.end()) throw std::runtime_error("its daemon does not serve " + name + " yet; see the daemon's error output");
-        return found->second.server;
+        if (found != m_apps.end()) return found->second.server;
+        const auto failure = m_reported.find(name);
+        throw std::runtime_error("its daemon does not serve " + name + (failure != m_reported.end() ? ": " + failure->second : " yet"));
     }
 
 private:
@@ -210,9 +229,11 @@ private:
             const std::string name = each.first.substr(prefix.size());
             try {
                 co_await restore(name, each.second.value);
+                const std::lock_guard lock(m_mutex);
                 m_reported.erase(name);
             } catch (const std::exception& e) {
                 m_is_stale = true;
+                const std::lock_guard lock(m_mutex);
                 if (std::exchange(m_reported[name], e.what()) != e.what()) std::fprintf(stderr, "app %s: %s\n", name.c_str(), e.what());
             }
         }
@@ -265,10 +286,10 @@ private:
     }
 
     covey::async_mutex m_changing;
-    std::map<std::string, std::string> m_reported;  // the last failure of each app; guarded by m_changing
     std::atomic<bool> m_is_stale{true};
     mutable std::mutex m_mutex;  // guards what follows
     std::map<std::string, served_app> m_apps;
+    std::map<std::string, std::string> m_reported;  // the last failure of each app
     bool m_is_closed = false;
 };
 

@@ -30,6 +30,14 @@ sockaddr_in app_loopback_address(std::uint16_t port) {
 }  // namespace
 
 app_process::app_process(app_launch launch) : m_launch(std::move(launch)) {
+    if (m_launch.read_secrets) {
+        m_secrets = m_launch.read_secrets();
+    } else {
+        try_start();
+    }
+}
+
+void app_process::try_start() {
     try {
         start();
     } catch (const start_failure& failure) {
@@ -40,6 +48,9 @@ app_process::app_process(app_launch launch) : m_launch(std::move(launch)) {
 }
 
 void app_process::start() {
+    const std::vector<std::string> secrets = m_secrets.valid() ? m_secrets.get() : std::vector<std::string>();
+    m_since = clock::now();
+
     // Sockets with SO_REUSEADDR share a port as long as only one of them listens.
     m_reservation = descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     sockaddr_in address = app_loopback_address(0);
@@ -54,10 +65,11 @@ void app_process::start() {
     // Without a key, every local user could join the process's mesh.
     const std::string key_text = covey::net::cluster_key::generate().to_text();
     const descriptor key = secret_file(key_text, secret::of_one_child);
-    program what = m_launch.make_program(m_port);
+    program what = m_launch.make_program(m_port, secrets);
     what.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key.get()));
     what.inherited_fd = key.get();
     what.detached = true;
+    what.ties_group = true;
     m_monitor.emplace(m_launch.app, what, key_text);
     m_child.emplace(what);
     m_monitor->on_start(m_child->pid());
@@ -88,7 +100,7 @@ void app_process::retire() {
 }
 
 app_process::clock::time_point app_process::watch(std::vector<pollfd>& fds) const {
-    if (!m_child) return clock::time_point::max();
+    if (!m_child) return m_secrets.valid() ? clock::now() + 2ms : clock::time_point::max();
     for (const int fd : {m_exit.get(), m_child->out.get(), m_child->err.get()}) fds.push_back({fd, POLLIN, 0});
     const clock::time_point now = clock::now();
     if (m_phase == phase::starting) return now + (now < m_since + 1s ? 2ms : 20ms);
@@ -112,6 +124,8 @@ void app_process::read_output(std::string& log) {
 }
 
 void app_process::update(std::string& log, bool has_requests) {
+    if (m_secrets.valid() && m_phase == phase::retiring) end("");
+    if (m_secrets.valid() && m_secrets.wait_for(0s) == std::future_status::ready) try_start();
     if (!m_child) return;
     const bool has_exited = m_child->reap();
     read_output(log);
@@ -142,6 +156,7 @@ void app_process::end(std::string failure) {
     m_exit.reset();
     m_reservation.reset();
     m_launch = {};
+    m_secrets = {};
 }
 
 }  // namespace peerd

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <optional>
 #include <string>
 #include <vector>
@@ -17,7 +18,9 @@ namespace peerd {
 
 struct app_launch {
     /// Returns the program that is to listen on this loopback port.
-    std::function<program(std::uint16_t port)> make_program;
+    std::function<program(std::uint16_t port, const std::vector<std::string>& secrets)> make_program;
+    /// Begins to read further variables for one start, and returns at once. Empty: there are none.
+    std::function<std::future<std::vector<std::string>>()> read_secrets;
     std::chrono::milliseconds idle_limit{0};  ///< 0: it always runs
     std::chrono::milliseconds ready_limit{60'000};
     app_description app;
@@ -47,13 +50,15 @@ public:
     void update(std::string& log, bool has_requests);
 
 private:
+    void try_start();
     void start();
     bool is_listening() const;
     void read_output(std::string& log);
     void end(std::string failure);
 
     app_launch m_launch;
-    descriptor m_reservation;  // keeps the port from being given to anybody else
+    std::future<std::vector<std::string>> m_secrets;  // valid while the start waits for them
+    descriptor m_reservation;                         // keeps the port from being given to anybody else
     std::uint16_t m_port = 0;
     std::optional<app_monitor> m_monitor;
     std::optional<child> m_child;

@@ -124,7 +124,9 @@ void app_server::restore(app_launch launch) {
 
 void app_server::refuse(std::string why) {
     const std::lock_guard lock(m_mutex);
-    if (!m_launch) m_failure = std::move(why);
+    if (m_launch || m_failure == why) return;
+    m_failure = std::move(why);
+    m_log += "peerd: " + m_failure + "\n";
     wake();
 }
 

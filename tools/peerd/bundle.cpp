@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <set>
 #include <stdexcept>
 #include <system_error>
 
@@ -65,6 +66,7 @@ public:
     void add_working_directory(const std::string& directory) {
         if (!fs::is_directory(directory)) throw std::runtime_error("--working-dir " + directory + " is not a directory");
         add_tree(directory, "", fs::canonical(directory), 0);
+        m_taken.clear();  // --files may replace these
     }
 
     void add_named_files(const std::string& option) {
@@ -72,6 +74,7 @@ public:
         const fs::path source = option.substr(0, split);
         if (!fs::exists(source)) throw std::runtime_error("--files " + source.string() + ": no such file or directory");
         std::string name = fs::path(option.substr(split + 1)).lexically_normal();
+        if (name.ends_with('/') && !fs::is_directory(source)) name += source.filename();
         if (name.size() > 1 && name.back() == '/') name.pop_back();
         if (split == std::string::npos && name != "." && !is_contained_path(name)) name = fs::path(name).filename();
         if (name != "." && !is_contained_path(name))
@@ -151,11 +154,21 @@ private:
         const bool is_directory = fs::is_directory(source);
         if (!is_directory && !fs::is_regular_file(source))
             throw std::runtime_error("cannot ship " + source.string() + ": not a regular file");
-        if (!name.empty()) m_sources[name] = source;
+        if (!name.empty()) add_source(name, source);
         if (!is_directory) return;
         for (const fs::directory_entry& each : fs::directory_iterator(source)) {
             if (each.path().filename() != ".git") add_tree(each.path(), name / each.path().filename(), root, depth + 1);
         }
+    }
+
+    /// Directories are merged.
+    void add_source(const std::string& name, const fs::path& source) {
+        fs::path& known = m_sources[name];
+        if (!m_taken.insert(name).second && !fs::equivalent(known, source) && !(fs::is_directory(known) && fs::is_directory(source))) {
+            throw std::runtime_error("--files " + known.string() + " and " + source.string() + " have the same destination, " + name +
+                                     "; use SOURCE=DESTINATION");
+        }
+        known = source;
     }
 
     void add_files() {
@@ -187,7 +200,8 @@ private:
     std::string m_program;
     bundle_manifest m_manifest;
     std::map<std::string, bundle::blob> m_blobs;
-    std::map<std::string, fs::path> m_sources;  // by destination; a later option replaces an earlier one
+    std::map<std::string, fs::path> m_sources;  // by destination
+    std::set<std::string> m_taken;              // destinations that cannot be replaced
     std::string m_pack;
     std::vector<std::size_t> m_packed;  // indexes of the files in m_pack
 };

@@ -23,9 +23,12 @@ struct cron_field {
     std::string_view words;  // three letters each, for the values from `min` on
 };
 
-[[noreturn]] void reject_cron_field(const cron_field& field) {
-    throw std::runtime_error(std::string("invalid cron expression: the ") + field.name + " takes " + std::to_string(field.min) + " to " +
-                             std::to_string(field.max) + ", *, ranges (1-5), steps (*/2) and lists (1,3)");
+[[noreturn]] void reject_cron(const std::string& why) { throw std::runtime_error("invalid cron expression: " + why); }
+
+[[noreturn]] void reject_cron_value(std::string_view text, const cron_field& field) {
+    const std::string words = field.words.empty() ? "" : ", or three letters such as " + std::string(field.words.substr(3, 3));
+    reject_cron(std::string("the ") + field.name + " cannot be \"" + std::string(text) + "\"; it takes " + std::to_string(field.min) +
+                " to " + std::to_string(field.max) + words);
 }
 
 unsigned parse_cron_value(std::string_view text, const cron_field& field) {
@@ -34,7 +37,7 @@ unsigned parse_cron_value(std::string_view text, const cron_field& field) {
     }
     unsigned value = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (error != std::errc() || end != text.data() + text.size() || value < field.min || value > field.max) reject_cron_field(field);
+    if (error != std::errc() || end != text.data() + text.size() || value < field.min || value > field.max) reject_cron_value(text, field);
     return value;
 }
 
@@ -54,7 +57,7 @@ std::uint64_t parse_cron_item(std::string_view text, const cron_field& field) {
             last = first;
         }
     }
-    if (first > last) reject_cron_field(field);
+    if (first > last) reject_cron("the range " + std::string(text) + " runs backwards; put the lower value first, or use two ranges");
     std::uint64_t bits = 0;
     for (unsigned value = first; value <= last; value += step) bits |= std::uint64_t{1} << value;
     return bits;
@@ -77,10 +80,11 @@ std::vector<std::string> split_cron_fields(std::string text) {
     for (const auto& [macro, meaning] : macros) {
         if (text == macro) text = meaning;
     }
+    if (text.starts_with('@')) reject_cron(text + " is not supported; use @hourly, @daily, @weekly, @monthly, @yearly or five fields");
     std::istringstream words(text);
     std::vector<std::string> fields;
     for (std::string each; words >> each;) fields.push_back(each);
-    if (fields.size() != 5) throw std::runtime_error("invalid cron expression: it needs five fields, as in \"30 2 * * *\"");
+    if (fields.size() != 5) reject_cron("it needs five fields, as in \"30 2 * * *\"");
     return fields;
 }
 
@@ -97,7 +101,7 @@ cron_expression::cron_expression(std::string_view text) {
     m_weekdays = parse_cron_field(fields[4], {"weekday", 0, 7, "sunmontuewedthufrisat"});
     m_weekdays |= m_weekdays >> 7;  // 7 is Sunday, too
     m_either_day_matches = fields[2][0] != '*' && fields[4][0] != '*';
-    if (!next_local_minute(0)) throw std::runtime_error("invalid cron expression: those months have no such day");
+    if (!next_local_minute(0)) reject_cron("those months have no such day");
 }
 
 bool cron_expression::matches_day(std::int64_t day) const {

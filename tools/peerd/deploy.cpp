@@ -160,7 +160,8 @@ std::unique_ptr<deployment> deployment::begin(const deploy_options& options, cov
     const bool has_certificate = !config.certificate_files().empty();
     if (config.key_file.empty() && !has_certificate) {
         throw std::runtime_error(
-            "--deploy needs a key or certificates, or anyone who reaches this port could run programs: run `peerd keygen cluster.key` and "
+            std::string(options.enabled_by) +
+            " needs a key or certificates, or anyone who reaches this port could run programs: run `peerd keygen cluster.key` and "
             "pass --key-file cluster.key");
     }
     config.add_label(std::string(deploy_label) + "=yes");

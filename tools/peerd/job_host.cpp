@@ -56,6 +56,7 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
     share_machine(p.environment, order.threads, index, order.count);
     p.detached = true;
+    p.ties_group = true;
     p.inherited_fd = key;
     return p;
 }

@@ -33,11 +33,16 @@ void check_job_id(const std::string& id) {
         throw std::runtime_error("a job id has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit");
 }
 
+std::string variable_name(const std::string& variable) {
+    if (variable.empty() || variable[0] == '=') throw std::runtime_error("a variable needs a name; write NAME=VALUE");
+    return variable.substr(0, variable.find('='));
+}
+
 void check_job_variable(const std::string& variable) {
-    const std::string name = variable.substr(0, variable.find('='));
+    const std::string name = variable_name(variable);
     for (const char* const reserved : {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE",
                                        "COVEY_BIND", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
-        if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; remove it from --env");
+        if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; it cannot be overridden");
     }
 }
 

@@ -15,6 +15,15 @@ namespace peerd {
 inline constexpr const char* active_jobs_prefix = "job/";
 inline constexpr const char* ended_jobs_prefix = "ended/";
 
+/// Keys of job_spec::extras that the scheduler sets, and that a resumed job keeps.
+inline constexpr std::string_view history_extras = "history/";
+/// The --storage of the job's first start that had one.
+inline constexpr const char* storage_extra = "history/storage";
+/// The name of the daemon whose default storage the latest start has left behind.
+inline constexpr const char* left_storage_extra = "history/left-storage";
+/// With a daemon's id appended: the name of a daemon of an earlier start.
+inline constexpr std::string_view earlier_daemon_extras = "history/daemon/";
+
 /// The exit code by which a program asks not to be restarted.
 inline constexpr int suspended_exit_code = 75;
 
@@ -81,7 +90,9 @@ void check_job_spec(const job_spec& spec);
 /// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit.
 void check_job_id(const std::string& id);
 
-/// Throws std::runtime_error for "NAME" or "NAME=value" if the daemon sets that variable.
+/// Returns the name of "NAME" or "NAME=value". Throws std::runtime_error if it is empty.
+std::string variable_name(const std::string& variable);
+/// Throws as `variable_name`, and if the daemon sets that variable.
 void check_job_variable(const std::string& variable);
 
 std::string encode_job(const job_record& job);

@@ -35,10 +35,12 @@ void grant_resources(program& process, const job_resources& needs, const job_sha
     if (!custom.empty()) set("COVEY_RESOURCES", custom);
 }
 
+std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
+
 std::string crash_line(const std::string& encoded) {
     crash_report crash;
     covey::wire::decode_into(covey::as_bytes_view(encoded), crash);
-    return "peerd: this process was ended by " + covey::net::printable(describe_crash(crash), attempt_reason_bytes_max) + "\n";
+    return own_log_line("this process was ended by " + describe_crash(crash));
 }
 
 }  // namespace
@@ -168,6 +170,18 @@ job_order job_runner::order_of(const attempt& each) const {
     return order;
 }
 
+covey::task<void> job_runner::add_to_log(const attempt& each, std::string line) {
+    const auto append = [&] {
+        check_job_id(each.report.id);
+        job_log_writer(m_setup.log_directory, each.report.id).append({wall_ms(), each.assignment.share.first, true, own_log_line(line)});
+    };
+    try {
+        co_await covey::blocking(append);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+}
+
 covey::task<void> job_runner::launch(attempt& each) {
     const job_spec& spec = each.assignment.spec;
     check_job_id(spec.id);
@@ -178,6 +192,12 @@ covey::task<void> job_runner::launch(attempt& each) {
         grant_resources(process, needs, share, number);
     });
     for (const launch_step& step : m_setup.steps) co_await step(spec, order, options);
+    if (const auto left = spec.extras.find(left_storage_extra); left != spec.extras.end() && each.has_main()) {
+        std::string warning = "warning: this start on " + m_setup.identity.name + " cannot see the default storage of daemon " +
+                              left->second +
+                              ", so durable steps that were recorded there will RUN AGAIN; give all daemons the same --storage";
+        co_await add_to_log(each, std::move(warning));
+    }
     const auto look = [&] { return m_host.programs().find(spec.program); };
     std::optional<std::string> file = co_await covey::blocking(look);
     if (!file) throw std::runtime_error("the program was removed from the cache");
@@ -213,6 +233,8 @@ covey::task<void> job_runner::follow(attempt& each) {
             if (is_output) log->append({wall_ms(), next->peer, next->kind == happening::what::error_output, std::move(next->text)});
             if (next->kind == happening::what::crashed && next->peer != 0)
                 log->append({wall_ms(), next->peer, true, crash_line(next->text)});
+            if (next->kind == happening::what::failed)
+                log->append({wall_ms(), next->peer, true, own_log_line("cannot start: " + next->text)});
             if (!is_output) note(each, *next);
         }
     };
@@ -238,6 +260,10 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
         if (e.code() == covey::errc::unreachable) state = attempt_outcome::lost;
     } catch (const std::exception& e) {
         failure = e.what();
+    }
+    if (!failure.empty() && state == attempt_outcome::cannot_start) {
+        std::string line = "cannot start: " + failure;
+        co_await add_to_log(*each, std::move(line));
     }
     const std::lock_guard lock(m_mutex);
     if (!failure.empty()) {

@@ -54,6 +54,7 @@ private:
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
     covey::task<void> follow(attempt& each);
+    covey::task<void> add_to_log(const attempt& each, std::string line);
 
     job_host& m_host;
     covey::scope& m_tasks;

@@ -48,13 +48,16 @@ void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
     }
 }
 
-/// Spreads the peers over the least busy daemons. Returns no shares unless all peers fit.
-std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_spec& spec) {
+/// Spreads the peers over the least busy daemons, but puts the main peer on `home` if it fits. Returns no shares unless all peers fit.
+std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_spec& spec, daemon_id home = 0) {
     std::vector<job_share> shares;
     for (std::uint32_t peer = 0; peer < spec.peers; ++peer) {
         host_capacity* best = nullptr;
         for (host_capacity& each : hosts) {
-            if (each.fits(spec) && (best == nullptr || each.peers < best->peers)) best = &each;
+            if (!each.fits(spec)) continue;
+            const bool is_home = peer == 0 && each.host->daemon == home;
+            if (is_home || best == nullptr || each.peers < best->peers) best = &each;
+            if (is_home) break;
         }
         if (best == nullptr) return {};
         const host_report& host = *best->host;
@@ -67,6 +70,42 @@ std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_s
     }
     for (std::size_t i = 1; i < shares.size(); ++i) shares[i].first = shares[i - 1].first + shares[i - 1].count;
     return shares;
+}
+
+/// Places a job on daemons with the same --storage, and on no others once it has started with one. A job that has used a daemon's default
+/// storage returns to that daemon if it can.
+std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
+    const auto kept = job.spec.extras.find(storage_extra);
+    const bool is_bound = kept != job.spec.extras.end();
+    const daemon_id home = is_bound || job.shares.empty() ? 0 : job.shares[0].daemon;
+    std::map<std::string, std::vector<host_capacity>> groups;
+    for (const host_capacity& each : hosts) {
+        if (!is_bound || each.host->storage == kept->second) groups[each.host->storage].push_back(each);
+    }
+    std::vector<job_share> best;
+    std::tuple<bool, bool, std::size_t> best_rank;
+    for (const auto& [storage, group] : groups) {
+        std::vector<job_share> shares = place_peers(group, job.spec, home);
+        if (shares.empty()) continue;
+        const std::tuple<bool, bool, std::size_t> rank{shares[0].daemon == home, !storage.empty(), group.size()};
+        if (rank <= best_rank) continue;
+        best = std::move(shares);
+        best_rank = rank;
+    }
+    return best;
+}
+
+/// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
+void note_job_history(job_record& job, const host_report& main) {
+    constexpr std::size_t max_extras = 256;
+    std::map<std::string, std::string>& extras = job.spec.extras;
+    extras.erase(left_storage_extra);
+    const bool had_default = !job.shares.empty() && !extras.contains(storage_extra);
+    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) extras[left_storage_extra] = job.shares[0].name;
+    if (!main.storage.empty()) extras[storage_extra] = main.storage;
+    for (const job_share& share : job.shares) {
+        if (extras.size() < max_extras) extras[std::string(earlier_daemon_extras).append(std::to_string(share.daemon))] = share.name;
+    }
 }
 
 bool compete_for_resources(const job_resources& a, const job_resources& b) {
@@ -214,9 +253,13 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
     for (job_record* const job : queue) {
         const auto ahead = std::find_if(waiting.begin(), waiting.end(),
                                         [&](const job_record* other) { return compete_for_resources(other->spec.needs, job->spec.needs); });
-        std::vector<job_share> shares = place_peers(hosts, job->spec);
+        std::vector<job_share> shares = place_job(hosts, *job);
         if (shares.empty() && place_peers(empty, job->spec).empty()) {
             job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
+        } else if (shares.empty() && place_job(empty, *job).empty()) {
+            job->reason = job->spec.extras.contains(storage_extra)
+                              ? "waits for daemons with the --storage that it started with; see peerd state"
+                              : "waits for enough daemons with the same --storage; see peerd state";
         } else if (ahead != waiting.end()) {
             job->reason = "waits behind job " + (*ahead)->spec.id;
         } else if (shares.empty()) {
@@ -224,6 +267,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             waiting.push_back(job);
         } else {
             job->phase = job_phase::running;
+            note_job_history(*job, m_hosts.at(shares[0].daemon).report);
             job->shares = std::move(shares);
             // The clock keeps tokens growing when an id is used again after its record is gone.
             job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));

@@ -34,6 +34,7 @@ struct host_report {
     std::vector<std::string> gpus;
     std::map<std::string, std::string> labels;
     std::vector<attempt_report> attempts;
+    std::string storage = {};  ///< its --storage; empty: the default, which no other daemon has
 };
 
 struct job_assignment {

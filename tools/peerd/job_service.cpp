@@ -63,6 +63,29 @@ covey::task<void> keep_running(const std::function<covey::task<void>()>& make) {
     }
 }
 
+/// Daemons compare the results.
+std::string storage_of(const state_options& options) {
+    std::string storage = options.storage.empty() ? options.directory + "/storage" : options.storage;
+    if (options.storage.find("://") == std::string::npos) {
+        std::filesystem::path normal;
+        for (const std::filesystem::path& part : std::filesystem::absolute(storage)) {
+            if (part != ".") normal /= part;
+        }
+        storage = normal;
+    }
+    if (storage.size() > 1 && storage.back() == '/') storage.pop_back();
+    return storage;
+}
+
+/// A resumed job keeps its storage, its logs and the order of its tokens.
+void inherit_job_history(job_record& job, const job_record& ended) {
+    job.token = ended.token;
+    job.shares = ended.shares;
+    for (const auto& [key, value] : ended.spec.extras) {
+        if (key.starts_with(history_extras)) job.spec.extras[key] = value;
+    }
+}
+
 host_report identity_of(const up_options& options, const record_store& records, const covey::peer& self) {
     const std::vector<covey::member> members = self.members();
     const covey::member& own = members.front();
@@ -70,6 +93,7 @@ host_report identity_of(const up_options& options, const record_store& records, 
     report.daemon = records.id();
     report.boot = records.boot();
     report.name = own.name();
+    if (!options.state.storage.empty()) report.storage = storage_of(options.state);
     report.lease_ms = options.state.lease_s * 1000;
     report.capacity.cpus = options.state.cpus != 0 ? options.state.cpus : self.threads();
     report.capacity.memory_mib = options.memory_mib != 0 ? options.memory_mib : covey::machine_memory_mib();
@@ -81,11 +105,6 @@ host_report identity_of(const up_options& options, const record_store& records, 
     }
     report.gpus.resize(std::min<std::size_t>(report.gpus.size(), options.gpus));
     return report;
-}
-
-std::string storage_of(const state_options& options) {
-    if (options.storage.find("://") != std::string::npos) return options.storage;
-    return std::filesystem::absolute(options.storage.empty() ? options.directory + "/storage" : options.storage);
 }
 
 /// A job's record under either prefix.
@@ -350,6 +369,8 @@ job_host& job_service::host() noexcept { return m_state->host; }
 void job_service::add_launch_step(launch_step step) { m_state->steps.push_back(std::move(step)); }
 void job_service::add_background_task(std::function<covey::task<void>()> make) { m_state->background.push_back(std::move(make)); }
 
+void job_service::spawn(covey::task<void> work) { m_state->tasks->spawn(std::move(work)); }
+
 void job_service::start(covey::peer& self) {
     state& s = *m_state;
     const std::string address = to_string(self.address());
@@ -397,7 +418,7 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         }
         const record_map active = co_await records().list(active_jobs_prefix);
         if (active.size() >= active_jobs_max) throw std::runtime_error("1000 jobs are queued or running; wait for some to end");
-        made.job.token = found.job ? found.job->token : 0;
+        if (found.job) inherit_job_history(made.job, *found.job);
         record_request request;
         request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
         request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
@@ -481,9 +502,16 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
         job.spec.environment.clear();
         job.spec.extras.clear();
         job.spec.blobs.clear();
-        if (job.reason.starts_with("cannot start on ")) job.reason.erase(std::min(job.reason.size(), job.reason.find(':')));
+        if (job.reason.starts_with("cannot start on "))
+            job.reason.erase(std::min(job.reason.size(), job.reason.find(':'))).append("; its log has the cause");
     }
     co_return jobs;
+}
+
+std::string tell_job_storage(covey::context& ctx) {
+    job_service::for_deployer(ctx);
+    const state_options& options = service_state_here.load()->options.state;
+    return options.storage.empty() ? "" : storage_of(options);
 }
 
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from) {
@@ -502,3 +530,4 @@ template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;
 template struct covey::expose<peerd::list_jobs>;
 template struct covey::expose<peerd::tell_job_log>;
+template struct covey::expose<peerd::tell_job_storage>;

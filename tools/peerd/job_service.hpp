@@ -40,6 +40,8 @@ public:
     void add_launch_step(launch_step step);
     void add_background_task(std::function<covey::task<void>()> make);
     void start(covey::peer& self);
+    /// Starts a task that throws nothing. Call it only while a background task runs.
+    void spawn(covey::task<void> work);
     /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
     void close();
 
@@ -75,6 +77,8 @@ covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resu
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
+/// Returns this daemon's --storage; empty for the default.
+std::string tell_job_storage(covey::context& ctx);
 /// Open to every role, so it leaves out arguments, environment, extras and a failure's output.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
 

@@ -1,5 +1,6 @@
 #include <peerd/jobs.hpp>
 
+#include <peerd/app_monitor.hpp>
 #include <peerd/bundle_transfer.hpp>
 #include <peerd/command_line.hpp>
 #include <peerd/job.hpp>
@@ -70,9 +71,12 @@ void for_each_machine(observer& looking, const std::function<void(const covey::m
     }
 }
 
-std::string time_since(std::int64_t when) {
+/// Only the record of a submitted job says when it has ended.
+std::string duration_of_job(const known_job& job) {
+    if (!job.submitted && !job.is_running()) return "-";
     const std::int64_t now = std::chrono::duration_cast<std::chrono::seconds>(std::chrono::system_clock::now().time_since_epoch()).count();
-    const std::int64_t s = std::max<std::int64_t>(now - when, 0);
+    const std::int64_t until = job.submitted && job.submitted->has_ended() ? job.submitted->ended_ms / 1000 : now;
+    const std::int64_t s = std::max<std::int64_t>(until - job.first.since, 0);
     if (s < 60) return std::to_string(s) + " s";
     if (s < 3600) return std::to_string(s / 60) + " min";
     if (s < 86400) return std::to_string(s / 3600) + " h " + std::to_string(s / 60 % 60) + " min";
@@ -220,14 +224,22 @@ int run_ps(const jobs_options& options) {
     const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
     if (has_states) rows[0].emplace_back("STATE");
     for (const auto& [id, job] : all) {
-        rows.push_back({id, job.first.program, job.first.by, time_since(job.first.since), std::to_string(job.first.peers), text_of(job)});
+        rows.push_back({id, job.first.program, job.first.by, duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
         if (has_states) rows.back().push_back(state_text(job));
     }
     print_columns(rows);
     return code;
 }
 
+/// `peerd top` shows apps among the jobs.
+void refuse_app_as_job(const std::string& id, const std::string& command) {
+    const std::string_view prefix = app_job_prefix;
+    if (id.starts_with(prefix))
+        throw std::runtime_error(id + " is an app; use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
+}
+
 int run_stop(const jobs_options& options) {
+    refuse_app_as_job(options.job, "remove");
     observer looking(options.mesh, "peerd-stop");
     if (const auto code = try_submitted(options.job, [&] { return stop_submitted(looking, options.mesh, options.job); })) return *code;
     std::vector<std::string> machines;
@@ -249,6 +261,7 @@ int run_stop(const jobs_options& options) {
 }
 
 int run_logs(const jobs_options& options) {
+    refuse_app_as_job(options.job, "logs");
     observer looking(options.mesh, "peerd-logs");
     const auto print_submitted = [&] { return print_submitted_log(looking, options.mesh, options.job, options.follows); };
     if (const auto code = try_submitted(options.job, print_submitted)) return *code;
@@ -328,6 +341,7 @@ void add_run(command_line& line) {
         .add_option("--env", across.environment,
                     "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
         ->type_name("NAME=VALUE")
+        ->check(check_by(variable_name))
         ->allow_extra_args(false);
     add_bundle_options(command, across.bundle);
     for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");

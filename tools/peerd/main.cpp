@@ -21,9 +21,11 @@
 #include <covey/core/detail/variables.hpp>
 #include <covey/core/error.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <exception>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace {
@@ -67,6 +69,11 @@ std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
         what = unknown.empty() ? "a command is missing; commands:" : "unknown command \"" + unknown.front() + "\"; commands:";
         for (const CLI::App* const each : commands) what += (each == commands.front() ? " " : ", ") + each->get_name();
     }
+    if (commands.empty() && (e.get_name() == "RequiredError" || e.get_name() == "RequiresError")) {
+        // The value of a mistyped option is taken for the program, which hides the options after it.
+        const std::vector<std::string> rest = app->remaining();
+        if (!rest.empty() && rest[0].starts_with('-') && rest[0] != "--") what = "unknown option " + rest[0];
+    }
     return "peerd: " + what + "; see " + command + " --help\n";
 }
 
@@ -75,6 +82,16 @@ const char* option_for(const std::error_code& code) {
     if (code == covey::errc::wrong_cluster) return " (select the cluster with --cluster NAME)";
     if (code == covey::errc::insecure_bind) return " (here: --key-file FILE)";
     return "";
+}
+
+/// CLI11 ends a command at "--" unless it lacks a positional argument. So each command that takes a program gets one that nothing fills.
+void accept_separator(CLI::App& group) {
+    for (CLI::App* const command : group.get_subcommands([](CLI::App*) { return true; })) {
+        accept_separator(*command);
+        if (!command->get_prefix_command()) continue;
+        command->validate_positionals();
+        command->add_option("PROGRAM")->check([](const std::string&) { return std::string("it remains"); });
+    }
 }
 
 int run(int argc, char** argv) {
@@ -106,6 +123,7 @@ int run(int argc, char** argv) {
     peerd::add_completion(line);
 
     if (peerd::is_asked_for_words(argc, argv)) return peerd::print_words(line.app, {argv + 2, argv + argc});
+    if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);
     try {
         line.app.parse(argc, argv);
     } catch (const CLI::ParseError& e) {

@@ -215,6 +215,7 @@ int run_up(const up_options& options) {
     if (has_state) {
         make_state_directory(options.state.directory);
         deploying.takes_programs = true;
+        deploying.enabled_by = "--state-dir";
         if (deploying.directory.empty()) deploying.directory = options.state.directory + "/programs";
     }
     const std::unique_ptr<deployment> programs = deployment::begin(deploying, config);

@@ -22,9 +22,10 @@ struct mesh_options {
 
 /// Programs of `peerd run --address`; see deploy.hpp.
 struct deploy_options {
-    bool takes_programs = false;         ///< of `peerd run --address`
-    std::string directory;               ///< where to keep them; empty: the usual place
-    std::uint32_t directory_mib = 4096;  ///< how much they may take
+    bool takes_programs = false;          ///< of `peerd run --address`
+    std::string directory;                ///< where to keep them; empty: the usual place
+    std::uint32_t directory_mib = 4096;   ///< how much they may take
+    const char* enabled_by = "--deploy";  ///< for messages
 };
 
 /// Records and jobs that outlive the daemon; see job_service.hpp.

@@ -1,9 +1,14 @@
 #include <peerd/process.hpp>
 
+#include <algorithm>
+#include <array>
 #include <cerrno>
 #include <csignal>
+#include <cstdlib>
 #include <cstring>
 #include <ctime>
+#include <fstream>
+#include <sstream>
 #include <system_error>
 
 #include <fcntl.h>
@@ -19,7 +24,39 @@ namespace {
 
 [[noreturn]] void throw_errno(const char* what) { throw std::system_error(errno, std::generic_category(), what); }
 
-start_failure describe_exec_error(const std::string& program, int error) {
+/// Returns an empty text unless `file` is an executable file, here or in PATH.
+std::string first_line_of_program(const std::string& file) {
+    const char* const path = std::getenv("PATH");
+    std::istringstream folders(file.find('/') == std::string::npos && path != nullptr ? path : ":");
+    for (std::string each; std::getline(folders, each, ':');) {
+        each.append(each.empty() ? "" : "/").append(file);
+        if (access(each.c_str(), X_OK) != 0) continue;
+        std::array<char, 256> line{};
+        std::ifstream(each).get(line.data(), line.size());
+        return line.data();
+    }
+    return "";
+}
+
+/// exec reports a fault of the interpreter as one of the program. Returns an empty text if the program itself is at fault.
+std::string describe_interpreter_error(const std::string& file, int error) {
+    std::string line = first_line_of_program(file);
+    if (line.starts_with("\177ELF") && error == ENOENT) return "its dynamic loader is missing; it was built for another system";
+    if (!line.starts_with("#!")) return "";
+    line.erase(0, line.find_first_not_of(" \t", 2));
+    std::string name = line.substr(0, line.find_first_of(" \t"));
+    const bool has_crlf = name.ends_with('\r');
+    if (has_crlf) name.pop_back();
+    std::replace_if(name.begin(), name.end(), [](unsigned char c) { return c < ' ' || c == 0x7f; }, '?');
+    return "cannot run the interpreter " + name +
+           " of its #! line: " + (has_crlf ? "the script has CRLF line ends; convert them to LF" : std::strerror(error));
+}
+
+start_failure describe_exec_error(const std::string& program, const std::string& file, int error) {
+    if (error == ENOENT || error == EACCES || error == ENOTDIR) {
+        const std::string why = describe_interpreter_error(file, error);
+        if (!why.empty()) return {program + ": " + why, error == ENOENT ? 127 : 126};
+    }
     switch (error) {
         case ENOENT:
             return {program + ": no such program" +
@@ -31,8 +68,18 @@ start_failure describe_exec_error(const std::string& program, int error) {
     }
 }
 
+/// Makes the kernel kill this process's group when the pipe is closed, which happens when the parent dies. The end that closes first
+/// raises the other end's signal. The kernel refers to the group itself, so a reused number is never hit.
+void tie_own_group(const pipe_ends& tie) {
+    for (const int end : {tie.read.get(), tie.write.get()}) {
+        fcntl(end, F_SETOWN, -getpid());
+        fcntl(end, F_SETSIG, SIGKILL);
+        fcntl(end, F_SETFL, O_ASYNC);
+    }
+}
+
 /// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken.
-[[noreturn]] void become(const program& what, char** argv, char** env, pid_t parent, int out, int err, int failure) {
+[[noreturn]] void become(const program& what, char** argv, char** env, pid_t parent, int out, int err, int failure, const pipe_ends& tie) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) _exit(1);  // it died before the line above
     sigset_t none;
@@ -41,6 +88,7 @@ start_failure describe_exec_error(const std::string& program, int error) {
     std::signal(SIGPIPE, SIG_DFL);
     if (what.detached) {
         setpgid(0, 0);
+        if (what.ties_group) tie_own_group(tie);
         const int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
         if (nothing >= 0) dup2(nothing, STDIN_FILENO);
         dup2(out, STDOUT_FILENO);
@@ -103,13 +151,14 @@ child::child(const program& what) : m_own_group(what.detached) {
     if (what.detached) {
         out_pipe = make_pipe();
         err_pipe = make_pipe();
+        if (what.ties_group) m_tie = make_pipe();
     }
     const pid_t parent = getpid();
     const pid_t pid = fork();
     if (pid < 0) throw_errno("fork");
     if (pid == 0) {
         become(what, const_cast<char**>(argv.data()), const_cast<char**>(env.data()), parent, out_pipe.write.get(), err_pipe.write.get(),
-               failure.write.get());
+               failure.write.get(), m_tie);
     }
     if (what.detached) setpgid(pid, pid);  // the child does so too: whoever is first
     failure.write.reset();
@@ -120,7 +169,7 @@ child::child(const program& what) : m_own_group(what.detached) {
     } while (n < 0 && errno == EINTR);
     if (n == static_cast<ssize_t>(sizeof error)) {
         waitpid(pid, nullptr, 0);
-        throw describe_exec_error(what.argv[0], error);
+        throw describe_exec_error(what.argv[0], what.file.empty() ? what.argv[0] : what.file, error);
     }
     m_pid.value = pid;
     if (what.detached) {
@@ -148,6 +197,7 @@ bool child::reap() noexcept {
     // Before waitpid: until then the number of the group cannot be given to anybody else.
     if (m_own_group) kill(-m_pid.value, SIGKILL);
     waitpid(m_pid.value, &m_status, 0);
+    m_tie = pipe_ends();
     m_ended = true;
     return true;
 }

@@ -46,6 +46,8 @@ struct program {
     int inherited_fd = -1;  ///< one more descriptor that the program gets, under the same number
     int ready_fd = -1;      ///< the same for the pipe on which a main peer reports its address
     int launcher_fd = -1;   ///< the same for its end of the launcher socket
+    /// With `detached`: the kernel kills its whole process group when this process dies. It costs two descriptors.
+    bool ties_group = false;
 };
 
 /// The program could not be started: one line for a person, and the exit code that shells use (127: not found, 126: found,
@@ -91,6 +93,7 @@ private:
     };
 
     owned_pid m_pid;
+    pipe_ends m_tie;  // closing it kills the process group
     bool m_own_group = false;
     bool m_ended = false;
     int m_status = 0;

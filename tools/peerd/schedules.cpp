@@ -3,6 +3,7 @@
 #include <peerd/command_line.hpp>
 #include <peerd/output.hpp>
 #include <peerd/record_changes.hpp>
+#include <peerd/secrets.hpp>
 #include <peerd/stored_formats.hpp>
 #include <peerd/submit.hpp>
 
@@ -28,7 +29,6 @@ struct schedule_summary {
 
 namespace {
 
-constexpr std::string_view schedules_prefix = "schedule/";
 constexpr std::size_t max_schedules = 256;
 
 std::string schedule_key(const std::string& name) {
@@ -94,6 +94,7 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     job.spec = std::move(spec);
     job.spec.id = scheduled_job_id(name, 0);
     check_job_spec(job.spec);
+    co_await reveal_secrets(secrets_of(job.spec));
     std::vector<std::string> files = job.spec.blobs;
     files.push_back(job.spec.program);
     co_await service.replicate(files);

@@ -40,11 +40,8 @@ std::string secret_key_of(const std::string& name) {
 }
 
 covey::task<void> add_job_secrets(const job_spec& spec, job_order&, launch_options& launch) {
-    const auto named = spec.extras.find(secrets_extra);
-    if (named == spec.extras.end()) co_return;
-    std::istringstream words(named->second);
-    std::vector<std::string> names;
-    for (std::string each; words >> each;) names.push_back(each);
+    const std::vector<std::string> names = secrets_of(spec);
+    if (names.empty()) co_return;
     const std::vector<std::string> variables = co_await reveal_secrets(names);
     launch.adjustments.emplace_back(
         [variables](program& what, std::uint32_t) { what.environment.insert(what.environment.end(), variables.begin(), variables.end()); });
@@ -83,6 +80,27 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     co_await overwrite_records(changes);
 }
 
+/// Returns texts such as "app NAME".
+covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name) {
+    record_request request;
+    request.prefixes.emplace_back(apps_prefix);
+    request.prefixes.emplace_back(schedules_prefix);
+    const record_result result = co_await job_service::for_deployer(ctx).records().execute(std::move(request));
+    std::vector<std::string> users;
+    for (const auto& each : result.records) {
+        try {
+            const std::string& value = each.second.value;
+            const std::vector<std::string> names = each.first.starts_with(apps_prefix)
+                                                       ? decode_app(value).builds.front().secrets
+                                                       : secrets_of(decode_job(decode_schedule(value).job).spec);
+            if (std::find(names.begin(), names.end(), name) != names.end()) users.emplace_back(each.first).at(each.first.find('/')) = ' ';
+        } catch (const std::exception&) {
+            // An unreadable record must not prevent a removal.
+        }
+    }
+    co_return users;
+}
+
 covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     job_service::for_deployer(ctx);
     record_changes changes;
@@ -99,9 +117,11 @@ struct secret_options {
 
 int run_secret_set(const secret_options& options) {
     if (isatty(STDIN_FILENO) != 0) throw std::runtime_error("the terminal would show the value; pipe it in, or use < FILE");
-    std::string value(max_secret_bytes + 2, '\0');
+    constexpr std::string_view byte_order_mark = "\xEF\xBB\xBF";
+    std::string value(max_secret_bytes + byte_order_mark.size() + 3, '\0');
     value.resize(std::fread(value.data(), 1, value.size(), stdin));
-    if (value.ends_with('\n')) value.pop_back();
+    if (value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
+    if (value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
     looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), set_secret, options.name, value));
     return worked;
@@ -120,8 +140,14 @@ int run_secret_list(const secret_options& options) {
 
 int run_secret_remove(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
-    if (looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), remove_secret, options.name))) return worked;
-    throw std::runtime_error("there is no secret " + options.name);
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const std::vector<std::string> users = looking.self().run(looking.self().remote(covey::on(daemon), list_secret_users, options.name));
+    if (!looking.self().run(looking.self().remote(covey::on(daemon), remove_secret, options.name)))
+        throw std::runtime_error("there is no secret " + options.name);
+    for (const std::string& user : users)
+        std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
+                     options.name.c_str());
+    return worked;
 }
 
 }  // namespace
@@ -130,7 +156,7 @@ void add_secrets(command_line& line) {
     CLI::App& group = *line.app.add_subcommand("secret", "Manage the encrypted secrets of jobs and apps");
     group.require_subcommand(1);
     for (const auto& [command, options] :
-         {line.add<secret_options>(group, "set", "Store standard input, without a final newline, as a secret", run_secret_set),
+         {line.add<secret_options>(group, "set", "Store standard input, without a final line end, as a secret", run_secret_set),
           line.add<secret_options>(group, "remove", "Remove a secret; running processes keep it", run_secret_remove)}) {
         command.add_option("name", options.name, "Name of the secret and of its environment variable")
             ->required()
@@ -151,20 +177,34 @@ void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
     command.add_option("--secret", names, "Secret to pass as the environment variable of that name; may be repeated")
         ->type_name("NAME")
         ->allow_extra_args(false)
-        ->check(check_by(check_secret_name));
+        ->check(check_by(check_secret_name))
+        ->check(check_by(check_job_variable));
 }
 
 void name_secrets(job_spec& spec, const std::vector<std::string>& names) {
     for (const std::string& each : names) spec.extras[secrets_extra].append(each).append(" ");
 }
 
+std::vector<std::string> secrets_of(const job_spec& spec) {
+    const auto named = spec.extras.find(secrets_extra);
+    std::istringstream words(named != spec.extras.end() ? named->second : "");
+    std::vector<std::string> names;
+    for (std::string each; words >> each;) names.push_back(each);
+    return names;
+}
+
 void install_secrets(job_service& service) {
-    if (!secrets_key_file.empty()) secrets_keys = covey::net::cluster_key::load_all(secrets_key_file);
+    try {
+        if (!secrets_key_file.empty()) secrets_keys = covey::net::cluster_key::load_all(secrets_key_file);
+    } catch (const covey::error& e) {
+        throw std::runtime_error("--secrets-key: " + covey::detail::without_code(e.code(), e.what()));
+    }
     service.add_launch_step(add_job_secrets);
 }
 
 }  // namespace peerd
 
 template struct covey::expose<peerd::list_secrets>;
+template struct covey::expose<peerd::list_secret_users>;
 template struct covey::expose<peerd::set_secret>;
 template struct covey::expose<peerd::remove_secret>;

@@ -61,7 +61,9 @@ void check_secret_name(const std::string& name) {
     const bool is_valid = !name.empty() && name.size() <= 128 && (name[0] < '0' || name[0] > '9') &&
                           name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_") == std::string::npos;
     // The text is not quoted: it may be NAME=VALUE.
-    if (!is_valid) throw std::runtime_error("a secret's name is that of an environment variable: up to 128 letters, digits and '_'");
+    if (!is_valid)
+        throw std::runtime_error(
+            "a secret's name is that of an environment variable: up to 128 letters, digits and '_', and it cannot begin with a digit");
 }
 
 std::string seal_secret(const covey::net::cluster_key& key, const std::string& name, std::string_view value) {

@@ -13,6 +13,9 @@
 
 namespace peerd {
 
+inline constexpr std::string_view apps_prefix = "app/";
+inline constexpr std::string_view schedules_prefix = "schedule/";
+
 // Decoding throws std::runtime_error for damage and for a newer version.
 
 inline constexpr std::size_t max_secret_bytes = std::size_t{64} << 10;

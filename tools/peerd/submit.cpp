@@ -14,6 +14,7 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <set>
 #include <thread>
 
 namespace peerd {
@@ -62,7 +63,18 @@ public:
         }
         for (const auto& [time, piece] : pieces) m_printer.print(piece.peer, piece.is_error, piece.text);
     }
-    void finish() { m_printer.finish(); }
+    /// Names the daemons that have run the job, but were not in the mesh to be asked.
+    void finish(const job_record& job) {
+        m_printer.finish();
+        std::map<std::string, std::string> absent;  // names by decimal id
+        for (const job_share& share : job.shares) absent[std::to_string(share.daemon)] = share.name;
+        for (const auto& [key, name] : job.spec.extras) {
+            if (key.starts_with(earlier_daemon_extras)) absent[key.substr(earlier_daemon_extras.size())] = name;
+        }
+        for (const auto& [daemon, from] : m_sources) absent.erase(std::to_string(daemon));
+        for (const auto& [daemon, name] : absent)
+            std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down\n", printable(name).c_str());
+    }
 
 private:
     struct source {
@@ -192,6 +204,12 @@ int run_submit(const submit_command& options, const CLI::App& command) {
         return failure.exit_code;
     }
     const std::string& id = made.job.spec.id;
+    const bool is_old = !made.is_new && made.job.has_ended();
+    if (is_old) {
+        std::fprintf(stderr, "peerd: job %s has already ended (%s)%s; to run it again, %s\n", id.c_str(), phase_name(made.job.phase),
+                     options.detaches ? "" : ", and this is its old output",
+                     made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
+    }
     if (options.detaches) {
         if (mesh.json) {
             print_json({{"job", id}, {"new", made.is_new}, {"state", phase_name(made.job.phase)}}, -1);
@@ -200,10 +218,11 @@ int run_submit(const submit_command& options, const CLI::App& command) {
         }
         return worked;
     }
-    std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
+    if (!is_old)
+        std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
     log_follower log(id, mesh.json);
     const job_record job = job_waiter(looking, mesh, id, &log).wait();
-    log.finish();
+    log.finish(job);
     return report_job_end(job, mesh.json);
 }
 
@@ -219,32 +238,64 @@ int run_wait(const wait_command& options) {
     return report_job_end(job_waiter(looking, options.mesh, options.id, nullptr).wait(), options.mesh.json);
 }
 
+/// What the daemons should agree on.
+struct daemon_census {
+    std::set<std::uint64_t> stores;
+    std::size_t leaders = 0;
+    std::multiset<std::string> storages;  // an empty one is a daemon's default
+
+    void print_warnings() const {
+        const auto warn = [](const char* text) { std::fprintf(stderr, "peerd: warning: %s\n", text); };
+        if (stores.size() > 1 || leaders > 1) {
+            warn(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
+                                   : "there is more than one leader");
+            warn("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
+        }
+        if (storages.size() < 2) return;
+        if (storages.count("") == storages.size()) {
+            warn("each daemon has its own default storage, so a job that moves repeats its durable steps; give all the same --storage");
+        } else if (storages.count(*storages.begin()) != storages.size()) {
+            warn("the daemons differ in --storage, so jobs cannot move or spread freely, or repeat their durable steps; give all the same");
+        }
+    }
+};
+
 int run_state(const mesh_options& options) {
     observer looking(options, "peerd-state");
-    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS"}};
+    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE"}};
+    daemon_census census;
     nlohmann::json all = nlohmann::json::array();
     for (const covey::member& m : state_daemons(looking)) {
         std::string role = "unreachable";
         store_status status;
+        std::optional<std::string> storage;
         try {
             status = ask_daemon(looking, m.id(), 3s, tell_store);
             const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
             role = status.is_leader ? "leader" : is_voter ? "voter" : "spare";
+            storage = ask_daemon(looking, m.id(), 3s, tell_job_storage);
+            census.storages.insert(*storage);
         } catch (const std::exception&) {
-            // Its role says so.
+            // Its role says so, or the caller may not see the storage.
         }
+        if (status.store != 0) census.stores.insert(status.store);
+        if (status.is_leader) ++census.leaders;
         std::vector<std::string> voters(status.voters.size());
         std::transform(status.voters.begin(), status.voters.end(), voters.begin(), hex_of_id);
         const std::string id = hex_of_id(daemon_id_of(m));
         const std::string store = status.store == 0 ? "-" : hex_of_id(status.store);
         rows.push_back({id, m.name(), role, store, std::to_string(status.term), CLI::detail::join(voters, ",")});
         all.push_back({{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
+        rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
+        all.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
     }
     if (options.json) {
         print_json(all);
     } else {
         print_columns(rows);
     }
+    std::fflush(stdout);
+    census.print_warnings();
     return worked;
 }
 
@@ -322,14 +373,15 @@ std::optional<int> stop_submitted(observer& looking, const mesh_options& mesh, c
 }
 
 std::optional<int> print_submitted_log(observer& looking, const mesh_options& mesh, const std::string& id, bool follows) {
-    if (!find_submitted(looking, id)) return std::nullopt;
+    std::optional<job_record> job = find_submitted(looking, id);
+    if (!job) return std::nullopt;
     log_follower log(id, mesh.json);
     if (follows) {
-        job_waiter(looking, mesh, id, &log).wait();
+        job = job_waiter(looking, mesh, id, &log).wait();
     } else {
         log.poll(looking, state_daemons(looking), true);
     }
-    log.finish();
+    log.finish(*job);
     return worked;
 }
 

@@ -214,9 +214,45 @@ TEST_CASE("an app that never idles returns by itself when its process or its dae
     mesh.start("a");
     REQUIRE(eventually([&] { return has(only_app(mesh).at("failure").get<std::string>(), "there is no secret TOKEN"); }));
     CHECK(post_to_app(url, "/echo", "hello").starts_with("status 503"));
+    CHECK_THAT(mesh.ok({"app", "logs"}, {"echo"}), Contains("there is no secret TOKEN"));
     mesh.ok({"secret", "set"}, {"TOKEN"}, "dummy");
     REQUIRE(eventually(is_replaced));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
+}
+
+TEST_CASE("each process of an app gets the current secrets, and its children die with the daemon", "[timeout=300]") {
+    if (!has_example("serve_echo")) return;
+    daemons mesh;
+    mesh.start("a");
+    const std::string token = "COVEY_HTTP_TOKEN";
+    mesh.ok({"secret", "set"}, {token}, "dummy-0123456789-first");
+    const std::string pid_file = mesh.files.file("pid");
+    const std::string wrapper = R"(echo "has $COVEY_HTTP_TOKEN"; sleep 280 & echo $! > "$1"; "$0" --port $PORT; :)";
+    const words script = {"--", "/bin/sh", "-c", wrapper, covey_test::program("serve_echo"), pid_file};
+    const words options = {"--name", "echo", "--idle", "0"};
+    mesh.ok({"deploy"}, options + words{"--secret", token} + script);
+    const auto logs_after_restart = [&](const std::string& text) {
+        pid_t pid = 0;
+        REQUIRE(eventually([&] {
+            const nlohmann::json app = only_app(mesh);
+            pid = app.at("pid");
+            return app.at("state") == "running";
+        }));
+        kill(pid, SIGKILL);
+        return eventually([&] { return has(mesh.ok({"app", "logs"}, {"echo"}), text); });
+    };
+    mesh.ok({"secret", "set"}, {token}, "dummy-0123456789-second");
+    CHECK(logs_after_restart("has dummy-0123456789-second"));
+    CHECK_THAT(mesh.run({"secret", "remove"}, {token}).err, Contains("warning: app echo names " + token));
+    CHECK(logs_after_restart("there is no secret " + token));
+
+    const command_result open = mesh.run({"deploy"}, options + script);
+    REQUIRE(open.code == 0);
+    CHECK_THAT(open.err, Contains("the previous build had --secret " + token));
+    const pid_t grandchild = std::stoi(read_file(pid_file));
+    REQUIRE(covey_test::is_running(grandchild));
+    mesh.running.at("a").signal(SIGKILL);
+    CHECK(covey_test::all_gone({grandchild}, 90s));
 }
 
 TEST_CASE("an app on another daemon rolls to a new build and back with no failed request", "[timeout=300][busy]") {

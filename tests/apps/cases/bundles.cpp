@@ -82,6 +82,10 @@ TEST_CASE("each job gets its own copy of the shipped files") {
     for (int i = 0; i < 2; ++i) CHECK(host.run(options, script) == "smallsmallrenamed100000\nran\n");
     CHECK(fs::is_empty(host.store.workspaces()));
 
+    options.files = {host.files.file("b") + "=conf/", host.files.file("b") + "=data/a.txt"};
+    CHECK(host.run(options, "cat conf/b data/a.txt") == "renamedrenamed");
+    options.files = {host.files.file("b"), host.files.file("big") + "=b"};
+    CHECK_THROWS_WITH(peerd::collect_bundle("/bin/sh", options), Contains("same destination"));
     options.files = {host.files.file("b") + "=../c"};
     CHECK_THROWS_WITH(peerd::collect_bundle("/bin/sh", options), Contains("leaves the job's folder"));
     options.files.clear();

@@ -68,6 +68,10 @@ TEST_CASE("cron expressions follow crontab(5)") {
         CAPTURE(bad);
         CHECK_THROWS_WITH(peerd::cron_expression(bad), Contains("invalid cron expression"));
     }
+    CHECK_THROWS_WITH(peerd::cron_expression("*/0 * * * *"), Contains("the step cannot be \"0\""));
+    CHECK_THROWS_WITH(peerd::cron_expression("5-1 * * * *"), Contains("5-1 runs backwards"));
+    CHECK_THROWS_WITH(peerd::cron_expression("0 0 * * monday"), Contains("three letters such as mon"));
+    CHECK_THROWS_WITH(peerd::cron_expression("@reboot"), Contains("@reboot is not supported"));
     for (const char* const bad : {"", "Mars/Olympus", "../../etc/passwd", "/etc/localtime", "localtime"})
         CHECK_THROWS(peerd::time_zone(bad));
 }

@@ -53,7 +53,7 @@ TEST_CASE("a secret reaches only the jobs that name it, and is stored and shown 
     const std::string value = "dummy-0123456789";
     daemons mesh;
     mesh.start("a");
-    std::string shown = mesh.ok({"secret", "set"}, {"TOKEN"}, value);
+    std::string shown = mesh.ok({"secret", "set"}, {"TOKEN"}, "\xEF\xBB\xBF" + value + "\r");  // the LF is added
     const std::string probe = covey_test::program("apps_probe");
     shown += mesh.ok({"submit", "--detach"}, {"--id", "with", "--secret", "TOKEN", probe});
     shown += mesh.ok({"submit", "--detach"}, {"--id", "without", probe});
@@ -71,10 +71,14 @@ TEST_CASE("a secret reaches only the jobs that name it, and is stored and shown 
     mesh.start("a");
     mesh.ok({"submit", "--detach"}, {"--id", "restarted", "--secret", "TOKEN", probe});
     mesh.ok({"wait"}, {"restarted"});
-    mesh.ok({"secret", "remove"}, {"TOKEN"});
+    const words schedule = {"--name", "yearly", "--cron", "@yearly", "--secret", "TOKEN", "--", "/bin/true"};
+    mesh.ok({"schedule", "add"}, schedule);
+    CHECK_THAT(mesh.run({"secret", "remove"}, {"TOKEN"}).err, Contains("warning: schedule yearly names TOKEN"));
+    CHECK_THAT(mesh.run({"schedule", "add"}, schedule).err, Contains("there is no secret TOKEN"));
     CHECK(mesh.run({"secret", "remove"}, {"TOKEN"}).code == 1);
     mesh.ok({"submit", "--detach"}, {"--id", "late", "--secret", "TOKEN", probe});
     CHECK_THAT(mesh.run({"wait"}, {"late"}).err, Contains("there is no secret TOKEN"));
+    CHECK_THAT(mesh.run({"logs"}, {"late"}).err, Contains("there is no secret TOKEN"));
 }
 
 TEST_CASE("secrets, schedules and apps need the deploy role") {

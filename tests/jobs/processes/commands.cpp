@@ -2,6 +2,7 @@
 #include <jobs/processes/daemons.hpp>
 
 #include <filesystem>
+#include <sstream>
 
 namespace covey_test_job_commands {
 
@@ -33,7 +34,7 @@ TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remem
     start(0);
     const finished again = run(0, "submit", job);
     CHECK(again.code == 7);
-    CHECK_THAT(again.err, Contains("attached to job a"));
+    CHECK_THAT(again.err, Contains("job a has already ended (failed), and this is its old output") && Contains("--resume"));
     CHECK(run(0, "wait", {"a"}).code == 7);
     CHECK(run(0, "logs", {"a"}).out == first.out);
     CHECK(read_file(files.file("runs")) == "ran\n");
@@ -49,6 +50,75 @@ TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remem
     process second = peerd({"up", "--bind", "127.0.0.1:0", "--key-file", key, "--state-dir", files.file("d0")});
     CHECK(second.wait() == 1);
     CHECK_THAT(second.err(), Contains("another daemon uses it"));
+
+    CHECK(run(0, "submit", {"--", "echo", "--", "--help"}).out == "-- --help\n");
+    const std::string script = files.write("crlf.sh", "#!/bin/sh\r\necho hello\r\n");
+    std::filesystem::permissions(script, std::filesystem::perms::owner_all);
+    CHECK(run(0, "submit", {"--id", "c", script}).code == 127);
+    CHECK_THAT(run(0, "logs", {"c"}).err, Contains("interpreter /bin/sh") && Contains("CRLF"));
+    CHECK_THAT(listing(0, "c"), Contains("cannot start on d0; its log has the cause") && !Contains("CRLF"));
+
+    const auto duration = [&] {
+        const std::string line = listing(0, "c");
+        std::istringstream rest(line.substr(line.find('@')));
+        std::string submitter, count;
+        rest >> submitter >> count;
+        return std::stoi(count);
+    };
+    const int before = duration();
+    CHECK(run(0, "submit", {"sleep", "1"}).code == 0);
+    CHECK(duration() == before);
+}
+
+TEST_CASE("mistakes on the command line are named") {
+    const temporary_directory files;
+    const std::string key = files.file("key");
+    REQUIRE(peerd({"keygen", key}).wait() == 0);
+    const std::string script = files.write("bad.sh", "#! /no/such/shell -e\n");
+    std::filesystem::permissions(script, std::filesystem::perms::owner_all);
+    const words up{"up", "--bind", "127.0.0.1:0", "--state-dir", files.file("state")};
+    const std::pair<words, std::string> mistakes[] = {
+        {{"deploy", "--lisen", "40115", "--name", "x", "true"}, "unknown option --lisen"},
+        {{"submit", "--secret", "COVEY_JOB_ID", "true"}, "the daemon sets COVEY_JOB_ID"},
+        {{"deploy", "--name", "x", "--secret", "PORT", "true"}, "the daemon sets PORT"},
+        {{"submit", "--env", "=x", "true"}, "needs a name"},
+        {{"deploy", "--name", "x", "--env", "=x", "true"}, "needs a name"},
+        {{"run", "--env", "=x", "true"}, "needs a name"},
+        {{"run", "--", script, "--version"}, "interpreter /no/such/shell of its #! line: No such file"},
+        {{"secret", "set", "1A"}, "cannot begin with a digit"},
+        {{"logs", "app:echo"}, "peerd app logs echo"},
+        {up, "--state-dir needs a key"},
+        {up + words{"--key-file", key, "--secrets-key", files.file("nope")}, "peerd: --secrets-key: key file"}};
+    for (const auto& each : mistakes) {
+        CAPTURE(each.first);
+        process command = peerd(each.first);
+        CHECK(command.wait(60s) != 0);
+        CHECK_THAT(command.err(), Contains(each.second));
+    }
+}
+
+TEST_CASE_METHOD(state_cluster, "a job's children die with its daemon, and a change of its storage is reported", "[timeout=300]") {
+    storage.clear();
+    add({"--job-lease", "120"});
+    REQUIRE(run(0, "submit", {"-d", "--id", "a", "sh", "-c", "sh -c 'echo pid $$; exec sleep 280'; :"}).code == 0);
+    const pid_t grandchild = std::stoi(begin(0, "logs", {"-f", "a"}).expect("pid ", 60s));
+    daemons[0].running->signal(SIGKILL);
+    CHECK(all_gone({grandchild}, 60s));
+
+    kill(0);
+    start(0, {"--storage", files.file("./shared/")});
+    CHECK(comes_true([&] { return has(run(0, "logs", {"a"}).err, "will RUN AGAIN"); }));
+    CHECK(run(0, "stop", {"a"}).code == 0);
+    CHECK(run(0, "wait", {"a"}).code == 143);
+    kill(0);
+    start(0);
+    REQUIRE(run(0, "submit", {"-d", "--id", "a", "--resume", "true"}).code == 0);
+    CHECK(is_listed(0, "a", "waits for daemons with the --storage that it started with"));
+
+    storage = {"--storage", files.file("shared")};
+    add({"--job-lease", "120"});
+    CHECK(run(0, "wait", {"a"}).code == 0);
+    CHECK(comes_true([&] { return has(run(0, "state").err, "differ in --storage"); }));
 }
 
 TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, unless it is suspended or stopped", "[timeout=300]") {
@@ -132,6 +202,10 @@ TEST_CASE_METHOD(state_cluster, "a lone survivor refuses jobs until it is told t
     start(survivor, {"--recover"});
     CHECK_THAT(listing(survivor, "a"), Contains("failed"));
     CHECK(run(survivor, "submit", {"--id", "b", "true"}).code == 0);
+
+    const std::size_t other = (survivor + 1) % 3;
+    start(other, {"--recover"});
+    CHECK(comes_true([&] { return has(run(other, "state").err, "wrong --recover"); }));
 }
 
 TEST_CASE_METHOD(state_cluster, "any daemon lists, shows and stops a job that runs on another", "[timeout=300]") {
@@ -145,6 +219,9 @@ TEST_CASE_METHOD(state_cluster, "any daemon lists, shows and stops a job that ru
     CHECK(run(0, "wait", {"a"}).code == 143);
     CHECK_FALSE(is_running(pid));
     CHECK(logs.wait(60s) == 0);
+
+    kill(1);
+    CHECK(comes_true([&] { return has(run(0, "logs", {"a"}).err, "no output from d1: the job ran there"); }));
 }
 
 TEST_CASE("peerd starts without loading libfabric") {

@@ -55,7 +55,7 @@ struct state_cluster {
             options = options + words{"--set", "suspicion_floor=60s"};
         }
         const std::string name = "d" + std::to_string(daemons.size());
-        words all = words{"--name", name, "--bind", address, "--state-dir", files.file(name), "--storage", files.file("storage")} + options;
+        words all = words{"--name", name, "--bind", address, "--state-dir", files.file(name)} + storage + options;
         if (!daemons.empty()) all = all + words{"--join", daemons[0].address};
         daemons.push_back({address, in_front, all, std::nullopt});
         start(daemons.size() - 1);
@@ -107,6 +107,7 @@ struct state_cluster {
 
     temporary_directory files;
     std::string key = files.file("cluster.key");
+    words storage{"--storage", files.file("storage")};  ///< of the next daemon
     std::deque<daemon> daemons;
 };
 

@@ -103,6 +103,38 @@ TEST_CASE_METHOD(scene, "a job leaves a silent daemon only after its lease and t
     plan();
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     CHECK(jobs["a"].restarts == 0);
+    CHECK(jobs["a"].spec.extras.at(left_storage_extra) == "d1");
+    CHECK(jobs["a"].spec.extras.at(std::string(earlier_daemon_extras) + "1") == "d1");
+}
+
+TEST_CASE_METHOD(scene, "a job neither spreads nor moves to a daemon with another storage") {
+    hosts[1].storage = "/shared";
+    submit("a", 2, 0);
+    REQUIRE(jobs["a"].shares.size() == 1);
+    CHECK(jobs["a"].shares[0].daemon == 2);
+    submit("wide", 4, 1);
+    CHECK_THAT(jobs["wide"].reason, Catch::StartsWith("waits for enough daemons with the same --storage"));
+    hosts.pop_back();
+    now_ms += 6000;
+    plan();
+    CHECK_THAT(jobs["a"].reason, Catch::StartsWith("waits for daemons with the --storage that it started with"));
+    hosts[0].storage = "/shared";
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 1);
+    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+}
+
+TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, although another is less busy") {
+    submit("first", 1, 0);
+    submit("a", 1, 0);
+    REQUIRE(jobs["a"].shares.at(0).daemon == 2);
+    exit("first", 0);
+    exit("a", 1);
+    now_ms += 250;
+    plan();
+    CHECK(jobs["a"].phase == job_phase::running);
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
 }
 
 }  // namespace covey_test_job_scheduler
