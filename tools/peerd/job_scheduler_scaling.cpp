@@ -242,12 +242,15 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
     for (job_need& need : needs) {
         if (need.is_queued) continue;
         job_record& job = *std::find_if(jobs.begin(), jobs.end(), [&need](const job_record& each) { return each.spec.id == need.job; });
+        const auto bound = job.spec.extras.find(storage_extra);
+        const std::string storage = bound != job.spec.extras.end() ? bound->second : "";
         for (const bool autoscaled : {false, true}) {
             for (const auto& [id, each] : m_hosts) {
                 const host_report& daemon = each.report;
                 host_load& load = loads.at(id);
                 if (need.max_nodes == 0 || need.requests.empty()) break;
                 if (daemon.labels.contains(autoscaled_label) != autoscaled || !takes_jobs(each, now) || load.free.cpus < 1) continue;
+                if (daemon.storage != storage) continue;
                 const auto is_there = [&daemon](const job_share& share) { return share.daemon == daemon.daemon; };
                 if (std::any_of(job.shares.begin(), job.shares.end(), is_there) || attempt_on(id, job) != nullptr || is_kept(load))
                     continue;
