@@ -24,11 +24,10 @@ using namespace std::chrono_literals;
 std::uint64_t where(context& ctx, int) { return ctx.self().value; }
 
 counter begun;
-/// Ends once as many have begun as are wanted.
-task<std::uint64_t> meets(context& ctx, int all) {
+/// Keeps its worker until as many have begun as are wanted. A suspended coroutine would leave the worker free.
+std::uint64_t meets(context& ctx, int all) {
     begun.add();
-    while (begun.most() < std::min(all, 2)) co_await schedule_after(1ms);
-    co_return ctx.self().value;
+    return begun.reaches(all) ? ctx.self().value : 0;
 }
 
 /// The first call to it loses its link, with this code. But others of this program call whatever there is.
