@@ -113,18 +113,18 @@ void job_monitor::follow(std::uint32_t number, line_prefixer& out, line_prefixer
 }
 
 void job_monitor::record(const happening& what) {
-    using kind = happening::what;
+    using report_kind = happening::what;
     const std::lock_guard lock(m_mutex);
-    if (what.kind == kind::output || what.kind == kind::error_output)
-        return add_output(what.peer, what.kind == kind::error_output, what.text);
-    if (what.kind != kind::crashed && what.kind != kind::ended && what.kind != kind::failed) return;
+    if (what.kind == report_kind::output || what.kind == report_kind::error_output)
+        return add_output(what.peer, what.kind == report_kind::error_output, what.text);
+    if (what.kind != report_kind::crashed && what.kind != report_kind::ended && what.kind != report_kind::failed) return;
     for (const bool is_error : {false, true}) {
         if (!m_partial_lines[{what.peer, is_error}].empty()) add_output(what.peer, is_error, "\n");
     }
     const bool was_running = m_pids.erase(what.peer) != 0;  // otherwise its crash has been recorded
-    if (what.kind == kind::failed) {
+    if (what.kind == report_kind::failed) {
         add_failure(what.peer, "could not start", what.text);
-    } else if (what.kind == kind::crashed && !m_is_stopping) {
+    } else if (what.kind == report_kind::crashed && !m_is_stopping) {
         add_failure(what.peer, crash_summary(what.text), {});
     } else if (was_running && what.status != 0 && !m_is_stopping) {
         const std::string summary = describe_status(what.status);
