@@ -162,21 +162,21 @@ TEST_CASE_METHOD(fixture, "a changed step suspends the workflow and keeps its re
 }
 
 TEST_CASE_METHOD(fixture, "attempts and restarts share an idempotency key") {
-    CHECK_THROWS_WITH(run(open().step("pay", {.retries = 1, .backoff = 1ms}, fn<flaky>, 2)), Contains("\"pay\" failed in attempt 2"));
+    CHECK_THROWS_WITH(run(open().step("pay", {.retries = 1, .backoff = 1ms}, fn<flaky>, 2U)), Contains("\"pay\" failed in attempt 2"));
     const auto w = open();
-    CHECK(run(w.step("pay", {.retries = 2, .backoff = 1ms}, fn<flaky>, 2)) == "done");
+    CHECK(run(w.step("pay", {.retries = 2, .backoff = 1ms}, fn<flaky>, 2U)) == "done");
     CHECK(keys == std::vector<std::string>(5, keys.at(0)));
 
     const auto never = [](const std::exception&) { return false; };
-    CHECK_THROWS_WITH(run(w.step("other", {.retries = 9, .retry_if = never}, fn<flaky>, 1)), Contains("attempt 1"));
+    CHECK_THROWS_WITH(run(w.step("other", {.retries = 9, .retry_if = never}, fn<flaky>, 1U)), Contains("attempt 1"));
     run(w.map("each", std::vector<unsigned>{0, 0}, fn<flaky>));
-    run(run(durable::workflow::open({.location = scratch})).step("pay", fn<flaky>, 0));
+    run(run(durable::workflow::open({.location = scratch})).step("pay", fn<flaky>, 0U));
     CHECK(std::set<std::string>(keys.begin(), keys.end()).size() == 5);
     CHECK_THROWS_AS(run(w.step("slow", {.timeout = 1ms}, fn<wait_forever>)), durable::step_failed);
 }
 
 TEST_CASE_METHOD(fixture, "a recorded failure is thrown again without running") {
-    for (int i = 0; i < 2; ++i) CHECK_THROWS_WITH(run(open().step("try", {.record_failure = true}, fn<flaky>, 1)), Contains("not yet"));
+    for (int i = 0; i < 2; ++i) CHECK_THROWS_WITH(run(open().step("try", {.record_failure = true}, fn<flaky>, 1U)), Contains("not yet"));
     CHECK(keys.size() == 1);
 }
 
@@ -391,7 +391,7 @@ void use_sample(fixture& f) {
     CHECK(f.run(w.step("step", fn<twice>, 21)) == 42);
     CHECK(f.run(w.map("map", std::vector<int>{1, 2}, fn<twice>)) == std::vector<int>{2, 4});
     f.run(w.sleep("sleep", 1ms));
-    CHECK_THROWS_AS(f.run(w.step("failure", {.record_failure = true}, fn<flaky>, 1)), durable::step_failed);
+    CHECK_THROWS_AS(f.run(w.step("failure", {.record_failure = true}, fn<flaky>, 1U)), durable::step_failed);
     CHECK(f.run(w.step("last", fn<twice>, 3)) == 6);
 }
 
