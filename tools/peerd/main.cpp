@@ -1,4 +1,5 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
+#include <peerd/app_commands.hpp>
 #include <peerd/calls.hpp>
 #include <peerd/certs.hpp>
 #include <peerd/command_line.hpp>
@@ -10,16 +11,21 @@
 #include <peerd/keys.hpp>
 #include <peerd/mesh.hpp>
 #include <peerd/names.hpp>
+#include <peerd/schedules.hpp>
+#include <peerd/secrets.hpp>
 #include <peerd/stack.hpp>
+#include <peerd/submit.hpp>
 #include <peerd/top.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>
 #include <covey/core/error.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <exception>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace {
@@ -35,6 +41,7 @@ constexpr const char* footer = R"(examples:
                                          a process on each machine whose peerd up has --deploy
   export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
                                          then the commands that query a mesh need no options:
+  peerd submit --id nightly ./app        a job that outlives this command; needs peerd up --state-dir
   peerd top                              members, load and calls, live
   peerd members                          list the members; --json for scripts
   peerd calls                            call statistics by function
@@ -50,7 +57,7 @@ exit codes:
   1  failure; the reason is on standard error
   2  invalid command line; nothing was done
   3  no member answers at that address; a retry may succeed
-  peerd run: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
+  peerd run, submit, wait: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
 
 /// What is wrong, and whose --help tells more.
 std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
@@ -62,6 +69,11 @@ std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
         what = unknown.empty() ? "a command is missing; commands:" : "unknown command \"" + unknown.front() + "\"; commands:";
         for (const CLI::App* const each : commands) what += (each == commands.front() ? " " : ", ") + each->get_name();
     }
+    if (commands.empty() && (e.get_name() == "RequiredError" || e.get_name() == "RequiresError")) {
+        // The value of a mistyped option is taken for the program, which hides the options after it.
+        const std::vector<std::string> rest = app->remaining();
+        if (!rest.empty() && rest[0].starts_with('-') && rest[0] != "--") what = "unknown option " + rest[0];
+    }
     return "peerd: " + what + "; see " + command + " --help\n";
 }
 
@@ -72,6 +84,16 @@ const char* option_for(const std::error_code& code) {
     return "";
 }
 
+/// CLI11 ends a command at "--" unless it lacks a positional argument. So each command that takes a program gets one that nothing fills.
+void accept_separator(CLI::App& group) {
+    for (CLI::App* const command : group.get_subcommands([](CLI::App*) { return true; })) {
+        accept_separator(*command);
+        if (!command->get_prefix_command()) continue;
+        command->validate_positionals();
+        command->add_option("PROGRAM")->check([](const std::string&) { return std::string("it remains"); });
+    }
+}
+
 int run(int argc, char** argv) {
     peerd::command_line line;
     line.app.footer(footer);
@@ -79,7 +101,11 @@ int run(int argc, char** argv) {
     line.app.require_subcommand(1);
     line.app.failure_message(say_misuse);
     peerd::add_run(line);
+    peerd::add_submit(line);
     peerd::add_jobs(line);
+    peerd::add_apps(line);
+    peerd::add_schedules(line);
+    peerd::add_secrets(line);
     peerd::add_up(line);
     peerd::add_members(line);
     peerd::add_top(line);
@@ -97,6 +123,7 @@ int run(int argc, char** argv) {
     peerd::add_completion(line);
 
     if (peerd::is_asked_for_words(argc, argv)) return peerd::print_words(line.app, {argv + 2, argv + argc});
+    if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);
     try {
         line.app.parse(argc, argv);
     } catch (const CLI::ParseError& e) {
@@ -115,6 +142,8 @@ int main(int argc, char** argv) {
     } catch (const covey::error& e) {
         std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
         if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
+    } catch (const covey::remote_error& e) {
+        std::fprintf(stderr, "peerd: %s\n", e.message().c_str());
     } catch (const std::exception& e) {
         std::fprintf(stderr, "peerd: %s\n", e.what());
     }

@@ -22,9 +22,22 @@ struct mesh_options {
 
 /// Programs of `peerd run --address`; see deploy.hpp.
 struct deploy_options {
-    bool takes_programs = false;         ///< of `peerd run --address`
-    std::string directory;               ///< where to keep them; empty: the usual place
-    std::uint32_t directory_mib = 4096;  ///< how much they may take
+    bool takes_programs = false;          ///< of `peerd run --address`
+    std::string directory;                ///< where to keep them; empty: the usual place
+    std::uint32_t directory_mib = 4096;   ///< how much they may take
+    const char* enabled_by = "--deploy";  ///< for messages
+};
+
+/// Records and jobs that outlive the daemon; see job_service.hpp.
+struct state_options {
+    std::string directory;             ///< empty: the daemon keeps nothing
+    std::string storage;               ///< a directory or s3:// URL for jobs; empty: below `directory`
+    std::vector<std::string> trusted;  ///< certificate names of the other daemons
+    unsigned cpus = 0;                 ///< for submitted jobs; 0: all
+    unsigned lease_s = 15;
+    unsigned replace_after_s = 60;  ///< a voter that is silent for so long is replaced
+    bool creates_store = false;     ///< although it has --join
+    bool recovers = false;          ///< continue as the only voter
 };
 
 struct up_options {
@@ -38,6 +51,7 @@ struct up_options {
     std::string profile;                ///< of the membership; empty: by the address
     std::vector<std::string> settings;  ///< of the membership, "name=value"
     deploy_options deploying;
+    state_options state;
 };
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not
