@@ -441,7 +441,8 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
         if (crash) why = describe_crash(*crash) + (peer.lifecycle.has_given_up() ? ", and it has reached --max-restarts" : "");
         const hosted_job::peer_process& main = job.m_processes.front();
         if (crash && job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
-        if (crash && max_restarts_of(job.m_order)) {
+        const bool was_killed_here = !may_restart && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
+        if (crash && !was_killed_here && max_restarts_of(job.m_order)) {
             covey::byte_buffer encoded;
             covey::wire::encode(encoded, *crash);
             job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});

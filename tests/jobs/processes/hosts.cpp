@@ -161,4 +161,13 @@ TEST_CASE_METHOD(three_hosts, "a daemon that is cut off kills its job, and canno
     CHECK(comes_true([&] { return run(isolated.host, "submit", {"--id", "once", "true"}).code == 5; }));
 }
 
+TEST_CASE_METHOD(state_cluster, "workers that outlast a successful job are not logged as crashed", "[timeout=400]") {
+    add({"--job-lease", "120"});
+    // The shell of a worker stays until the daemon kills it.
+    const std::string script = R"("$0" --parts 2; status=$?; [ -z "$COVEY_JOIN" ] || sleep 600; exit $status)";
+    CHECK(run(0, "submit", {"--id", "a", "-n", "2", "sh", "-c", script, program("nightly")}).code == 0);
+    CHECK(run(0, "submit", {"--id", "b", "true"}).code == 0);
+    CHECK_THAT(run(0, "logs", {"a"}).err, !Contains("was ended by"));
+}
+
 }  // namespace covey_test_job_hosts
