@@ -24,15 +24,33 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
   set(covey_time_factor 3)
 endif()
 
-# Sets the options of test code. Compiling it takes longer than running it, so it is unoptimized, except for the local runtime
-# (mostly templates) and the simulations and models. The library keeps the build's optimization.
+# Parsing covey.hpp is a quarter of the work for a test file, so unoptimized ones share a precompiled copy. Only with GCC: Clang's
+# cannot be cached across checkouts, and its builds show that each file includes what it uses.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND COVEY_SANITIZE STREQUAL "none" AND NOT COVEY_OPTIMIZE_TESTS)
+  foreach(kind programs cases)
+    covey_share_precompiled(test_${kind} "$<$<CONFIG:Release>:-O0;-g0>")
+  endforeach()
+  target_include_directories(covey_test_cases PRIVATE $<TARGET_PROPERTY:covey_test_support,INTERFACE_INCLUDE_DIRECTORIES>)
+  target_precompile_headers(covey_test_cases PRIVATE <support/pch.hpp>)
+endif()
+
+# covey_test_code(name [OPTIMIZED] [PRECOMPILED programs|cases|none]): sets the options of test code. Compiling it takes longer than
+# running it, so it is unoptimized, except for the local runtime (mostly templates) and the simulations and models. The library keeps the
+# build's optimization.
 function(covey_test_code name)
+  cmake_parse_arguments(PARSE_ARGV 1 arg OPTIMIZED PRECOMPILED "")
+  if(NOT arg_PRECOMPILED)
+    set(arg_PRECOMPILED programs)
+  endif()
   if(NOT COVEY_SANITIZE STREQUAL "none")
     set(options -O0)
-  elseif(COVEY_OPTIMIZE_TESTS OR name MATCHES "^(test_(task|sched|sim|place|mesh)|.*_allocations)$")
+  elseif(COVEY_OPTIMIZE_TESTS OR arg_OPTIMIZED OR name MATCHES "^(test_(task|sched|sim|place|mesh|autoscale)|.*_allocations)$")
     set(options "$<$<CONFIG:Release>:-O1;-g0>")
   else()
     set(options "$<$<CONFIG:Release>:-O0;-g0>")
+    if(TARGET covey_test_${arg_PRECOMPILED})
+      covey_precompile_headers(${name} REUSE_FROM covey_test_${arg_PRECOMPILED})
+    endif()
   endif()
   target_compile_options(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:${options}>")
   covey_own_target(${name})
@@ -44,13 +62,14 @@ function(covey_add_test name label)
   add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
   add_dependencies(covey_tests ${name})
   target_link_libraries(${name} PRIVATE covey_test_support)
-  covey_test_code(${name})
   # Files that are compiled together share the work of instantiating templates. Those of wire/ and hosts/ reuse names.
   if(COVEY_UNITY AND NOT name MATCHES "^test_(wire|hosts)$")
+    covey_test_code(${name} PRECOMPILED cases)
     set_target_properties(${name} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 18)
     # GCC takes what a test file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(${name} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
   else()
+    covey_test_code(${name} PRECOMPILED none)
     covey_precompile_headers(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:<support/pch.hpp$<ANGLE-R>>")
   endif()
 

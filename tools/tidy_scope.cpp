@@ -13,8 +13,8 @@ namespace {
 
 struct scope_setter final : clang::ASTConsumer {
     void HandleTranslationUnit(clang::ASTContext& context) override {
-        std::vector<clang::Decl*> own;
-        for (clang::Decl* const each : context.getTranslationUnitDecl()->decls()) {
+        std::vector<clang::Decl*> own;  // none of them comes from a precompiled header
+        for (clang::Decl* const each : context.getTranslationUnitDecl()->noload_decls()) {
             if (!context.getSourceManager().isInSystemHeader(each->getLocation())) own.push_back(each);
         }
         context.setTraversalScope(own);

@@ -3,8 +3,7 @@
 function(covey_docs_program name)
   add_executable(docs_${name} ${name}.cpp)
   target_link_libraries(docs_${name} PRIVATE covey::compiled)
-  target_compile_options(docs_${name} PRIVATE -O0 -g0)
-  covey_own_target(docs_${name})
+  covey_test_code(docs_${name})
   add_dependencies(covey_tests docs_${name})
 endfunction()
 

@@ -31,7 +31,6 @@ endforeach()
 set_tests_properties(autoscale.slurm PROPERTIES LABELS "hosts;full")
 
 if(COVEY_SANITIZE STREQUAL "none")
-  target_compile_options(test_autoscale PRIVATE $<$<CONFIG:Release>:-O1>)
   add_test(NAME autoscale.day_with_1000_nodes COMMAND test_autoscale "a day of jobs*")
   set_tests_properties(autoscale.day_with_1000_nodes PROPERTIES LABELS "sim;full" ENVIRONMENT COVEY_AUTOSCALE_NODES=1000 TIMEOUT 3600)
 endif()

@@ -22,8 +22,7 @@ if(TARGET peerd AND TARGET dataset)
   add_executable(data_job programs/job.cpp)
   target_include_directories(data_job PRIVATE ..)
   target_link_libraries(data_job PRIVATE covey::data)
-  covey_test_code(data_job)
-  target_compile_options(data_job PRIVATE $<$<CONFIG:Release>:-O1>)  # it generates gigabytes
+  covey_test_code(data_job OPTIMIZED)  # it generates gigabytes
   target_sources(test_data PRIVATE processes.cpp)
   add_dependencies(test_data data_job dataset peerd)
   if(TARGET batch_inference)
