@@ -174,13 +174,13 @@ task<int> hold_a_second(int input) {
     co_await hold_worker_for(1s);
     co_return input;
 }
+task<void> read_one(stream<std::pair<std::size_t, int>>* results) { static_cast<void>(co_await results->next()); }
 task<std::size_t> count_completed(std::vector<int> inputs) {
     auto results = map_as_completed(std::move(inputs), fn<hold_a_second>, {.deadline = 1min});
-    std::size_t count = 0;
-    for (;;) {
+    co_await timeout(read_one(&results), 1h);  // its context is gone when lanes are added
+    for (std::size_t count = 1;; ++count) {
         const auto one = co_await results.next();
         if (!one) co_return count;
-        ++count;
     }
 }
 

@@ -423,7 +423,11 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
     -> stream<std::pair<std::size_t, detail::value_or_monostate<remote_result<F, detail::input_of<Range>>>>> {
     using value = remote_result<F, detail::input_of<Range>>;
     using shared = detail::completions<Range, F, value>;
-    const task_context& context = co_await get_context();
+    // Copies, because lanes are also added when the context of the first next() is gone.
+    task_context context = co_await get_context();
+    const trace_context span = context.trace != nullptr ? *context.trace : trace_context{};
+    if (context.trace != nullptr) context.trace = &span;
+    context.stop = {};
     call_service& service = detail::calls_of(context);
     const std::size_t lanes = options.lanes(service);
     detail::map_progress progress(options, inputs);
@@ -437,7 +441,8 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
         std::optional<typename shared::item> one = co_await all->out.receive();
         if (!one) break;
         // The mesh may have grown.
-        const std::size_t wanted = received % std::min<std::size_t>(lanes, 64) == 0 ? all->options.lanes(options, service) : 0;
+        const bool may_grow = received % std::min<std::size_t>(lanes, 64) == 0 && !all->out.is_closed();
+        const std::size_t wanted = may_grow ? all->options.lanes(options, service) : 0;
         while (workers.size() < wanted) {
             all->left.fetch_add(1, std::memory_order_relaxed);
             start_lane();
