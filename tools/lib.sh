@@ -113,6 +113,7 @@ need_to_build() {
 
 need_to_test() {
     need ccache "caches compilations" have ccache
+    need python3 "drives the tests of the autoscaler, the dashboard and the manual" have python3
     need bubblewrap "runs jobs in images" have bwrap
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
     need libexpat1-dev "S3 in covey::storage" have_header expat.h
