@@ -1,6 +1,7 @@
 #include <kubernetes/client.hpp>
 
 #include <kubernetes/objects.hpp>
+#include <kubernetes/parsing.hpp>
 
 #include <httplib.h>
 
@@ -71,23 +72,16 @@ json parse_object(const std::string& operation, std::string_view document) {
     return object;
 }
 
-/// Checks the URL, and removes a trailing slash.
-std::string checked_server(std::string url) {
-    if (url.ends_with('/')) url.pop_back();
-    const bool has_tls = url.starts_with("https://");
-    const std::string address = has_tls ? url.substr(8) : url.starts_with("http://") ? url.substr(7) : "";
-    const std::size_t colon = address.find(':', address.starts_with('[') ? address.find(']') : 0);
-    const std::string host = address.substr(0, colon);
-    const std::string port = colon == std::string::npos ? "443" : address.substr(colon + 1);
-    const bool is_port = !port.empty() && port.size() <= 5 && port.find_first_not_of("0123456789") == std::string::npos;
-    if (host.empty() || host.find_first_of("/?#@ ") != std::string::npos || !is_port || std::stoi(port) > 65535)
-        throw std::invalid_argument("the Kubernetes API server \"" + url + "\" must have the form https://HOST:PORT");
-    if (!has_tls && host != "127.0.0.1" && host != "[::1]" && host != "localhost")
+server_address checked_server(const std::string& url) {
+    const std::optional<server_address> address = parse_server_url(url);
+    if (!address) throw std::invalid_argument("the Kubernetes API server \"" + url + "\" must have the form https://HOST:PORT");
+    if (!address->has_tls && address->host != "127.0.0.1" && address->host != "::1" && address->host != "localhost")
         throw std::invalid_argument("the Kubernetes API server " + url + " needs https, because it is not on loopback");
 #ifndef CPPHTTPLIB_OPENSSL_SUPPORT
-    if (has_tls) throw std::invalid_argument("this program's cpp-httplib has no TLS; reach the API server through `kubectl proxy`");
+    if (address->has_tls)
+        throw std::invalid_argument("this program's cpp-httplib has no TLS; reach the API server through `kubectl proxy`");
 #endif
-    return url;
+    return *address;
 }
 
 /// OpenSSL writes to sockets without MSG_NOSIGNAL.
@@ -129,14 +123,7 @@ struct answer {
 
 void receive(const request& asked, answer& got, std::string_view bytes) {
     if (got.body.size() + bytes.size() > document_bytes_max) throw api_error(0, "", asked.operation() + ": the answer exceeds 256 MiB");
-    if (asked.on_line && got.status == 200) {
-        for (std::size_t end = bytes.find('\n'); end != std::string_view::npos; end = bytes.find('\n')) {
-            got.body.append(bytes.substr(0, end));
-            if (!got.body.empty()) asked.on_line(got.body);
-            got.body.clear();
-            bytes.remove_prefix(end + 1);
-        }
-    }
+    if (asked.on_line && got.status == 200) return split_lines(got.body, bytes, asked.on_line);
     got.body.append(bytes);
 }
 
@@ -168,7 +155,7 @@ std::string own_namespace() { return first_word_of(std::string(account_folder) +
 
 struct client::state {
     std::string token() const { return to.token_file.empty() ? "" : first_word_of(to.token_file); }
-    void configure(httplib::Client& http, const request& asked) const;
+    std::unique_ptr<httplib::ClientImpl> make_http() const;
     answer exchange(const request& asked, const std::string& bearer);
     std::string send(const request& asked);
 
@@ -179,28 +166,34 @@ struct client::state {
     }
 
     connection to;
+    server_address address;
     std::mutex mutex;  // guards the rest
     std::condition_variable changed;
-    std::set<httplib::Client*> running;
+    std::set<httplib::ClientImpl*> running;
     bool is_closed = false;
 };
 
-void client::state::configure(httplib::Client& http, const request& asked) const {
-    http.set_tcp_nodelay(true);
-    http.set_connection_timeout(std::min(to.timeout, std::chrono::seconds(10)));
-    http.set_read_timeout(to.timeout + asked.silence);
-    http.set_write_timeout(to.timeout);
+/// httplib::Client is not used, because that of Debian 12 cannot parse a URL whose IPv6 address has a letter.
+std::unique_ptr<httplib::ClientImpl> client::state::make_http() const {
 #ifdef CPPHTTPLIB_OPENSSL_SUPPORT
-    http.enable_server_certificate_verification(true);
-    if (!to.ca_file.empty()) http.set_ca_cert_path(to.ca_file);
+    if (address.has_tls) {
+        auto http = std::make_unique<httplib::SSLClient>(address.host, address.port);
+        http->enable_server_certificate_verification(true);
+        if (!to.ca_file.empty()) http->set_ca_cert_path(to.ca_file);
+        return http;
+    }
 #endif
+    return std::make_unique<httplib::ClientImpl>(address.host, address.port);
 }
 
 /// Each request has its own connection: no write is lost on a stale one, and a new authority file takes effect at once.
 answer client::state::exchange(const request& asked, const std::string& bearer) {
     const sigpipe_guard no_signal;
-    httplib::Client http(to.server);
-    configure(http, asked);
+    const std::unique_ptr<httplib::ClientImpl> http = make_http();
+    http->set_tcp_nodelay(true);
+    http->set_connection_timeout(std::min(to.timeout, std::chrono::seconds(10)));
+    http->set_read_timeout(to.timeout + asked.silence);
+    http->set_write_timeout(to.timeout);
     answer got;
     std::exception_ptr failure;
     httplib::Request made = http_request(asked, bearer);
@@ -221,15 +214,15 @@ answer client::state::exchange(const request& asked, const std::string& bearer) 
     {
         const std::lock_guard lock(mutex);
         if (is_closed) throw api_error(0, "", asked.operation() + ": the client is closed");
-        running.insert(&http);
+        running.insert(http.get());
     }
-    const auto forget = [this](httplib::Client* done) {
+    const auto forget = [this](httplib::ClientImpl* done) {
         const std::lock_guard lock(mutex);
         running.erase(done);
         changed.notify_all();
     };
-    const std::unique_ptr<httplib::Client, decltype(forget)> registered(&http, forget);
-    const httplib::Result result = http.send(made);
+    const std::unique_ptr<httplib::ClientImpl, decltype(forget)> registered(http.get(), forget);
+    const httplib::Result result = http->send(made);
     if (failure) std::rethrow_exception(failure);
     if (!result) throw api_error(0, "", asked.operation() + ": no answer from " + to.server + ": " + httplib::to_string(result.error()));
     got.status = result->status;
@@ -249,7 +242,7 @@ std::string client::state::send(const request& asked) {
 }
 
 client::client(connection to) : m_state(std::make_unique<state>()) {
-    to.server = checked_server(to.server);
+    m_state->address = checked_server(to.server);
     for (const std::string& file : {to.token_file, to.ca_file}) {
         if (!file.empty() && first_word_of(file).empty())
             throw std::invalid_argument("the Kubernetes credential file " + file + " is missing, unreadable or empty");
@@ -342,7 +335,7 @@ void client::close() {
     m_state->changed.notify_all();
     // A request that has not connected yet misses stop(), so it is repeated.
     while (!m_state->running.empty()) {
-        for (httplib::Client* const http : m_state->running) http->stop();
+        for (httplib::ClientImpl* const http : m_state->running) http->stop();
         m_state->changed.wait_for(lock, 20ms);
     }
 }
