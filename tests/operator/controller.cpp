@@ -42,6 +42,17 @@ TEST_CASE("the controller converges through conflicts, expired watches and a new
     CHECK(comes_true([&] { return !server.get("services", "app").is_null(); }));
 }
 
+TEST_CASE("a standby queues nothing, and catches up when it leads", "[operator][waits]") {
+    mock_api server;
+    server.put("coveyclusters", owner_of(covey_clusters));
+    controller standby(server.connection(), "work");
+    // An informer starts to watch after it has reported its list.
+    REQUIRE(comes_true([&] { return server.count("watch=true") >= owner_types.size() + child_types.size() && standby.is_synced(); }));
+    CHECK(standby.backlog() == 0);
+    standby.lead_until(controller::clock::now() + 1h);
+    CHECK(comes_true([&] { return !server.get("deployments", "app-workers").is_null(); }));
+}
+
 TEST_CASE("a refused write appears in the status, and an object of someone else is left alone", "[operator][waits]") {
     mock_api server;
     client api(server.connection());

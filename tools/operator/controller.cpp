@@ -2,6 +2,8 @@
 
 #include <operator/executor.hpp>
 
+#include <utility>
+
 namespace covey_operator {
 
 namespace {
@@ -43,16 +45,36 @@ bool controller::is_synced() const {
            std::all_of(m_children.begin(), m_children.end(), [](const informer& each) { return each.is_synced(); });
 }
 
+std::size_t controller::backlog() {
+    const std::lock_guard lock(m_mutex);
+    return m_queue.size();
+}
+
 void controller::lead_until(clock::time_point end) {
     const std::lock_guard lock(m_mutex);
     m_leads_until = end;
     m_changed.notify_all();
 }
 
+/// The caller holds the mutex. The first two terms keep it away from informers that are being constructed or destroyed.
+bool controller::is_active(clock::time_point now) const { return !m_is_stopping && now < m_leads_until && is_synced(); }
+
 void controller::enqueue(const owner_key& key) {
     const std::lock_guard lock(m_mutex);
+    // Nothing empties the queue of a standby, so it would keep the name of every resource that has ever existed.
+    if (!is_active(clock::now())) {
+        m_has_dropped_changes = true;
+        return;
+    }
     m_queue.add(key, clock::now() + batching_delay);
     m_changed.notify_all();
+}
+
+void controller::enqueue_all() {
+    for (const informer* const cache : {&m_jobs, &m_clusters, &m_services}) {
+        for (const json& owner : cache->select([](const json&) { return true; }))
+            enqueue({kind_of(owner), namespace_of(owner), name_of(owner)});
+    }
 }
 
 void controller::on_owner_change(const json& owner) {
@@ -98,7 +120,13 @@ void controller::work() {
     std::unique_lock lock(m_mutex);
     while (!m_is_stopping) {
         const clock::time_point now = clock::now();
-        const bool may_work = now < m_leads_until && is_synced();
+        const bool may_work = is_active(now);
+        if (may_work && std::exchange(m_has_dropped_changes, false)) {
+            lock.unlock();
+            enqueue_all();
+            lock.lock();
+            continue;
+        }
         const std::optional<owner_key> key = may_work ? m_queue.take(now) : std::nullopt;
         if (!key) {
             m_changed.wait_until(lock, may_work ? m_queue.next_due().value_or(now + 1min) : now + 200ms);

@@ -19,6 +19,8 @@ public:
     ~controller();
 
     bool is_synced() const;
+    /// Returns the number of owners that are being reconciled or wait for it.
+    std::size_t backlog();
     /// It writes nothing after this time, and nothing before the first call.
     void lead_until(clock::time_point end);
 
@@ -27,6 +29,8 @@ private:
 
     void enqueue(const owner_key& key);
     void on_owner_change(const json& owner);
+    void enqueue_all();
+    bool is_active(clock::time_point now) const;
     bool may_write();
     void work();
     bool process(const owner_key& key);
@@ -36,6 +40,7 @@ private:
     std::condition_variable m_changed;
     work_queue<owner_key> m_queue;
     clock::time_point m_leads_until;
+    bool m_has_dropped_changes = false;
     bool m_is_stopping = false;
 
     informer m_jobs;

@@ -46,6 +46,7 @@ public:
         if (!known.due) m_entries.erase(key);
     }
 
+    std::size_t size() const { return m_entries.size(); }
     std::optional<time_point> next_due() const { return m_waiting.empty() ? std::nullopt : std::optional(m_waiting.begin()->first); }
 
 private:
