@@ -234,10 +234,13 @@ class Scenarios:
 
     def test_permissions(self):
         account = "--as=system:serviceaccount:system:covey"
-        for request in ["get secrets", "list secrets", "create pods", "delete coveyjobs", "create rolebindings"]:
+        for request in ["get secrets", "list secrets", "create pods", "delete coveyjobs", "delete statefulsets", "create rolebindings"]:
             self.refuses(": no", self.kubectl, "auth", "can-i", account, *request.split())
         self.install("--set=watchNamespace=work")
-        self.refuses(": no", self.api.kubectl, "auth", "can-i", account, "create", "jobs", "--namespace=default")
+        review = {"spec": {"user": account.removeprefix("--as="),
+                           "resourceAttributes": {"namespace": "default", "verb": "create", "group": "batch", "resource": "jobs"}}}
+        until("other namespaces are denied",  # the authorizer reads roles from a cache
+              lambda: not self.api.call("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", review)["status"]["allowed"])
         until("only the new operator runs", lambda: [pod.container["command"][-1] for pod in self.node.select(OPERATOR_POD)] == ["--namespace=work"])
         self.apply("CoveyJob", "scoped", command=["primes", "100"])
         self.wait("coveyjobs/scoped", "Complete")

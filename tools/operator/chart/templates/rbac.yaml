@@ -32,14 +32,18 @@ rules:
     resources: [services, podtemplates]
     verbs: &manage [get, list, watch, create, update, delete]
   - apiGroups: [apps]
-    resources: [deployments, statefulsets]
+    resources: [deployments]
     verbs: *manage
   - apiGroups: [batch]
     resources: [jobs]
     verbs: *manage
+  # Only the garbage collector deletes these, together with their cluster.
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: &keep [get, list, watch, create, update]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: *manage
+    verbs: *keep
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $scope }}Binding
