@@ -6,6 +6,7 @@
 #include <catch2/catch.hpp>
 
 #include <algorithm>
+#include <array>
 #include <random>
 #include <set>
 
@@ -210,6 +211,42 @@ TEST_CASE("quantities are rounded up to CPUs and MiB", "[operator]") {
     CHECK(group("requests", "1G").memory_mib() == 954);
     CHECK(group("requests", "999999999999999Pi").memory_mib() > 0);
     CHECK(hash_of(json::parse(R"({"a": 1})")) == "f3f46a6c");  // stored in job statuses: another value restarts running jobs
+}
+
+TEST_CASE("random quantities agree with integer arithmetic", "[operator]") {
+    using suffix = std::pair<const char*, std::int64_t>;
+    constexpr std::array suffixes{suffix{"", 1},         suffix{"k", 1000},     suffix{"M", 1'000'000}, suffix{"G", 1'000'000'000},
+                                  suffix{"Ki", 1 << 10}, suffix{"Mi", 1 << 20}, suffix{"Gi", 1 << 30}};
+    const json owner = owner_of(covey_jobs);
+    const auto rounded_up = [](std::int64_t amount, std::int64_t unit) { return (amount + unit - 1) / unit; };
+    covey_test::run_seeds(500, [&](std::uint64_t seed) {
+        std::mt19937_64 random(seed);
+        const suffix& unit = suffixes[random() % suffixes.size()];
+        const auto whole = static_cast<std::int64_t>(random() % 1000), tenths = static_cast<std::int64_t>(random() % 10);
+        const std::string digits = std::to_string(whole) + (tenths == 0 ? "" : "." + std::to_string(tenths));
+        const std::int64_t millis = 100 * whole + tenths;
+        CAPTURE(seed, digits, unit.first, millis);
+        json settings;
+        settings["resources"]["requests"] = {{"cpu", std::to_string(millis) + "m"}, {"memory", digits + unit.first}};
+        const pod_group group(owner, "", "", settings);
+        REQUIRE(group.cpus() == rounded_up(millis, 1000));
+        REQUIRE(group.memory_mib() == rounded_up((10 * whole + tenths) * unit.second, std::int64_t{10} << 20));
+    });
+}
+
+TEST_CASE("a job takes its exit code from the message of the batch Job", "[operator]") {
+    covey_test::run_seeds(8, [](std::uint64_t seed) {
+        std::mt19937_64 random(seed);
+        const auto code = static_cast<std::int64_t>(1 + random() % 255);
+        const std::string message = "Container covey for pod work/exit-code-" + std::to_string(random() % 100) + " failed with exit code " +
+                                    std::to_string(code) + " matching FailJob rule at index 1";
+        CAPTURE(message);
+        model job(covey_jobs);
+        job.settle();
+        job.end_job("app-1", "Failed", "PodFailurePolicy", message.c_str());
+        job.settle();
+        REQUIRE(number(job.status()["exitCode"]) == code);
+    });
 }
 
 TEST_CASE("updates of a service respect maxSurge and maxUnavailable, and converge", "[operator]") {

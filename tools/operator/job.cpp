@@ -116,7 +116,8 @@ private:
         const std::string message = text(field(failure, "message"));
         const long code = exit_code_in(message);
         if (text(field(failure, "reason")) != "PodFailurePolicy") {
-            if (m_is_submitted) return end(false, "SubmitFailed", "peerd submit keeps failing; see the logs of the Job " + m_mesh, 0);
+            const std::string unclear = "the cluster is unreachable, or the program's exit code is 3, 137 or 143; see the logs of the Job ";
+            if (m_is_submitted) return end(false, "SubmitFailed", unclear + m_mesh, 0);
             return retry("requeues", "PodLost", "the main pod was deleted or evicted", 0);
         }
         if (m_is_submitted || code == exit_suspended) return end(false, "ProgramFailed", message, code);
