@@ -1,4 +1,4 @@
-# Install rules: headers, the compiled library, the CMake package, two pkg-config files; and the launcher.
+# Install rules: headers, the compiled library, the CMake package, two pkg-config files; the launcher and the operator.
 include(GNUInstallDirs)
 include(CMakePackageConfigHelpers)
 
@@ -38,6 +38,9 @@ if(COVEY_BUILD_TOOLS)
   foreach(directory site-functions vendor-completions)
     install(FILES tools/peerd/completion/peerd.zsh DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/${directory} RENAME _peerd COMPONENT peerd)
   endforeach()
+  # OPTIONAL, so that a build of only the library and peerd can be installed.
+  install(TARGETS covey-operator RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT operator OPTIONAL)
+  install(DIRECTORY tools/operator/chart tools/operator/examples DESTINATION ${CMAKE_INSTALL_DATADIR}/covey-operator COMPONENT operator)
 endif()
 
 if(PROJECT_IS_TOP_LEVEL)
