@@ -156,6 +156,20 @@ TEST_CASE_METHOD(scalable_mesh, "the demand of a map has all its inputs, and is 
     CHECK(peers[0]->demand().empty());
 }
 
+/// The last of 1,000 inputs takes a minute, and holds no worker.
+task<int> sleep_by_input(int input) {
+    co_await schedule_after(input == 999 ? duration(1min) : duration(30ms));
+    co_return input;
+}
+
+TEST_CASE_METHOD(scalable_mesh, "a map that only waits for its last call has no demand", "[demand]") {
+    auto& running = start(map(std::views::iota(0, 1000), fn<sleep_by_input>));
+    sim.run_for(50s);
+    REQUIRE_FALSE(running.is_done());
+    CHECK(peers[0]->demand().empty());
+    running.finish();
+}
+
 int starts = 0;
 /// Takes an hour on its first peer, and no time on the next.
 task<int> slow_at_first() {

@@ -7,6 +7,7 @@
 #include <support/map_simulation.hpp>
 #include <support/seeds.hpp>
 
+#include <array>
 #include <numeric>
 
 namespace covey_test_sim_map_ranges {
@@ -148,6 +149,8 @@ TEST_CASE("maps that need each call's own placement use no ranges", "[map]") {
         CHECK(mesh.start(map(multiples(1), fn<counted_double>, options)).finish() == multiples(2));
     const std::vector<std::string> long_texts(input_count, std::string(2000, 'x'));
     CHECK(mesh.start(map(long_texts, [](const std::string& text) { return text.size(); })).finish().back() == 2000);
+    const auto look_up = [table = std::array<std::uint32_t, 256>{7}](std::uint32_t input) { return table[input % table.size()]; };
+    CHECK(mesh.start(map(multiples(1), look_up)).finish().front() == 7);
     CHECK(made_by_caller(mesh, "serve_range") == 0);
 }
 

@@ -15,6 +15,8 @@ namespace covey::detail {
 
 /// How often a map looks for new members, and updates its demand.
 inline constexpr duration map_check_interval = std::chrono::milliseconds(100);
+/// A range holds a copy of the closure for each of its inputs.
+inline constexpr std::uint32_t max_range_closure = 256;
 
 /// Returns the other members that can take a range.
 inline std::vector<range_peer> range_peers(call_service& calls) {
@@ -230,7 +232,7 @@ private:
     task<void> report_demand() {
         for (bool goes_on = m_options.any_of.empty(); goes_on;) {
             goes_on = co_await wait_a_moment();
-            if (!goes_on) co_return;
+            if (!goes_on) co_return m_unsent.set({});  // the last calls may run for a long time
             const request_ptr request = request_of(m_options.for_each());
             demand unsent = demand_for(request != nullptr ? *request : resource_request{}, "the inputs of a map");
             unsent.count = m_source.unsent();
@@ -245,8 +247,10 @@ private:
         if (range_peers(m_calls).size() < range_plan::min_peers || m_calls.records().crashes.suspects.load() != 0) return false;
         m_may_use_ranges = false;
         const map_source::range_support support = m_source.ranges();
-        if (support.decoder != nullptr && call_decoder::find(support.decoder->key) != nullptr) m_support = support;
-        return m_support.decoder != nullptr;
+        if (support.decoder == nullptr || call_decoder::find(support.decoder->key) == nullptr) return false;
+        if (support.function->closure_bytes > max_range_closure) return false;
+        m_support = support;
+        return true;
     }
 
     /// Starts ranges or lanes, and calls itself when the mesh has grown.

@@ -185,7 +185,8 @@ inline captured_error range_failure(peer_id receiver, bool has_reported) {
     captured_error failure = captured_error::current(receiver);
     const auto code = static_cast<errc>(failure.code);
     if (code == errc::timed_out || code == errc::peer_lost || code == errc::shut_down) return failure;
-    const bool has_not_begun = failure.code != 0 && has_not_run.contains(code) && !has_reported;
+    const bool was_refused = failure.code != 0 && (has_not_run.contains(code) || code == errc::auth_failed);
+    const bool has_not_begun = was_refused && !has_reported;
     return {static_cast<std::uint16_t>(has_not_begun ? errc::unreachable : errc::link_lost), {}, std::move(failure.record), receiver};
 }
 
