@@ -33,10 +33,7 @@ public:
         try {
             const bool has_finished = co_await until(m_half, work->hand_over());
             if (!has_finished) evict();
-            task_context on_workers = m_calls.root_context();
-            on_workers.stop = {};
-            m_calls.run_detached(run_hooks(&m_calls, m_hooks_ended), on_workers);
-            const auto in_time = co_await when_all(until(m_end, objects::of(m_calls)->on_drain()), await_hooks());
+            const auto in_time = co_await when_all(move_objects(), await_hooks());
             if (!std::get<0>(in_time)) warn("not all objects were handed off");
             if (!std::get<1>(in_time)) warn("actors were not handed off, because no worker was free for their drain hooks");
         } catch (const std::exception& e) {
@@ -57,6 +54,13 @@ private:
         co_return true;
     }
 
+    task<bool> move_objects() {
+        const bool in_time = co_await until(m_end, objects::of(m_calls)->on_drain());
+        m_objects_ended.set();
+        co_return in_time;
+    }
+    task<void> wait_for_objects() { co_await m_objects_ended.wait(); }
+
     static task<void> run_hooks(call_service* calls, std::shared_ptr<event> ended) {
         try {
             co_await calls->hand_over();
@@ -67,6 +71,12 @@ private:
     }
     task<void> wait_for_hooks() { co_await m_hooks_ended->wait(); }
     task<bool> await_hooks() {
+        // One of the hooks also takes the objects that nobody has taken yet, but it needs a worker and has less time.
+        const duration head_start = std::min<duration>(m_limit / 16, std::chrono::seconds(1));
+        co_await until(m_calls.env().now() + head_start, wait_for_objects());
+        task_context on_workers = m_calls.root_context();
+        on_workers.stop = {};
+        m_calls.run_detached(run_hooks(&m_calls, m_hooks_ended), on_workers);
         const bool has_ended = co_await until(m_half, wait_for_hooks());
         if (has_ended) co_return true;
         evict();
@@ -79,6 +89,7 @@ private:
     call_service& m_calls;
     const duration m_limit;
     const time_point m_half, m_end;
+    event m_objects_ended;
     const std::shared_ptr<event> m_hooks_ended = std::make_shared<event>();
 };
 
