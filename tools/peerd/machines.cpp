@@ -284,6 +284,7 @@ covey::task<void> machines::follow(machine on) {
     std::string why = "its peerd has ended";
     try {
         if (on.is_added) co_await bring(on);
+        if (on.is_added && is_ending()) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
         job_order order = order_for(on);
         covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
         for (;;) {

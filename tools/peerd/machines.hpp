@@ -107,6 +107,7 @@ private:
     std::optional<covey::node_type> type_of(const covey::member& daemon) const;
     void add_scaling(job_order& order, const machine& on) const;
     covey::task<void> exchange_with(std::vector<covey::peer_id> daemons, launcher_demand report);
+    bool is_ending() const;
     launcher_demand current_demand();
     std::vector<machine> choose_new_machines(std::vector<covey::demand> waiting);
     covey::task<void> keep_reporting();

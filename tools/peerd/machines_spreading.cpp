@@ -170,4 +170,9 @@ void machines::stop_spreading() {
     m_is_ending = true;
 }
 
+bool machines::is_ending() const {
+    const std::lock_guard lock(m_mutex);
+    return m_is_ending;
+}
+
 }  // namespace peerd
