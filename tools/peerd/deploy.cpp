@@ -59,6 +59,16 @@ private:
 
 void require_deploy_role(const covey::context& ctx) { host_for(ctx); }
 
+covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces) {
+    for (;;) {
+        const std::optional<std::string> piece = co_await pieces.next();
+        if (!piece) break;
+        arriving.add(*piece);
+    }
+    const auto keep = [&] { arriving.keep(); };
+    co_await covey::blocking(keep);
+}
+
 covey::task<bool> has_program(covey::context& ctx, std::string hash) {
     job_host& here = host_for(ctx);
     const auto look = [&] { return here.programs().find(hash).has_value(); };
@@ -67,13 +77,7 @@ covey::task<bool> has_program(covey::context& ctx, std::string hash) {
 
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces) {
     program_store::arrival arriving = host_for(ctx).programs().receive(hash, bytes);
-    for (;;) {
-        const std::optional<std::string> piece = co_await pieces.next();
-        if (!piece) break;
-        arriving.add(*piece);
-    }
-    const auto keep = [&] { arriving.keep(); };
-    co_await covey::blocking(keep);
+    co_await keep_pieces(arriving, pieces);
 }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {

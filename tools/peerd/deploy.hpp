@@ -93,6 +93,9 @@ class job_host;
 /// Throws std::runtime_error unless the caller may start programs here.
 void require_deploy_role(const covey::context& ctx);
 
+/// Adds all pieces to the file, and keeps it.
+covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces);
+
 /// While it lives, this process does what is asked above.
 class deployment {
 public:

@@ -1,5 +1,6 @@
 #include <peerd/job_files.hpp>
 
+#include <peerd/deploy.hpp>
 #include <peerd/job_scheduler.hpp>
 #include <peerd/machines.hpp>
 
@@ -57,13 +58,7 @@ covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const
         if (!bytes) co_return false;
         program_store::arrival arriving = store.receive(hash, *bytes);
         covey::stream<std::string> pieces = covey::remote_stream(covey::on(from), read_job_file, hash);
-        for (;;) {
-            const std::optional<std::string> piece = co_await pieces.next();
-            if (!piece) break;
-            arriving.add(*piece);
-        }
-        const auto keep = [&] { arriving.keep(); };
-        co_await covey::blocking(keep);
+        co_await keep_pieces(arriving, pieces);
         co_return true;
     } catch (const covey::error&) {
         co_return false;
