@@ -237,12 +237,12 @@ int run_ps(const jobs_options& options) {
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
     const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
-    if (has_states) rows[0].insert(rows[0].end(), {"NODE-SECONDS", "COST", "STATE"});
+    if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
     for (const auto& [id, job] : all) {
         rows.push_back({id, job.first.program, job.first.by, duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
         if (!has_states) continue;
-        for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
         rows.back().push_back(state_text(job));
+        for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
     }
     print_columns(rows);
     return code;
