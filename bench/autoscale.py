@@ -43,7 +43,7 @@ def request_ms(job: list[str], directory: str) -> float:
         run("submit", *mesh, "--detach", *job)
         requested_ms = float(next(event["at_ms"] for event in events if event["event"] == "start"))
         next(event for event in events if event["event"] == "ready")
-        return requested_ms - begin_ms
+    return requested_ms - begin_ms
 
 
 def main() -> None:

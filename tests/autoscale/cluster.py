@@ -49,6 +49,8 @@ def enter_temporary_directory():
 class Process:
     """It is killed at the end, and its output is shown after a failure."""
 
+    address = ""  # of a daemon
+
     def __init__(self, *argv):
         with tempfile.NamedTemporaryFile(dir=".", delete=False) as output:
             self.path = Path(output.name)

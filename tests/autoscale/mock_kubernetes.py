@@ -13,7 +13,16 @@ TEMPLATE = {
 }
 
 
+class Server(ThreadingHTTPServer):
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.pods = {}
+        self.url = f"http://127.0.0.1:{self.server_port}"
+
+
 class Handler(BaseHTTPRequestHandler):
+    server: Server
+
     def answer(self, value):
         body = json.dumps(value or {"kind": "Status", "reason": "NotFound"}).encode()
         self.send_response(200 if value else 404)
@@ -48,9 +57,7 @@ class Handler(BaseHTTPRequestHandler):
 
 @contextlib.contextmanager
 def serve():
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.pods = {}
-        server.url = f"http://127.0.0.1:{server.server_port}"
+    with Server() as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield server

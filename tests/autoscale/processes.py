@@ -12,7 +12,7 @@ import mock_kubernetes
 import slurm
 from cluster import NO_ANSWER, PATIENT_MESH, Cluster, Process, cleanup, enter_temporary_directory, until
 
-CASE, PEERD, BURST = sys.argv[1], *map(os.path.abspath, sys.argv[2:4])
+CASE, PEERD, BURST = sys.argv[1], os.path.abspath(sys.argv[2]), os.path.abspath(sys.argv[3])
 LOCAL = 'kind = "local"\ndirectory = "nodes"'
 SMALL = '[node.small]\ncpus = 1\nmemory = "512MiB"\nmax = 8\nprice = 36'
 
@@ -84,9 +84,10 @@ def write_script(name, text):
 def commands_provider():
     """Machines are processes, and there are no spot machines. The state directory has a name that needs quoting."""
     Path("machines").mkdir()
-    write_script("list", 'echo database; cd machines; for name in *; do ! grep -qs worker "/proc/$(cat "$name")/cmdline" || echo "$name"; done')
+    write_script("list", 'echo database; cd machines; for name in *; do ! grep -qs worker "/proc/$(cat "$name")/cmdline" || echo "$name.lab,"; done')
     write_script("start", '[ "$3" != --spot ] || { echo sold out >&2; exit 1; }\n'
                           'setsid sh -c "echo \\$\\$ > machines/$1; exec $2" > "$1.log" 2>&1 &\n'
+                          'sleep 3600 &\n'  # it holds the script's output open
                           'until [ -s "machines/$1" ]; do sleep 0.1; done')
     write_script("stop", '! grep -qs worker "/proc/$(cat "machines/$1")/cmdline" || kill "$(cat "machines/$1")"')
     return (f'kind = "commands"\nlist = ["./list"]\nstart = ["./start", "{{name}}", "{{command}}"]\nstop = ["./stop", "{{name}}"]\n'
@@ -141,7 +142,12 @@ def case_queued(cluster):
     assert cluster.peerd("logs", "wide").count("on node-type=regular,zone=a") == 1
     job = cluster.job("wide")
     assert abs(job["cost"] - job["node_seconds"]) < 1e-6 and job["requeues"] == 0, job
-    assert re.search(r"NODE-SECONDS +COST +STATE\n(.*\n)*wide .* \d+ +\d+\.\d+ +succeeded", cluster.peerd("ps", "--all"))
+    assert re.search(r"MACHINES +STATE +NODE-SECONDS +COST\n(.*\n)*wide .* succeeded +\d+ +\d+\.\d+", cluster.peerd("ps", "--all"))
+
+    cluster.peerd("submit", "--id", "resumed", "sh", "-c", "sleep 0.1; exit 7", code=7)
+    used = cluster.job("resumed")["node_seconds"]
+    cluster.peerd("submit", "-d", "--id", "resumed", "--resume", "--cpus", "5", "true")
+    assert cluster.job("resumed")["node_seconds"] == used > 0
 
 
 def case_daemons(cluster):
@@ -186,14 +192,14 @@ def case_kubernetes(cluster):
     """Against a mock API server, whose pods never run. The operator's tests use a real one."""
     cluster.start_daemon("head")
     api = cleanup.enter_context(mock_kubernetes.serve())
-    provider = f'kind = "kubernetes"\nserver = "{api.url}"\nnamespace = "lab"\nlist_interval = "200ms"\nstorage = "s3://a/$(b)"'
+    provider = f'kind = "kubernetes"\nserver = "{api.url}"\nnamespace = "lab"\nlist_interval = "200ms"\nkey_file = "/a/$(b)"'
     cluster.configure(provider, '[node.gpu]\ncpus = 2\ngpus = 1\nmin = 1\nmax = 1\npod_template = "gpu"')
     autoscaler = cluster.start_autoscaler()
     [first] = until(lambda: list(api.pods.values()))
     metadata, container = first["metadata"], first["spec"]["containers"][0]
     assert metadata["labels"] == {"team": "a", "covey.io/autoscaler": cluster.name, "covey.io/node-type": "gpu"}, metadata
     assert metadata["ownerReferences"][0]["uid"] == "1" and first["spec"]["restartPolicy"] == "Never" and "args" not in container, first
-    assert container["command"][:3] == ["peerd", "up", "--worker"] and {"--gpus=1", "--storage=s3://a/$$(b)"} <= set(container["command"])
+    assert container["command"][:3] == ["peerd", "up", "--worker"] and {"--gpus=1", "--key-file=/a/$$(b)"} <= set(container["command"])
 
     first["status"] = {"phase": "Failed"}
     until(lambda: list(api.pods), lambda names: names[0] != metadata["name"])

@@ -86,7 +86,6 @@ void write_autoscaler_header(std::ostream& toml, const json& cluster) {
     toml << "name = " << json(name_of(cluster)) << "\njoin = [" << json(seed_of(cluster)) << "]\n";
     if (spec["autoscaler"].contains("idleSeconds")) toml << "idle_timeout = \"" << spec["autoscaler"]["idleSeconds"] << "s\"\n";
     toml << "[provider]\nkind = \"kubernetes\"\npeerd = \"peerd\"\nstate_dir = " << json(state_directory) << '\n';
-    if (spec.contains("storage")) toml << "storage = " << spec["storage"] << '\n';
     if (spec.contains("args")) toml << "arguments = " << spec["args"] << '\n';
 }
 

@@ -27,7 +27,7 @@ void add_launcher_need(cluster_load& load, const launcher_demand& launcher) {
         host.is_busy = true;
         if (std::count(launcher.joining.begin(), launcher.joining.end(), host.name) != 0) {
             serve_requests(need.requests, host.capacity, host.labels);
-        } else if (host.labels.contains(autoscaled_label)) {
+        } else if (is_autoscaled_daemon(host.labels)) {
             ++need.extra_workers;
         }
     }

@@ -32,10 +32,15 @@ public:
     table_reader(const toml::table& table, std::string prefix, const std::string& file)
         : m_table(table), m_prefix(std::move(prefix)), m_file(file) {}
 
-    [[noreturn]] void fail(const std::string& key, const std::string& problem) const {
+    /// Returns "FILE:LINE" of the key, or of the table if the key is missing.
+    std::string place(const std::string& key) const {
         const toml::node* const found = m_table.get(key);
         const auto line = std::max<toml::source_index>((found != nullptr ? found->source() : m_table.source()).begin.line, 1);
-        throw config_error(m_file + ":" + std::to_string(line) + ": " + m_prefix + key + ": " + problem);
+        return m_file + ":" + std::to_string(line);
+    }
+
+    [[noreturn]] void fail(const std::string& key, const std::string& problem) const {
+        throw config_error(place(key) + ": " + m_prefix + key + ": " + problem);
     }
 
     /// Call it first, so that a misspelt key is not reported as a missing one.
@@ -129,6 +134,13 @@ bool is_label_text(std::string_view text) {
     return !text.empty() && text.size() <= 63 && text.find_first_not_of(allowed) == std::string_view::npos;
 }
 
+void read_kubernetes_name(const table_reader& table, const std::string& key, std::string& result) {
+    table.text(key, result);
+    if (result.size() > 253 || result.starts_with('.') ||
+        result.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-.") != std::string::npos)
+        table.fail(key, "expected a Kubernetes name: lower-case letters, digits, '-' and '.'");
+}
+
 void read_labels_and_resources(const table_reader& node, covey::node_type& type) {
     constexpr const char* rule = "expected up to 63 letters, digits, '.', '_', '-' and '/'";
     const table_reader labels = node.table("labels");
@@ -165,7 +177,7 @@ node_rule read_node_rule(const table_reader& node, const std::string& name, prov
     node.price("price", rule.price);
     node.duration("boot_timeout", rule.boot_timeout, 1s);
     node.texts("options", provider.type_options[name]);
-    node.text("pod_template", provider.pod_templates[name]);
+    read_kubernetes_name(node, "pod_template", provider.pod_templates[name]);
     read_labels_and_resources(node, rule.type);
     return rule;
 }
@@ -202,6 +214,36 @@ void read_provider_commands(const table_reader& table, provider_config& provider
     }
 }
 
+/// The autoscaler passes these options itself, and its plan depends on them.
+void read_node_arguments(const table_reader& table, provider_config& provider) {
+    table.texts("arguments", provider.arguments);
+    for (const std::string& word : provider.arguments) {
+        const std::string option = word.substr(0, word.find('='));
+        for (const char* const reserved : {"--name", "--cluster", "--state-dir", "--storage", "--cpus"}) {
+            if (option == reserved) table.fail("arguments", option + " is set by the autoscaler");
+        }
+    }
+}
+
+void read_provider_paths(const table_reader& table, provider_config& provider) {
+    const auto resolve = [&provider](std::string& path) {
+        if (!path.empty()) path = (std::filesystem::path(provider.folder) / path).lexically_normal();
+    };
+    for (const auto& [key, path] :
+         {std::pair("directory", &provider.directory), {"token_file", &provider.token_file}, {"ca_file", &provider.ca_file}}) {
+        table.text(key, *path);
+        resolve(*path);
+    }
+    table.text("peerd", provider.peerd);
+    table.text("state_dir", provider.state_dir);
+    table.text("key_file", provider.key_file);
+    if (provider.kind != provider_kind::local && provider.kind != provider_kind::slurm) return;
+    // These nodes see this machine's files, but run in another folder.
+    resolve(provider.state_dir);
+    resolve(provider.key_file);
+    if (provider.peerd.find('/') != std::string::npos) resolve(provider.peerd);
+}
+
 void read_provider(const table_reader& table, autoscale_config& config) {
     const std::vector<std::pair<std::string, std::vector<std::string>>> kinds{
         // In the order of provider_kind.
@@ -215,7 +257,7 @@ void read_provider(const table_reader& table, autoscale_config& config) {
     const auto kind = std::find_if(kinds.begin(), kinds.end(), [&name](const auto& each) { return each.first == name; });
     if (kind == kinds.end()) table.fail("kind", R"(expected "local", "slurm", "kubernetes" or "commands")");
     provider.kind = static_cast<provider_kind>(kind - kinds.begin());
-    std::vector<std::string> known{"kind", "peerd", "arguments", "key_file", "storage", "list_interval", "timeout", "parallel"};
+    std::vector<std::string> known{"kind", "peerd", "arguments", "key_file", "list_interval", "timeout", "parallel"};
     known.insert(known.end(), kind->second.begin(), kind->second.end());
     table.allow_only(known);
 
@@ -223,21 +265,13 @@ void read_provider(const table_reader& table, autoscale_config& config) {
     table.duration("list_interval", provider.list_interval, 100ms);
     table.duration("timeout", provider.timeout, 1s);
     table.count("parallel", config.rules.parallel, 1, 256);
-    table.text("peerd", provider.peerd);
-    table.text("state_dir", provider.state_dir);
-    table.text("key_file", provider.key_file);
-    table.text("storage", provider.storage);
-    table.texts("arguments", provider.arguments);
+    read_node_arguments(table, provider);
     table.texts("options", provider.options);
-    table.text("namespace", provider.space);
+    read_kubernetes_name(table, "namespace", provider.space);
     table.text("server", provider.server);
     if (provider.kind == provider_kind::local) table.require("directory");
     if (provider.kind == provider_kind::commands) read_provider_commands(table, provider);
-    for (const auto& [key, path] :
-         {std::pair("directory", &provider.directory), {"token_file", &provider.token_file}, {"ca_file", &provider.ca_file}}) {
-        table.text(key, *path);
-        if (!path->empty()) *path = (std::filesystem::path(provider.folder) / *path).lexically_normal();
-    }
+    read_provider_paths(table, provider);
 }
 
 }  // namespace
@@ -265,6 +299,7 @@ autoscale_config parse_autoscale_config(std::string_view text, const std::string
     root.duration("takeover_timeout", config.takeover_timeout, 1s);
     root.require("provider");
     config.provider.folder = std::filesystem::absolute(path).parent_path();
+    config.provider.place = root.place("provider");
     read_provider(root.table("provider"), config);
     read_node_rules(root, config);
     return config;

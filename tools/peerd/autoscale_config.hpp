@@ -16,12 +16,12 @@ struct provider_config {
     scaling_time list_interval{0};
     scaling_time timeout = std::chrono::minutes(2);  ///< of one operation
     std::string folder;                              ///< of the configuration file
+    std::string place;                               ///< "FILE:LINE" of the table, for errors
 
     // How a node runs its daemon. Empty texts have defaults that depend on the kind.
     std::string peerd;
     std::string state_dir;
     std::string key_file;
-    std::string storage;
     std::vector<std::string> arguments;
 
     std::string directory;                                         ///< local and slurm

@@ -12,11 +12,14 @@
 namespace peerd {
 
 /// The labels of `peerd up --worker` and `--price`, and the one that names the type of an autoscaled node.
-inline constexpr const char* worker_label = "worker";
+inline constexpr const char* worker_label = "covey.worker";
 inline constexpr const char* price_label = "price";
 inline constexpr const char* autoscaled_label = "node-type";
 
 using label_map = std::map<std::string, std::string>;
+
+/// A user may give a fixed daemon a type's label too.
+inline bool is_autoscaled_daemon(const label_map& labels) { return labels.contains(worker_label) && labels.contains(autoscaled_label); }
 
 struct resource_amounts {
     double cpus = 0;
@@ -67,7 +70,7 @@ struct cluster_load {
     std::vector<host_load> hosts;
     std::vector<job_need> needs;     ///< in the order in which the scheduler serves them
     std::set<std::string> cordoned;  ///< the scheduler assigns nothing more to these nodes
-    std::string storage;             ///< the leader's --storage
+    std::string storage;             ///< the leader's --storage, which new nodes get
 };
 
 resource_amounts amounts_of(const covey::node_type& type);

@@ -11,6 +11,8 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr scaling_time load_poll_interval = 200ms;
+/// The scheduler forgets the node types of a record that has not changed for five minutes.
+constexpr scaling_time record_renewal_max = 1min;
 constexpr scaling_time repeated_report_interval = 1min;
 
 std::uint64_t new_autoscaler_seed() {
@@ -115,7 +117,7 @@ bool autoscale_loop::store() {
     const scaling_time now = scaling_now();
     const auto takeover_ms = static_cast<std::uint32_t>(m_config.takeover_timeout.count());
     std::string value = encode_autoscale({m_id, takeover_ms, m_types, m_policy->refused_types(now), m_policy->intents()});
-    if (value == m_record.value && now - m_record_since < m_config.takeover_timeout / 4) return true;
+    if (value == m_record.value && now - m_record_since < std::min(m_config.takeover_timeout / 4, record_renewal_max)) return true;
     std::uint64_t version = 0;
     try {
         version = m_cluster.write_record(m_record.version, value);

@@ -15,7 +15,8 @@ bool is_name_part(std::string_view text, std::size_t max_size) {
 
 std::string make_node_name(const std::string& owner, const std::string& type, std::uint32_t random) {
     std::uint32_t checksum = 2166136261U ^ random;  // FNV-1a. Running nodes carry it, so it must never change.
-    for (const char c : owner + "/" + type) checksum = (checksum ^ static_cast<unsigned char>(c)) * 16777619U;
+    const std::string hashed = owner + "/" + type;
+    for (const char c : hashed) checksum = (checksum ^ static_cast<unsigned char>(c)) * 16777619U;
     char digits[16];
     std::snprintf(digits, sizeof digits, "%08x%04x", random, checksum >> 16);
     return owner + "-" + type + "-" + digits;
@@ -30,6 +31,17 @@ std::optional<std::string> type_of_node(const std::string& owner, std::string_vi
     std::from_chars(number.data(), number.data() + number.size(), random, 16);
     if (!is_name_part(type, type.size()) || make_node_name(owner, type, random) != name) return std::nullopt;
     return type;
+}
+
+std::vector<std::string> names_in(std::string_view text) {
+    constexpr std::string_view allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
+    std::vector<std::string> names;
+    for (std::size_t begin = text.find_first_of(allowed); begin != std::string_view::npos;) {
+        const std::size_t end = std::min(text.find_first_not_of(allowed, begin), text.size());
+        names.emplace_back(text.substr(begin, end - begin));
+        begin = text.find_first_of(allowed, end);
+    }
+    return names;
 }
 
 }  // namespace peerd

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace peerd {
 
@@ -15,5 +16,8 @@ bool is_name_part(std::string_view text, std::size_t max_size);
 std::string make_node_name(const std::string& owner, const std::string& type, std::uint32_t random);
 /// Returns nothing unless `make_node_name` has made the name for this owner.
 std::optional<std::string> type_of_node(const std::string& owner, std::string_view name);
+
+/// Returns the runs of letters, digits, '-' and '_', so that names are also found in JSON, CSV, paths and domain names.
+std::vector<std::string> names_in(std::string_view text);
 
 }  // namespace peerd

@@ -149,11 +149,10 @@ covey::task<std::optional<cluster_load>> tell_cluster_load(covey::context& ctx, 
             if (load) mark_app_hosts(*load, records);
         };
         co_await service.with_scheduler(read);
-        if (load) load->storage = service.storage();
     } else if (status.leader && forwards) {
         load = co_await covey::remote(covey::on(status.leader, {.deadline = 4s}), tell_cluster_load, types, false);
     } else if (status.may_create) {
-        load.emplace();  // nothing has been submitted yet
+        load.emplace().storage = service.storage();  // nothing has been submitted yet
     }
     co_return load;
 }

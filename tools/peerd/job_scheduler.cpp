@@ -18,7 +18,7 @@ struct host_capacity {
     job_resources free;
     std::vector<std::string> gpus;
     std::uint32_t peers = 0;
-    bool is_autoscaled = host->labels.contains(autoscaled_label);
+    bool is_autoscaled = is_autoscaled_daemon(host->labels);
     std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
 
     bool fits(const job_spec& spec) const {
@@ -88,12 +88,10 @@ std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_s
 /// Places a job on daemons with the same --storage, and on no others once it has started with one. A job that has used a daemon's default
 /// storage returns to that daemon if it can.
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
-    const auto kept = job.spec.extras.find(storage_extra);
-    const bool is_bound = kept != job.spec.extras.end();
-    const daemon_id home = is_bound || job.shares.empty() ? 0 : job.shares[0].daemon;
+    const daemon_id home = job.spec.extras.contains(storage_extra) || job.shares.empty() ? 0 : job.shares[0].daemon;
     std::map<std::string, std::vector<host_capacity>> groups;
     for (const host_capacity& each : hosts) {
-        if (!is_bound || each.host->storage == kept->second) groups[each.host->storage].push_back(each);
+        if (may_use_storage(job, each.host->storage)) groups[each.host->storage].push_back(each);
     }
     std::vector<job_share> best;
     std::tuple<bool, bool, std::size_t> best_rank;
@@ -137,7 +135,7 @@ const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) 
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {
     const job_record* ahead = nullptr;
     for (std::size_t i = 0; i < hosts.size(); ++i) {
-        if (!idle[i].fits(job.spec)) continue;
+        if (!idle[i].fits(job.spec) || !may_use_storage(job, idle[i].host->storage)) continue;
         const job_record* const here = job_ahead_on(hosts[i], job.spec);
         if (here == nullptr) hosts[i].kept_for.push_back(&job);
         if (ahead == nullptr) ahead = here;
@@ -197,6 +195,11 @@ std::vector<job_record> decode_jobs(const record_map& records) {
         }
     }
     return jobs;
+}
+
+bool may_use_storage(const job_record& job, const std::string& storage) {
+    const auto kept = job.spec.extras.find(storage_extra);
+    return kept != job.spec.extras.end() ? kept->second == storage : job.phase != job_phase::running || storage.empty();
 }
 
 bool is_ahead_in_queue(const job_record* a, const job_record* b) {
@@ -297,14 +300,13 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         std::vector<job_share> shares = place_job(open, *job);
         if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
             job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
-        } else if (shares.empty() && types_for(job->spec).empty() && !place_peers(empty, job->spec).empty() &&
-                   place_job(empty, *job).empty()) {
+        } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
             job->reason = job->spec.extras.contains(storage_extra)
                               ? "waits for daemons with the --storage that it started with; see peerd state"
                               : "waits for enough daemons with the same --storage; see peerd state";
         } else if (shares.empty()) {
             const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
-            job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(job->spec));
+            job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(*job));
         } else {
             job->phase = job_phase::running;
             note_job_history(*job, m_hosts.at(shares[0].daemon).report);

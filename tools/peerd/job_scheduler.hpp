@@ -9,6 +9,7 @@
 
 #include <chrono>
 #include <functional>
+#include <utility>
 
 namespace peerd {
 
@@ -66,7 +67,8 @@ class job_scheduler {
 public:
     using time = std::chrono::milliseconds;
 
-    explicit job_scheduler(time now) : m_since(now) {}
+    /// `node_storage`: the --storage of the leader, which autoscaled nodes get too.
+    explicit job_scheduler(time now, std::string node_storage = {}) : m_since(now), m_node_storage(std::move(node_storage)) {}
 
     /// Call it before the read that answers the report, and not between `plan` and the execution of its writes.
     void hear(host_report report, time now);
@@ -107,7 +109,7 @@ private:
     /// Returns true if the job would fit with all daemons idle and all node types at their maximum.
     bool could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const;
     /// Returns the node types that could run one of its peers, for people.
-    std::string types_for(const job_spec& spec) const;
+    std::string types_for(const job_record& job) const;
     std::vector<covey::node_type> growth_types(const job_record& job) const;
     std::map<daemon_id, host_load> host_loads(const std::vector<job_record>& jobs, time now) const;
     job_need need_of_running(const job_record& job, time now) const;
@@ -117,11 +119,15 @@ private:
     void meter(job_record& job, time now, std::int64_t wall_ms) const;
 
     time m_since;
+    std::string m_node_storage;
     std::map<daemon_id, host> m_hosts;
     autoscaler_wishes m_wishes;
     std::uint64_t m_wishes_version = 0;
     time m_wishes_until{};
 };
+
+/// Returns false if the job is tied to another --storage, because it has started with one or is running.
+bool may_use_storage(const job_record& job, const std::string& storage);
 
 /// The order of the queue: by priority, then by age.
 bool is_ahead_in_queue(const job_record* a, const job_record* b);

@@ -36,7 +36,7 @@ request_shape shape_of_job(const job_spec& spec) { return {amounts_of_needs(spec
 bool is_of_any_type(const host_report& daemon, const std::vector<covey::node_type>& types) {
     const auto label = daemon.labels.find(autoscaled_label);
     const auto is_its_type = [&label](const covey::node_type& type) { return type.name == label->second; };
-    return label != daemon.labels.end() && std::any_of(types.begin(), types.end(), is_its_type);
+    return is_autoscaled_daemon(daemon.labels) && std::any_of(types.begin(), types.end(), is_its_type);
 }
 
 void subtract_share(resource_amounts& free, const job_resources& needs, std::uint32_t processes) {
@@ -103,8 +103,9 @@ bool job_scheduler::could_ever_run(const job_spec& spec, const std::vector<covey
     return room >= spec.peers;
 }
 
-std::string job_scheduler::types_for(const job_spec& spec) const {
-    const request_shape shape = shape_of_job(spec);
+std::string job_scheduler::types_for(const job_record& job) const {
+    if (!may_use_storage(job, m_node_storage)) return "";
+    const request_shape shape = shape_of_job(job.spec);
     std::string names;
     for (const covey::node_type& type : m_wishes.types) {
         if (type.max_nodes == 0 || count_fitting(shape, amounts_of(type), type.labels) == 0) continue;
@@ -118,13 +119,14 @@ std::string job_scheduler::types_for(const job_spec& spec) const {
 std::vector<covey::node_type> job_scheduler::growth_types(const job_record& job) const {
     request_shape allowed;
     allowed.labels = job.spec.where;
-    std::vector<covey::node_type> types = m_wishes.types;
+    std::vector<covey::node_type> types;
+    if (may_use_storage(job, m_node_storage)) types = m_wishes.types;
     const std::size_t size_max = types.size() + fixed_growth_types_max;
     for (const auto& [id, each] : m_hosts) {
         const host_report& daemon = each.report;
         const auto is_there = [&](const job_share& share) { return share.daemon == daemon.daemon && !is_extra_share(job.spec, share); };
-        if (types.size() == size_max || daemon.is_closing || daemon.labels.contains(autoscaled_label)) continue;
-        if (std::any_of(job.shares.begin(), job.shares.end(), is_there)) continue;
+        if (types.size() == size_max || daemon.is_closing || is_autoscaled_daemon(daemon.labels)) continue;
+        if (!may_use_storage(job, daemon.storage) || std::any_of(job.shares.begin(), job.shares.end(), is_there)) continue;
         types.push_back({daemon.name, daemon.capacity.cpus, static_cast<std::uint32_t>(daemon.gpus.size()), daemon.capacity.memory_mib,
                          daemon.capacity.custom, labels_for_jobs(daemon.labels), 1});
     }
@@ -201,13 +203,17 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
 
 std::optional<cluster_load> job_scheduler::load(const record_map& active, const std::vector<covey::node_type>& types, time now) const {
     if (now - m_since < first_reports_time) return std::nullopt;
-    const std::vector<job_record> jobs = decode_jobs(active);
+    std::vector<job_record> jobs = decode_jobs(active);
     cluster_load load;
     std::map<daemon_id, host_load> hosts = host_loads(jobs, now);
     load.hosts.reserve(hosts.size());
     for (auto& [id, each] : hosts) {
+        // No job runs both there and on a new node.
+        if (each.is_answering && m_hosts.at(id).report.storage != m_node_storage) each.free = {};
         if (each.is_answering || each.is_busy) load.hosts.push_back(std::move(each));
     }
+    std::erase_if(jobs, [this](const job_record& job) { return !may_use_storage(job, m_node_storage); });
+    load.storage = m_node_storage;
     load.needs = needs_of(jobs, types, now);
     load.cordoned = m_wishes.cordoned;
     return load;
@@ -242,15 +248,13 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
     for (job_need& need : needs) {
         if (need.is_queued) continue;
         job_record& job = *std::find_if(jobs.begin(), jobs.end(), [&need](const job_record& each) { return each.spec.id == need.job; });
-        const auto bound = job.spec.extras.find(storage_extra);
-        const std::string storage = bound != job.spec.extras.end() ? bound->second : "";
         for (const bool autoscaled : {false, true}) {
             for (const auto& [id, each] : m_hosts) {
                 const host_report& daemon = each.report;
                 host_load& load = loads.at(id);
                 if (need.max_nodes == 0 || need.requests.empty()) break;
-                if (daemon.labels.contains(autoscaled_label) != autoscaled || !takes_jobs(each, now) || load.free.cpus < 1) continue;
-                if (daemon.storage != storage) continue;
+                if (is_autoscaled_daemon(daemon.labels) != autoscaled || !takes_jobs(each, now) || load.free.cpus < 1) continue;
+                if (!may_use_storage(job, daemon.storage)) continue;
                 const auto is_there = [&daemon](const job_share& share) { return share.daemon == daemon.daemon; };
                 if (std::any_of(job.shares.begin(), job.shares.end(), is_there) || attempt_on(id, job) != nullptr || is_kept(load))
                     continue;

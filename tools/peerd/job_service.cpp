@@ -1,7 +1,6 @@
 #include <peerd/job_service.hpp>
 
 #include <peerd/autoscale_service.hpp>
-#include <peerd/cost.hpp>
 #include <peerd/job_files.hpp>
 #include <peerd/job_runner.hpp>
 
@@ -31,9 +30,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr std::size_t active_jobs_max = 1000;
 constexpr std::size_t ended_jobs_max = 1000;
-constexpr int record_attempts_max = 20;
 
 std::atomic<job_service*> service_here{nullptr};
 std::atomic<job_service::state*> service_state_here{nullptr};
@@ -79,15 +76,6 @@ std::string storage_of(const state_options& options) {
     return storage;
 }
 
-/// A resumed job keeps its storage, its logs and the order of its tokens.
-void inherit_job_history(job_record& job, const job_record& ended) {
-    job.token = ended.token;
-    job.shares = ended.shares;
-    for (const auto& [key, value] : ended.spec.extras) {
-        if (key.starts_with(history_extras)) job.spec.extras[key] = value;
-    }
-}
-
 host_report identity_of(const up_options& options, const record_store& records, const covey::peer& self) {
     const std::vector<covey::member> members = self.members();
     const covey::member& own = members.front();
@@ -109,22 +97,6 @@ host_report identity_of(const up_options& options, const record_store& records, 
     return report;
 }
 
-/// A job's record under either prefix.
-struct stored_job {
-    std::uint64_t version = 0;
-    std::optional<job_record> job;
-};
-
-covey::task<stored_job> read_job(record_store& records, const std::string& id) {
-    check_job_id(id);
-    record_request request;
-    request.keys = {active_jobs_prefix + id, ended_jobs_prefix + id};
-    const record_result result = co_await records.execute(std::move(request));
-    stored_job found;
-    for (const auto& [key, stored] : result.records) found = {stored.version, decode_job(stored.value)};
-    co_return found;
-}
-
 }  // namespace
 
 std::int64_t wall_ms() {
@@ -136,6 +108,7 @@ struct job_service::state {
         : options(its_options), host(its_host), records(options.state, config) {}
 
     std::chrono::milliseconds lease() const { return std::chrono::seconds(options.state.lease_s); }
+    std::string given_storage() const { return options.state.storage.empty() ? "" : storage_of(options.state); }
     std::string log_directory() const { return options.state.directory + "/logs"; }
 
     /// Runs `step` whenever the event is set, and at least once per `interval`. A step that fails is simply run again.
@@ -252,7 +225,7 @@ bool job_service::state::lead() {
     if (!status.is_leader) {
         scheduler.reset();
     } else if (!scheduler || term != status.term) {
-        scheduler.emplace(steady_ms());
+        scheduler.emplace(steady_ms(), given_storage());
         term = status.term;
         for (const covey::member& m : records.daemons()) tasks->spawn(wake(m.id()));
     }
@@ -374,8 +347,14 @@ job_host& job_service::host() noexcept { return m_state->host; }
 void job_service::add_launch_step(launch_step step) { m_state->steps.push_back(std::move(step)); }
 void job_service::add_background_task(std::function<covey::task<void>()> make) { m_state->background.push_back(std::move(make)); }
 
-std::string job_service::storage() const { return m_state->options.state.storage.empty() ? "" : storage_of(m_state->options.state); }
+std::string job_service::storage() const { return m_state->given_storage(); }
 std::string job_service::state_directory() const { return m_state->options.state.directory; }
+std::string job_service::log_directory() const { return m_state->log_directory(); }
+
+void job_service::announce_change() {
+    m_state->wake_reports.set();  // a report makes the leader schedule
+    m_state->wake_files.set();
+}
 
 covey::task<void> job_service::with_scheduler(const std::function<void(job_scheduler&)>& use) {
     state& s = *m_state;
@@ -417,63 +396,6 @@ covey::task<void> job_service::fetch(std::vector<std::string> hashes) {
     return fetch_files(m_state->records, m_state->host.programs(), std::move(hashes));
 }
 
-covey::task<submission> job_service::submit(job_spec spec, bool resume) {
-    check_job_spec(spec);
-    submission made;
-    made.job.spec = spec;
-    made.job.submission = random_id();
-    made.job.submitted_ms = wall_ms();
-    co_await replicate(files_of(spec));
-    for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
-        stored_job found = co_await read_job(records(), spec.id);
-        made.is_new = !found.job || found.job->submission == made.job.submission;
-        if (found.job && (made.is_new || !resume || !found.job->has_ended() || found.job->phase == job_phase::succeeded)) {
-            made.job = std::move(*found.job);
-            co_return made;
-        }
-        const record_map active = co_await records().list(active_jobs_prefix);
-        if (active.size() >= active_jobs_max) throw std::runtime_error("1000 jobs are queued or running; wait for some to end");
-        if (found.job) inherit_job_history(made.job, *found.job);
-        record_request request;
-        request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
-        request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
-        const record_result result = co_await records().execute(std::move(request));
-        if (result.status != record_status::done) continue;
-        m_state->wake_reports.set();  // a report makes the leader schedule
-        m_state->wake_files.set();
-        made.is_new = true;
-        co_return made;
-    }
-    throw std::runtime_error("the job may or may not have been recorded; submit it again with --id " + spec.id);
-}
-
-covey::task<std::optional<job_record>> job_service::find(std::string id) {
-    stored_job found = co_await read_job(records(), id);
-    co_return std::move(found.job);
-}
-
-covey::task<std::vector<job_record>> job_service::list(bool with_ended) {
-    record_request request;
-    request.prefixes.emplace_back(active_jobs_prefix);
-    if (with_ended) request.prefixes.emplace_back(ended_jobs_prefix);
-    const record_result result = co_await records().execute(std::move(request));
-    co_return decode_jobs(result.records);
-}
-
-covey::task<std::optional<job_record>> job_service::stop(std::string id, std::string by) {
-    for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
-        stored_job found = co_await read_job(records(), id);
-        if (!found.job || found.job->has_ended()) co_return std::nullopt;
-        found.job->stopped_by = by.empty() ? "an unnamed user" : by.substr(0, 200);
-        const std::string key = active_jobs_prefix + id;
-        const std::string value = encode_job(*found.job);
-        const bool is_written = co_await records().put(key, found.version, value);
-        m_state->wake_reports.set();
-        if (is_written) co_return std::move(found.job);
-    }
-    throw std::runtime_error("job " + id + " keeps changing; try again");
-}
-
 covey::task<std::optional<std::vector<job_assignment>>> report_to_scheduler(covey::context& ctx, host_report report) {
     job_service::here().records().require_daemon(ctx);
     job_service::state& s = *service_state_here;
@@ -498,51 +420,7 @@ void wake_runner(covey::context& ctx) {
     service_state_here.load()->wake_reports.set();
 }
 
-covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume) {
-    co_return co_await job_service::for_deployer(ctx).submit(std::move(spec), resume);
-}
-
-covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id) {
-    co_return co_await job_service::for_deployer(ctx).find(std::move(id));
-}
-
-covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by) {
-    co_return co_await job_service::for_deployer(ctx).stop(std::move(id), std::move(by));
-}
-
-covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended) {
-    std::vector<job_record> jobs = co_await job_service::here().list(with_ended);
-    for (job_record& job : jobs) {
-        job.spec.argv.resize(1);
-        job.spec.environment.clear();
-        std::erase_if(job.spec.extras, [](const auto& extra) { return extra.first != usage_extra; });
-        job.spec.blobs.clear();
-        if (job.reason.starts_with("cannot start on "))
-            job.reason.erase(std::min(job.reason.size(), job.reason.find(':'))).append("; its log has the cause");
-    }
-    co_return jobs;
-}
-
-std::string tell_job_storage(covey::context& ctx) {
-    job_service::for_deployer(ctx);
-    const state_options& options = service_state_here.load()->options.state;
-    return options.storage.empty() ? "" : storage_of(options);
-}
-
-covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from) {
-    job_service::for_deployer(ctx);
-    check_job_id(id);
-    const auto read = [&] { return read_job_log(service_state_here.load()->log_directory(), id, from); };
-    co_return co_await covey::blocking(read);
-}
-
 }  // namespace peerd
 
 template struct covey::expose<peerd::report_to_scheduler>;
 template struct covey::expose<peerd::wake_runner>;
-template struct covey::expose<peerd::submit_job>;
-template struct covey::expose<peerd::find_job>;
-template struct covey::expose<peerd::stop_job>;
-template struct covey::expose<peerd::list_jobs>;
-template struct covey::expose<peerd::tell_job_log>;
-template struct covey::expose<peerd::tell_job_storage>;

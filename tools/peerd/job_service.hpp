@@ -51,6 +51,7 @@ public:
     /// Returns --storage; empty for the default.
     std::string storage() const;
     std::string state_directory() const;
+    std::string log_directory() const;
     /// Calls `use`, which may block, between two plans if this daemon leads.
     covey::task<void> with_scheduler(const std::function<void(job_scheduler&)>& use);
 
@@ -68,6 +69,9 @@ public:
     struct state;
 
 private:
+    /// Wakes the loops after a job's record was written.
+    void announce_change();
+
     std::unique_ptr<state> m_state;
 };
 

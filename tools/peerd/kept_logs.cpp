@@ -76,7 +76,7 @@ covey::peer_id keeper_of_logs(const record_store& records) {
 
 covey::task<void> send_log_segments(job_service& service) {
     const std::chrono::milliseconds give_up = steady_ms() + 10s;
-    const timed_paths jobs = newest_entries(service.state_directory() + "/logs");
+    const timed_paths jobs = newest_entries(service.log_directory());
     for (const auto& job : jobs) {
         const std::string id = job.second.filename();
         const timed_paths segments = newest_entries(job.second);

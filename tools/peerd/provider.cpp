@@ -1,11 +1,10 @@
 #include <peerd/provider.hpp>
 
+#include <peerd/autoscale_names.hpp>
 #include <peerd/tool.hpp>
 
 #include <cstdio>
 #include <filesystem>
-#include <iterator>
-#include <sstream>
 
 #include <unistd.h>
 
@@ -42,7 +41,7 @@ std::vector<std::string> node_command(const provider_config& config, const node_
     add("--cluster", order.entrance.cluster);
     for (const std::string& seed : order.entrance.seeds) add("--join", seed);
     add("--key-file", config.key_file.empty() && shares_files ? order.entrance.key_file : config.key_file);
-    add("--storage", config.storage.empty() ? order.entrance.storage : config.storage);
+    add("--storage", order.entrance.storage);
     add("--cpus", std::to_string(type.cpus));
     if (type.gpus != 0) add("--gpus", std::to_string(type.gpus));
     if (type.memory_mib != 0) add("--memory-mib", std::to_string(type.memory_mib));
@@ -89,9 +88,11 @@ std::string run_provider_tool(std::vector<std::string> argv, const provider_conf
     return run_tool(std::move(what), failure, std::chrono::ceil<std::chrono::seconds>(config.timeout), &is_closed);
 }
 
-std::vector<std::string> names_in(const std::string& text) {
-    std::istringstream words(text);
-    return {std::istream_iterator<std::string>(words), std::istream_iterator<std::string>()};
+std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed) {
+    const std::string output = run_provider_tool(std::move(argv), config, is_closed);
+    // Nodes that were cut off would seem to be gone, and be started again.
+    if (output.size() >= tool_output_bytes_max) throw std::runtime_error("the list is longer than 1 MiB; print only the nodes' names");
+    return names_in(output);
 }
 
 }  // namespace peerd

@@ -59,7 +59,7 @@ std::string shell_line(const std::vector<std::string>& words);
 std::vector<std::string> without_covey_variables();
 /// Runs a command in the folder of the configuration, and returns its output.
 std::string run_provider_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
-/// Splits at white space.
-std::vector<std::string> names_in(const std::string& text);
+/// The same for a command that prints the names of machines.
+std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
 
 }  // namespace peerd

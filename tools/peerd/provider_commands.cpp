@@ -9,7 +9,7 @@ class commands_provider final : public provider {
 public:
     explicit commands_provider(provider_config config) : m_config(std::move(config)) {}
 
-    std::vector<std::string> list() override { return names_in(run_provider_tool(m_config.list, m_config, m_is_closed)); }
+    std::vector<std::string> list() override { return run_list_tool(m_config.list, m_config, m_is_closed); }
 
     void start(const node_order& order) override {
         const std::string& type = order.rule.type.name;

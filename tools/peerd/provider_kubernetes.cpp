@@ -36,7 +36,7 @@ public:
           m_owner(std::move(owner)),
           m_space(m_config.space.empty() ? kubernetes::own_namespace() : m_config.space),
           m_api(connection_of(m_config)) {
-        if (m_space.empty()) throw config_error("provider.namespace: outside a pod this key is needed");
+        if (m_space.empty()) throw config_error(m_config.place + ": provider.namespace: outside a pod this key is needed");
     }
 
     /// A pod whose containers have ended is no node. It is deleted with the next start, so that its log can be read until then.

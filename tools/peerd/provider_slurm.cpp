@@ -18,7 +18,7 @@ public:
         constexpr const char* states = "--states=PENDING,CONFIGURING,RUNNING,SUSPENDED,STOPPED,COMPLETING";
         std::vector<std::string> argv = without_filters("SQUEUE_");
         argv.insert(argv.end(), {"squeue", "--noheader", "--all", own_user(), states, "--format=%j"});
-        return names_in(run_provider_tool(std::move(argv), m_config, m_is_closed));
+        return run_list_tool(std::move(argv), m_config, m_is_closed);
     }
 
     void start(const node_order& order) override {

@@ -34,13 +34,15 @@ std::string run_tool(program what, const std::string& failure, std::chrono::seco
     try {
         child tool(what);
         const steady_clock::time_point deadline = steady_clock::now() + limit;
-        while (tool.out || tool.err || !tool.reap()) {
+        // A process that the tool leaves behind may keep the pipes open, so their end is not awaited.
+        for (bool has_ended = false;; has_ended = has_ended || tool.reap()) {
             if (steady_clock::now() > deadline)
                 throw std::runtime_error(failure + ": it did not end within " + std::to_string(limit.count()) + " s");
             if (is_cancelled != nullptr && *is_cancelled) throw std::runtime_error(failure + ": it was cancelled");
             pollfd fds[] = {{tool.out.get(), POLLIN, 0}, {tool.err.get(), POLLIN, 0}};
-            poll(fds, 2, tool.out || tool.err ? 1000 : 1);
-            read_tool_output(tool.out, output, std::size_t{1} << 20);
+            const int wait_ms = tool.out || tool.err ? 100 : 1;
+            if (poll(fds, 2, has_ended ? 0 : wait_ms) == 0 && has_ended) break;
+            read_tool_output(tool.out, output, tool_output_bytes_max);
             read_tool_output(tool.err, errors, 1);
         }
         if (tool.status() == 0) return output;

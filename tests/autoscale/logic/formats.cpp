@@ -3,6 +3,8 @@
 #include <peerd/autoscale_names.hpp>
 #include <peerd/autoscale_record.hpp>
 
+#include <fuzz/targets/autoscale.hpp>
+
 #include <catch2/catch.hpp>
 
 #include <filesystem>
@@ -57,11 +59,43 @@ TEST_CASE("a bad configuration names line and key") {
         {"\"local\"\ndirectory = \"nodes\"", "'commands'\nlist = ['a']\nstart = ['a']",
          "a.toml:7: provider.start: an argument must contain {name}"},
         {"\"nodes\"", "'n'\narguments = [1]", "a.toml:7: provider.arguments: expected a string"},
+        {"\"nodes\"", "'n'\narguments = ['--storage=/a']", "a.toml:7: provider.arguments: --storage is set by"},
+        {"\"local\"\ndirectory = \"nodes\"", "'kubernetes'\nnamespace = '../a'",
+         "a.toml:6: provider.namespace: expected a Kubernetes name"},
         {"[node.small]", "[node.Small]", "a.toml:8: node.Small: a type's name has"},
     }));
     std::string text = text_of_file(source_root / "examples/autoscale/local.toml");
     text.replace(text.find(from), from.size(), to);
     CHECK_THROWS_WITH(parse_autoscale_config(text, "a.toml"), Catch::StartsWith(message));
+}
+
+TEST_CASE("a configuration may come from Windows, and its paths start at its folder") {
+    const autoscale_config config = parse_autoscale_config(
+        "\xEF\xBB\xBFname = 'lab'\r\n[provider]\r\nkind = 'slurm'\r\nkey_file = 'key'\r\npeerd = 'bin/peerd'\r\n[node.a]\r\ncpus = "
+        "1\r\nmax = 2",
+        "/lab/a.toml");
+    CHECK(config.rules.name == "lab");
+    CHECK(config.provider.key_file == "/lab/key");
+    CHECK(config.provider.peerd == "/lab/bin/peerd");
+    CHECK(config.provider.place == "/lab/a.toml:2");
+}
+
+TEST_CASE("names are found in the usual forms of a list") {
+    const std::string text = GENERATE(as<std::string>{}, "a-1\nb-2\n", "\357\273\277a-1\r\nb-2", R"(["a-1", "b-2"])", "a-1,b-2,");
+    CHECK(names_in(text) == std::vector<std::string>{"a-1", "b-2"});
+}
+
+TEST_CASE("the autoscale corpus and its mutations hold the fuzzer's properties") {
+    for (const auto& file : std::filesystem::directory_iterator(source_root / "tests/fuzz/corpus/autoscale")) {
+        const std::string original = text_of_file(file.path());
+        covey::random_source random(original.size());
+        for (int round = 0; round < 300; ++round) {
+            std::string text = original;
+            for (int i = 0; i < round % 4; ++i) text[random.below(text.size())] = original[random.below(text.size())];
+            CAPTURE(text);
+            REQUIRE_NOTHROW(covey_fuzz::autoscale(covey::as_bytes_view(text)));
+        }
+    }
 }
 
 TEST_CASE("a mutated configuration is rejected or valid") {

@@ -1,4 +1,6 @@
 // How the scheduler gives running jobs extra workers, and what it charges.
+#include <autoscale/logic/simulated_cluster.hpp>
+
 #include <peerd/cost.hpp>
 #include <peerd/job_growth.hpp>
 #include <peerd/job_scheduler.hpp>
@@ -13,8 +15,12 @@ using namespace std::chrono_literals;
 /// Three daemons with four CPUs, at 3.6 per hour. The last has two GPUs.
 struct three_daemons {
     three_daemons() {
-        for (const daemon_id id : {1U, 2U, 3U})
-            hosts.push_back({id, 1, "d" + std::to_string(id), 4000, false, {4, 0, 0, {}}, {}, {{price_label, "3.6"}}, {}});
+        hosts.reserve(3);
+        for (const daemon_id id : {1U, 2U, 3U}) {
+            host_report& host = hosts.emplace_back(covey_test_autoscale::report_of(id, "d" + std::to_string(id), 4));
+            host.lease_ms = 4000;
+            host.labels[price_label] = "3.6";
+        }
         hosts[2].gpus = {"0", "1"};
     }
     void submit(const std::string& id, std::uint32_t cpus, std::uint32_t max_peers = 0) {
@@ -108,6 +114,42 @@ TEST_CASE_METHOD(three_daemons, "a job is charged for its part of each node, wit
     const job_usage total = usage_of(jobs["a"], (now + 1h).count()).value();
     CHECK(total.node_seconds <= 1505 + 1.5 * 120);
     CHECK(total.cost == Approx(total.node_seconds / 1000));
+}
+
+TEST_CASE_METHOD(three_daemons, "a job with another storage than the nodes neither waits for them nor asks for them") {
+    const bool is_same = GENERATE(true, false);
+    scheduler = job_scheduler(0ms, is_same ? "/shared" : "/other");
+    for (host_report& host : hosts) host.storage = "/shared";
+    hosts[2].storage = "/third";
+    autoscaler_wishes wishes;
+    wishes.types.push_back(covey_test_autoscale::rule_of("small", 4, 9).type);
+    const auto read = [&wishes] { return wishes; };
+    scheduler.see_autoscaler(1, read, now);
+    demand = {{{.count = 99, .cores = 1}}, {"a-0"}};
+    submit("a", 1, 9);
+    plan();
+    CHECK(jobs["a"].shares.size() == 2);
+    CHECK(growth_types_of(scheduler.assignments(1, active).at(0).spec).size() == (is_same ? 2U : 1U));
+    const cluster_load load = scheduler.load(active, wishes.types, now).value();
+    CHECK(load.needs.size() == (is_same ? 1U : 0U));
+    CHECK(load.hosts.at(2).free.cpus == 0);
+
+    job_record moved;
+    moved.spec.id = "b";
+    moved.spec.needs.cpus = 4;
+    moved.spec.extras[storage_extra] = "/other";
+    active[active_jobs_prefix + moved.spec.id] = {1, encode_job(moved)};
+    plan();
+    CHECK_THAT(jobs["b"].reason, Catch::StartsWith(is_same ? "waits for daemons with the --storage" : "waits for a node of type small"));
+    submit("c", 4);
+    CHECK(jobs["c"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(three_daemons, "fixed daemons with a user's label node-type still get jobs in turn") {
+    for (host_report& host : hosts) host.labels[autoscaled_label] = "mine";
+    submit("a", 1);
+    submit("b", 1);
+    CHECK(jobs["a"].shares.at(0).daemon != jobs["b"].shares.at(0).daemon);
 }
 
 TEST_CASE("the stored forms of usage and extra workers stay readable") {

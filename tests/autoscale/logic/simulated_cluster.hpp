@@ -15,14 +15,31 @@ using namespace std::chrono_literals;
 inline double hours_of(scaling_time time) { return static_cast<double>(time.count()) / 3.6e6; }
 
 inline node_rule rule_of(const std::string& name, std::uint32_t cpus, std::uint32_t max, double price = 1, std::uint32_t gpus = 0) {
-    return {{name, cpus, gpus, 0, {}, {{autoscaled_label, name}}, max}, 0, price};
+    node_rule rule;
+    rule.type.name = name;
+    rule.type.cpus = cpus;
+    rule.type.gpus = gpus;
+    rule.type.labels[autoscaled_label] = name;
+    rule.type.max_nodes = max;
+    rule.price = price;
+    return rule;
+}
+
+inline host_report report_of(daemon_id daemon, const std::string& name, std::uint32_t cpus) {
+    host_report report;
+    report.daemon = daemon;
+    report.boot = 1;
+    report.name = name;
+    report.lease_ms = 15'000;
+    report.capacity.cpus = cpus;
+    return report;
 }
 
 struct simulated_cluster {
     struct machine {
         std::string type;
-        scaling_time listed_at;
-        scaling_time joins_at;
+        scaling_time listed_at{};
+        scaling_time joins_at{};
         host_report report;
     };
     struct job {
@@ -85,10 +102,17 @@ struct simulated_cluster {
         if (refused.contains(action.type)) return;
         const auto is_its_rule = [&action](const node_rule& rule) { return rule.type.name == action.type; };
         const covey::node_type& type = std::find_if(rules.types.begin(), rules.types.end(), is_its_rule)->type;
-        host_report report{++starts, 1, action.node, 15'000, false, {type.cpus, 0, type.memory_mib, {}}, {}, type.labels, {}};
+        host_report report = report_of(++starts, action.node, type.cpus);
+        report.capacity.memory_mib = type.memory_mib;
+        report.labels = type.labels;
+        report.labels[worker_label] = "yes";
         report.gpus.resize(type.gpus);
         std::generate(report.gpus.begin(), report.gpus.end(), [gpu = 0]() mutable { return std::to_string(gpu++); });
-        machines[action.node] = {action.type, now + list_lag, now + (never_boot.contains(action.type) ? 1000h : boot_time), report};
+        machine& added = machines[action.node];
+        added.type = action.type;
+        added.listed_at = now + list_lag;
+        added.joins_at = now + (never_boot.contains(action.type) ? 1000h : boot_time);
+        added.report = std::move(report);
         peak = std::max(peak, machines.size());
     }
 
