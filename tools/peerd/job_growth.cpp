@@ -11,6 +11,8 @@ namespace {
 
 constexpr const char* max_peers_extra = "max_peers";
 constexpr const char* growth_types_extra = "node_types";
+constexpr const char* failed_workers_extra = "failed_workers";
+constexpr std::uint32_t failed_workers_max = 3;
 constexpr std::string_view share_extra_prefix = "share.";
 
 std::string share_extra_of(const job_share& share) { return std::string(share_extra_prefix) + std::to_string(share.first); }
@@ -66,6 +68,15 @@ void forget_removed_shares(job_record& job) {
         return extra.first.starts_with(share_extra_prefix) && std::none_of(job.shares.begin(), job.shares.end(), is_its_share);
     });
 }
+
+void note_failed_worker(job_record& job, const std::string& reason) {
+    put_extra(job.spec, failed_workers_extra, extra_or(job.spec, failed_workers_extra, std::uint32_t{0}) + 1);
+    job.reason = (has_stopped_growing(job.spec) ? "has stopped growing: an extra worker " : "an extra worker ") + reason;
+}
+
+bool has_stopped_growing(const job_spec& spec) { return extra_or(spec, failed_workers_extra, std::uint32_t{0}) >= failed_workers_max; }
+
+void forget_failed_workers(job_spec& spec) { spec.extras.erase(failed_workers_extra); }
 
 std::map<std::string, std::string> labels_for_jobs(std::map<std::string, std::string> labels) {
     labels.erase("state");

@@ -23,6 +23,11 @@ void add_extra_share(job_record& job, job_share share, const job_resources& need
 /// Call it after shares were removed.
 void forget_removed_shares(job_record& job);
 
+/// Counts an extra worker that could not start. After three, the job stops growing until its next start.
+void note_failed_worker(job_record& job, const std::string& reason);
+bool has_stopped_growing(const job_spec& spec);
+void forget_failed_workers(job_spec& spec);
+
 /// Returns a daemon's labels without those that mark it as a daemon.
 std::map<std::string, std::string> labels_for_jobs(std::map<std::string, std::string> labels);
 

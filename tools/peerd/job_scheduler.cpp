@@ -265,9 +265,10 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, *main, wall_ms);
     for (const job_share& share : job.shares) {
         const attempt_report* const attempt = attempt_on(share.daemon, job);
-        if (attempt != nullptr && attempt->state == attempt_report::outcome::cannot_start)
-            return finish_job(job, job_phase::failed, attempt->exit_code, "cannot start on " + share.name + ": " + attempt->reason,
-                              wall_ms);
+        if (attempt == nullptr || attempt->state != attempt_report::outcome::cannot_start) continue;
+        std::string reason = std::string("cannot start on ").append(share.name).append(": ").append(attempt->reason);
+        if (!is_extra_share(job.spec, share)) return finish_job(job, job_phase::failed, attempt->exit_code, std::move(reason), wall_ms);
+        note_failed_worker(job, reason);
     }
     std::string why = why_lost(job, now);
     if (why.empty()) return;
@@ -315,6 +316,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));
             job->started_ms = wall_ms;
             job->reason.clear();
+            forget_failed_workers(job->spec);
             reserve_shares(hosts, *job);
         }
     }

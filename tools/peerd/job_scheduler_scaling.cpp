@@ -117,6 +117,7 @@ std::string job_scheduler::types_for(const job_record& job) const {
 }
 
 std::vector<covey::node_type> job_scheduler::growth_types(const job_record& job) const {
+    if (has_stopped_growing(job.spec)) return {};
     request_shape allowed;
     allowed.labels = job.spec.where;
     std::vector<covey::node_type> types;
@@ -161,6 +162,7 @@ job_need job_scheduler::need_of_running(const job_record& job, time now) const {
     job_need need{job.spec.id};
     const auto main = m_hosts.find(job.shares[0].daemon);
     if (main == m_hosts.end() || now >= main->second.activity_until || !job.stopped_by.empty()) return need;
+    if (has_stopped_growing(job.spec)) return need;
     const auto demand = main->second.activity.demand.find(job.spec.id);
     if (demand == main->second.activity.demand.end()) return need;
     need.requests = requests_of(demand->second);

@@ -89,6 +89,25 @@ TEST_CASE_METHOD(three_daemons, "an extra worker takes what is free on a suitabl
     CHECK(jobs["c"].shares.at(0).daemon == 3);
 }
 
+TEST_CASE_METHOD(three_daemons, "a job outlives extra workers that cannot start, and stops growing after three") {
+    demand = {{{.count = 1, .gpus = 1}}, {"a-0"}};
+    submit("a", 1, 3);
+    for (int failures = 0; failures < 3; ++failures) {
+        plan();
+        REQUIRE(jobs["a"].shares.size() == 2);
+        hosts[2].attempts.push_back({"a", jobs["a"].token, attempt_report::outcome::cannot_start, 127, "the disk is full", "", ""});
+        plan();
+        CHECK(jobs["a"].shares.size() == 1);
+        hosts[2].attempts.clear();
+    }
+    plan();
+    CHECK(jobs["a"].phase == job_phase::running);
+    CHECK(jobs["a"].shares.size() == 1);
+    CHECK(jobs["a"].reason == "has stopped growing: an extra worker cannot start on d3: the disk is full");
+    CHECK(scheduler.load(active, {}, now).value().needs.empty());
+    CHECK(growth_types_of(scheduler.assignments(1, active).at(0).spec).empty());
+}
+
 TEST_CASE_METHOD(three_daemons, "a job that may grow replaces the worker of a lost daemon") {
     demand = {{{.count = 99, .cores = 1}}, {"a-0"}};
     submit("a", 1, 2);
