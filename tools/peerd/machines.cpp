@@ -7,6 +7,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/endpoint.hpp>
 #include <covey/net/key.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
@@ -178,7 +179,12 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers,
     m_order.peers = peers;
     m_order.by = own_name();
     m_order.environment = job_environment(m_options.environment);
-    if (!m_all.empty() || m_scaling) m_bundle = collect_bundle(path, m_options.bundle);
+    try {
+        if (!m_all.empty() || m_scaling) m_bundle = collect_bundle(path, m_options.bundle);
+    } catch (const std::exception&) {
+        if (!m_all.empty()) throw;
+        m_bundle_error = std::current_exception();  // it matters only if a machine joins
+    }
     send_program();
     return here;
 }
@@ -195,6 +201,7 @@ covey::task<void> machines::bring(machine& to) {
     name.resize(name.rfind('-'));
     std::string why;
     try {
+        if (!m_bundle) std::rethrow_exception(m_bundle_error);
         const sent_bundle sent = co_await send_bundle(to.id, *m_bundle);
         to.program = sent.hash;
         const std::uint64_t bytes = sent.bytes;
@@ -205,6 +212,19 @@ covey::task<void> machines::bring(machine& to) {
         why = words_of(e);
     }
     throw std::runtime_error(to.name + ": " + why);
+}
+
+covey::task<void> machines::bring_with_retries(machine& to) {
+    constexpr int attempts = 3;
+    for (int attempt = 1;; ++attempt) {
+        try {
+            co_await bring(to);
+            co_return;
+        } catch (const std::runtime_error&) {
+            if (attempt == attempts || !m_bundle || is_ending()) throw;
+        }
+        co_await covey::schedule_after(std::chrono::seconds(attempt));
+    }
 }
 
 std::string machines::machine_of(unsigned number) const {
@@ -283,7 +303,7 @@ covey::task<void> machines::follow(machine on) {
     bool was_idle = false;
     std::string why = "its peerd has ended";
     try {
-        if (on.is_added) co_await bring(on);
+        if (on.is_added) co_await bring_with_retries(on);
         if (on.is_added && is_ending()) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
         job_order order = order_for(on);
         covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));

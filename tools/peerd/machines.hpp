@@ -16,6 +16,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <exception>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -95,6 +96,7 @@ private:
     std::vector<covey::peer_id> daemons() const;
     void send_program();
     covey::task<void> bring(machine& to);
+    covey::task<void> bring_with_retries(machine& to);
     job_order order_for(const machine& on) const;
     covey::task<void> follow(machine on);
     void report_processes_to(covey::peer_id daemon);
@@ -118,6 +120,7 @@ private:
     std::string m_here;  // the address of this machine that faces the others, without a port
     unsigned m_peers = 0;
     std::optional<bundle> m_bundle;
+    std::exception_ptr m_bundle_error;  // why there is none
     std::shared_ptr<job_monitor> m_monitor;
     std::optional<job_scaling> m_scaling;  // if the job spreads
 
