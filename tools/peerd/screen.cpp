@@ -17,7 +17,7 @@ namespace peerd {
 namespace {
 
 // What handlers of fatal signals need, which know no object.
-termios before;
+termios saved_terminal;
 volatile std::sig_atomic_t is_on = 0;
 
 /// A page of its own, no cursor, and long lines are cut.
@@ -41,11 +41,11 @@ void leave() noexcept {
     is_on = 0;
     if (!is_in_front()) return;
     write_all(end_page);
-    tcsetattr(STDIN_FILENO, TCSANOW, &before);
+    tcsetattr(STDIN_FILENO, TCSANOW, &saved_terminal);
 }
 
 void enter() noexcept {
-    termios raw = before;
+    termios raw = saved_terminal;
     // Ctrl-C and Ctrl-Z are signals still.
     raw.c_lflag &= ~static_cast<tcflag_t>(ICANON | ECHO);
     raw.c_cc[VMIN] = 1;
@@ -89,7 +89,7 @@ screen::screen() : m_signals(-1), m_has_keys(isatty(STDIN_FILENO) != 0) {
     m_signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     if (m_signals < 0) throw std::system_error(errno, std::generic_category(), "signalfd");
     pthread_sigmask(SIG_BLOCK, &set, nullptr);
-    if (m_has_keys) tcgetattr(STDIN_FILENO, &before);
+    if (m_has_keys) tcgetattr(STDIN_FILENO, &saved_terminal);
     for (const int number : fatal) std::signal(number, on_fatal);
 }
 
