@@ -209,6 +209,7 @@ bool is_ahead_in_queue(const job_record* a, const job_record* b) {
 void job_scheduler::hear(host_report report, time now) {
     host& known = m_hosts[report.daemon];
     if (report.boot < known.report.boot) return;
+    if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
     known.report = std::move(report);
     known.heard = now;
 }
@@ -270,6 +271,11 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
         if (!is_extra_share(job.spec, share)) return finish_job(job, job_phase::failed, attempt->exit_code, std::move(reason), wall_ms);
         note_failed_worker(job, reason);
     }
+    const auto home = m_hosts.find(job.shares[0].daemon);
+    if (main == nullptr && home != m_hosts.end() && home->second.report.is_closing && home->second.report.boot == job.shares[0].boot) {
+        job.phase = job_phase::queued;  // it has not started there and never will, so this is no requeue
+        return;
+    }
     std::string why = why_lost(job, now);
     if (why.empty()) return;
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
@@ -301,6 +307,8 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         std::vector<job_share> shares = place_job(open, *job);
         if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
             job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
+            if (!m_wishes.types.empty())
+                job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
         } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
             job->reason = job->spec.extras.contains(storage_extra)
                               ? "waits for daemons with the --storage that it started with; see peerd state"

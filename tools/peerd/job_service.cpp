@@ -115,6 +115,7 @@ struct job_service::state {
     covey::task<void> repeat(covey::task<void> (state::*step)(), covey::event& woken, covey::duration interval);
     covey::task<void> tick_records() { return records.tick(); }
     covey::task<void> report();
+    covey::task<void> report_closing();
     covey::task<void> watch_lease();
     covey::task<void> release_memory();
     covey::task<void> keep_files();
@@ -167,6 +168,19 @@ covey::task<void> job_service::state::report() {
     const std::optional<std::vector<job_assignment>> assigned = co_await covey::remote(to_leader, report_to_scheduler, covey::moved(own));
     if (assigned) runner->apply(*assigned, sent);
     if (assigned) pass_on_node_types(*assigned);
+}
+
+/// Without it, the leader would assign jobs to an idle daemon that has left, until its lease is half over.
+covey::task<void> job_service::state::report_closing() {
+    const covey::peer_id leader = records.status().leader;
+    if (!leader) co_return;
+    const covey::call_options to_leader = covey::on(leader, {.deadline = std::min<covey::duration>(lease() / 4, 10s)});
+    host_report own = runner->report();
+    try {
+        co_await covey::remote(to_leader, report_to_scheduler, covey::moved(own));
+    } catch (const std::exception&) {
+        // The lease covers it.
+    }
 }
 
 covey::task<void> job_service::state::watch_lease() {
@@ -301,6 +315,7 @@ covey::task<void> job_service::state::forget_old_jobs() {
 }
 
 covey::task<void> job_service::state::shut_down() {
+    co_await report_closing();
     // Handing the jobs back saves the scheduler from waiting for the lease.
     for (int i = 0; i < 40 && !runner->is_idle(); ++i) {
         wake_reports.set();

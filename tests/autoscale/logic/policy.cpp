@@ -97,7 +97,8 @@ TEST_CASE("a job that needs more nodes than the maximum starts none, and one tha
     cluster.submit("too-large", 5, {1, 0, 0, {}}, 1min);
     cluster.run_for(5min);
     CHECK(cluster.starts == 0);
-    CHECK(cluster.jobs.at("too-large").record.reason == "the daemons cannot run 5 peers with cpus=1, even when idle");
+    CHECK(cluster.jobs.at("too-large").record.reason ==
+          "the daemons cannot run 5 peers with cpus=1, even when idle, and max allows too few nodes");
 
     cluster.submit("first", 1, {1, 0, 0, {}}, 3min);
     cluster.tick();

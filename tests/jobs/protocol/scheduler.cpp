@@ -46,6 +46,18 @@ struct scene {
     std::int64_t now_ms = 0;
 };
 
+TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves without using up a requeue") {
+    submit("a", 1, 0);
+    const daemon_id first = jobs["a"].shares.at(0).daemon;
+    hosts[first - 1].is_closing = true;
+    scheduler.hear(hosts[first - 1], std::chrono::milliseconds(now_ms));
+    hosts[first - 1].is_closing = false;  // an earlier report arrives late
+    plan();
+    CHECK(jobs["a"].phase == job_phase::running);
+    CHECK(jobs["a"].shares.at(0).daemon != first);
+    CHECK(jobs["a"].requeues == 0);
+}
+
 TEST_CASE_METHOD(scene, "queued jobs start by priority, and a large one does not starve") {
     submit("first", 3, 1);
     CHECK(jobs["first"].shares.size() == 2);
