@@ -126,7 +126,7 @@ def case_queued(cluster):
     until(lambda: cluster.job("wide"), lambda job: job["state"] == "running" and job["node_seconds"] > 0)
     [node] = cluster.nodes()
     assert "-regular-" in node and Path("it's $HOME; here", node, "state.db").exists()
-    assert "even when idle" in cluster.job("huge")["reason"]
+    until(lambda: cluster.peerd("why"), lambda text: re.search(r"huge .*even when idle, and no node type suits it", text))
     plan = json.loads(cluster.peerd("autoscale", "--dry-run", "--json", "cluster.toml"))
     assert {"node": node, "type": "regular", "state": "busy", "plan": "keep"} in plan["nodes"], plan
     shown = dashboard_job(cluster, "wide")
@@ -170,6 +170,20 @@ def case_daemons(cluster):
     assert len(cluster.nodes()) == 2
     cluster.peerd("autoscale", "--stop-all", "cluster.toml")
     assert not cluster.nodes()
+
+
+def case_drained(cluster):
+    """A job that is submitted after a drain goes to a new node, without using up a requeue."""
+    cluster.start_daemon("head")
+    cluster.configure(LOCAL, SMALL.replace("max = 8", "max = 1"))
+    cluster.start_autoscaler().wait_for("active")
+    job = ["--requeues", "0", "--where", "node-type=small", "true"]
+    cluster.peerd("submit", "--id", "first", *job)
+    [drained] = cluster.nodes()
+    cluster.peerd("drain", drained)
+    cluster.peerd("submit", "--id", "second", *job)
+    assert drained not in cluster.job("second")["machines"]
+    assert not Path("nodes/last-failure.log").exists()
 
 
 def case_launcher(cluster):
@@ -219,7 +233,12 @@ def case_misuse(cluster):
     cluster.start_daemon("head")
     assert "--max-peers" in cluster.peerd("submit", "-n", "3", "--max-peers", "2", "true", code=2)
     cluster.configure(LOCAL + '\npeerd = "/nonexistent/peerd"', SMALL + "\nmin = 1")
-    assert "cannot run /nonexistent/peerd" in cluster.start_autoscaler().wait_for("refused")["reason"]
+    autoscaler = cluster.start_autoscaler()
+    assert "cannot run /nonexistent/peerd" in autoscaler.wait_for("refused")["reason"]
+    autoscaler.stop()
+    cluster.configure(LOCAL + '\nkey_file = "missing.key"', SMALL + "\nmin = 1")
+    reason = cluster.start_autoscaler().wait_for("refused")["reason"]
+    assert "missing.key" in reason and "last-failure.log" in reason, reason
 
 
 if CASE == "slurm":

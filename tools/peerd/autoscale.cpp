@@ -99,14 +99,15 @@ void print_dry_run(const nlohmann::json& plan) {
 int stop_all_nodes(const autoscale_config& config, provider& nodes, const autoscale_options& options) {
     std::set<std::string> stopped;
     const scaling_time give_up = scaling_now() + 5min;
-    for (;; std::this_thread::sleep_for(config.provider.list_interval)) {
+    for (bool is_first_list = true;; is_first_list = false) {
         std::size_t left = 0;
         std::deque<std::future<void>> running;
         for (const std::string& name : nodes.list()) {
             const std::optional<std::string> type = type_of_node(config.rules.name, name);
             if (type) ++left;
             if (!type || !stopped.insert(name).second) continue;
-            print_scaling_event({"stop", name, *type, options.is_dry_run ? "not done, because of --dry-run" : ""}, options.mesh.json);
+            const char* const note = is_first_list ? "" : "it is new; end the autoscaler, or it keeps starting nodes";
+            print_scaling_event({"stop", name, *type, options.is_dry_run ? "not done, because of --dry-run" : note}, options.mesh.json);
             if (options.is_dry_run) continue;
             if (running.size() >= config.rules.parallel) running[running.size() - config.rules.parallel].wait();
             running.push_back(std::async(std::launch::async, [&nodes, name, type] { nodes.stop(name, *type); }));
@@ -114,6 +115,7 @@ int stop_all_nodes(const autoscale_config& config, provider& nodes, const autosc
         for (std::future<void>& each : running) each.get();
         if (left == 0 || options.is_dry_run) return worked;
         if (scaling_now() > give_up) throw std::runtime_error(std::to_string(left) + " nodes are still listed after five minutes");
+        std::this_thread::sleep_for(config.provider.list_interval);
     }
 }
 

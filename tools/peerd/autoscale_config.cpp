@@ -274,6 +274,15 @@ void read_provider(const table_reader& table, autoscale_config& config) {
     read_provider_paths(table, provider);
 }
 
+/// Returns "KEY: " if that line assigns to a plain key, for errors that the TOML parser reports by position only.
+std::string key_in_line(std::string_view text, std::size_t line) {
+    for (; line > 1 && text.find('\n') != std::string_view::npos; --line) text.remove_prefix(text.find('\n') + 1);
+    text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
+    const std::string_view key = text.substr(0, text.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_-."));
+    const std::size_t next = text.find_first_not_of(" \t", key.size());
+    return !key.empty() && next != std::string_view::npos && text[next] == '=' ? std::string(key) + ": " : "";
+}
+
 }  // namespace
 
 autoscale_config parse_autoscale_config(std::string_view text, const std::string& path) {
@@ -281,7 +290,8 @@ autoscale_config parse_autoscale_config(std::string_view text, const std::string
     try {
         parsed = toml::parse(text, std::string_view(path));
     } catch (const toml::parse_error& e) {
-        throw config_error(path + ":" + std::to_string(e.source().begin.line) + ": " + std::string(e.description()));
+        throw config_error(path + ":" + std::to_string(e.source().begin.line) + ": " + key_in_line(text, e.source().begin.line) +
+                           std::string(e.description()));
     }
     const table_reader root(parsed, "", path);
     root.allow_only({"name", "join", "idle_timeout", "start_delay", "takeover_timeout", "provider", "node"});

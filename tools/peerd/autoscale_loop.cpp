@@ -79,7 +79,10 @@ void autoscale_loop::tick() {
     const std::optional<cluster_load> load = m_cluster.load(m_types, m_types);
     const scaling_plan plan = load ? m_policy->step(*load, scaling_now()) : scaling_plan();
     if (!store() || !load) return;
-    for (const scaling_event& each : plan.news) m_report(each);
+    for (scaling_event each : plan.news) {
+        if (each.what == "refused") each.why += m_provider.explain_end(each.node);
+        m_report(each);
+    }
     if (!std::exchange(m_had_unmet, !plan.unmet.empty()) && m_had_unmet)
         report_once("unmet", "job " + plan.unmet[0] + " would use more nodes, but the types that suit it are at their max or refused");
     try {

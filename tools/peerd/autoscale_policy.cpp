@@ -95,6 +95,7 @@ void scaling_policy::refuse(const std::string& name, const node& failed, const s
 void scaling_policy::note_joined(const std::string& name, node& joined, scaling_time now) {
     joined.has_joined = true;
     joined.needed = now;
+    if (joined.is_leaving) return;
     m_plan.news.push_back({"ready", name, joined.type, ""});
     type_state* const type = find_type(joined.type);
     if (type == nullptr || !joined.is_ours) return;
@@ -152,7 +153,8 @@ void scaling_policy::give_up_on_failed(scaling_time now) {
         if (each.state == phase::stopping || each.is_starting) continue;
         const type_state* const type = find_type(each.type);
         if (each.host != nullptr) {
-            if (each.was_listed && !each.is_listed && each.host->silent_ms > missed_reports_ms) begin_stop(each, "it has vanished", now);
+            if (each.was_listed && !each.is_listed && each.host->silent_ms > missed_reports_ms)
+                begin_stop(each, each.is_leaving ? "its daemon has left" : "it has vanished", now);
         } else if (each.has_joined) {
             if (each.is_leaving) begin_stop(each, "its daemon has left", now);
             if (now - each.answered > silence_limit) begin_stop(each, "it does not answer", now);

@@ -185,6 +185,14 @@ int run_why(const view_options& options) {
         }
     }
     look.for_each_job([&listing](const std::string& job, job_reader&, const mesh_sample& sample) { listing.add_job(job, sample); });
+    for (const auto& [id, job] : look.jobs()) {
+        if (!job.queued_for) continue;
+        covey::waiting_calls queued;
+        queued.function = "(queued job)";
+        queued.count = job.queued_peers.count;
+        queued.text = *job.queued_for;
+        listing.add(id, "-", {queued});
+    }
     listing.print(options.mesh.json);
     return 0;
 }

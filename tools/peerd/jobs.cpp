@@ -5,6 +5,7 @@
 #include <peerd/command_line.hpp>
 #include <peerd/cost.hpp>
 #include <peerd/job.hpp>
+#include <peerd/job_growth.hpp>
 #include <peerd/job_report.hpp>
 #include <peerd/log_printer.hpp>
 #include <peerd/machines.hpp>
@@ -146,6 +147,7 @@ bool add_submitted(observer& looking, std::map<std::string, known_job>& all, boo
             for (const job_share& share : record.shares) {
                 std::vector<std::uint32_t> peers(record.phase == job_phase::running ? share.count : 0);
                 std::iota(peers.begin(), peers.end(), share.first);
+                if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
                 if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
             }
             job.submitted = std::move(record);

@@ -35,6 +35,8 @@ public:
     virtual void start(const node_order& order) = 0;
     /// Stopping a node that is gone succeeds.
     virtual void stop(const std::string& name, const std::string& type) = 0;
+    /// Returns an addition to the message about a node that has ended by itself, or an empty text.
+    virtual std::string explain_end(const std::string& /*name*/) { return ""; }
     /// Makes running and later operations end soon.
     virtual void close() = 0;
 };

@@ -3,10 +3,13 @@
 
 #include <peerd/process.hpp>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
+#include <fstream>
 #include <mutex>
 #include <system_error>
+#include <utility>
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -19,6 +22,19 @@ namespace peerd {
 namespace {
 
 constexpr const char* node_lock_name = "node.lock";
+constexpr const char* failure_log_name = "last-failure.log";
+constexpr std::size_t failures_max = 1000;
+
+std::string last_line_of(const std::filesystem::path& file) {
+    constexpr std::streamoff tail_bytes = 1000;
+    std::ifstream in(file, std::ios::ate);
+    in.seekg(std::max<std::streamoff>(in.tellg() - tail_bytes, 0));
+    std::string last;
+    for (std::string line; std::getline(in, line);) {
+        if (!line.empty()) last = line;
+    }
+    return last;
+}
 
 struct flock whole_file_lock() {
     struct flock lock{};
@@ -73,6 +89,10 @@ public:
         }
         m_started.insert(names.begin(), names.end());
         remove_ended();
+        // A node that has ended at once is listed one time, or the autoscaler would wait for it to appear.
+        for (const std::string& name : std::exchange(m_unlisted, {})) {
+            if (!m_started.contains(name)) names.push_back(name);
+        }
         return names;
     }
 
@@ -97,6 +117,7 @@ public:
         int error = 0;
         while (read(failure.read.get(), &error, sizeof error) < 0 && errno == EINTR) {}
         if (error != 0) throw std::system_error(error, std::generic_category(), "cannot run " + words[0]);
+        m_unlisted.insert(order.name);
     }
 
     /// A repeated stop kills.
@@ -107,6 +128,12 @@ public:
         if (!pid) return;
         if (*pid <= 0) throw std::runtime_error("its process is on another machine or in another container");
         if (kill(*pid, signal) != 0 && errno != ESRCH) throw std::system_error(errno, std::generic_category(), "cannot signal its process");
+    }
+
+    std::string explain_end(const std::string& name) override {
+        const std::lock_guard lock(m_mutex);
+        const auto found = m_failures.find(name);
+        return found != m_failures.end() ? "; see " + (m_directory / failure_log_name).string() + ": " + found->second : "";
     }
 
     void close() override {}
@@ -120,8 +147,12 @@ private:
             if (node_process(m_directory / name)) continue;
             std::error_code ignored;
             m_started.erase(name);
-            if (m_stopped.erase(name) == 0)
-                std::filesystem::rename(m_directory / name / "output", m_directory / "last-failure.log", ignored);
+            const std::string last = last_line_of(m_directory / name / "output");
+            if (m_stopped.erase(name) == 0 && !last.empty() && last != "leaving") {
+                std::filesystem::rename(m_directory / name / "output", m_directory / failure_log_name, ignored);
+                if (m_failures.size() >= failures_max) m_failures.clear();
+                m_failures[name] = last;
+            }
             std::filesystem::remove_all(m_directory / name, ignored);
         }
     }
@@ -131,6 +162,8 @@ private:
     std::mutex m_mutex;               // also keeps a list from seeing a folder before its lock
     std::set<std::string> m_started;  // also by others
     std::set<std::string> m_stopped;
+    std::set<std::string> m_unlisted;               // started since the last list
+    std::map<std::string, std::string> m_failures;  // the last line of each
 };
 
 }  // namespace

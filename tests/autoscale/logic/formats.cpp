@@ -45,7 +45,7 @@ TEST_CASE("a bad configuration names line and key") {
         {"cpus = 1", "cpu = 1", "a.toml:9: node.small.cpu: unknown key; the keys here are cpus, gpus"},
         {"cpus = 1", "", "a.toml:8: node.small.cpus: this key is missing"},
         {"cpus = 1", "cpus = 1.5", "a.toml:9: node.small.cpus: expected a whole number from 1 to 1024"},
-        {"cpus = 1", "cpus = ", "a.toml:9: "},
+        {"cpus = 1", "cpus = ", "a.toml:9: cpus: "},
         {"max = 8", "max = 8\nmin = 9", "a.toml:11: node.small.min: expected a whole number from 0 to 8"},
         {"max = 8", "max = 8\nmemory = 16", "a.toml:11: node.small.memory: expected a size with a unit"},
         {"max = 8", "max = 8\nlabels = {zone = 'a,b'}", "a.toml:11: node.small.labels.zone: expected up to 63"},
