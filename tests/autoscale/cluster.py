@@ -91,6 +91,10 @@ class Cluster:
         os.environ["COVEY_KEY_FILE"] = os.path.abspath("key")
         cleanup.callback(self.kill_nodes)
 
+    def print_state(self):
+        for command in (["ps", "--all"], ["why"], ["logs", "burst"]):
+            subprocess.run([self.program, *command], timeout=60, check=False)
+
     def start_daemon(self, name, *options):
         daemon = Process(self.program, "up", "--json", "--bind", "127.0.0.1:0", "--name", name, "--state-dir", name, "--cpus", "1",
                          *PATIENT_DAEMON, *options)

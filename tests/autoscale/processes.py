@@ -245,4 +245,9 @@ if CASE == "slurm":
     slurm.enter_namespaces()
 with cleanup:
     enter_temporary_directory()
-    globals()["case_" + CASE](Cluster(PEERD))
+    tested = Cluster(PEERD)
+    try:
+        globals()["case_" + CASE](tested)
+    except AssertionError:
+        tested.print_state()
+        raise

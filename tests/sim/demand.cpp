@@ -1,5 +1,6 @@
 // Requests that wait for new nodes, the demand that they make, and peers that leave within a time limit.
 #include <covey/call/detail/node_types.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/covey.hpp>
 #include <covey/place/gang.hpp>
 #include <covey/place/team.hpp>
@@ -114,6 +115,23 @@ TEST_CASE_METHOD(scalable_mesh, "a request that a node type could meet waits for
         CHECK((d.from == demand::source::gang && d.count == 2 && d.hosts == demand::layout::separate_hosts));
     }
     SECTION("a team") { CHECK(waits_for_nodes(run_team({.least = 2, .gpus = 1}, fn<rank_count>), 2).count == 2); }
+}
+
+TEST_CASE_METHOD(scalable_mesh, "calls keep waiting for nodes while the first one takes no work", "[demand]") {
+    auto& running = start(map(std::vector<int>(3, 100), fn<hold_seconds>, {.gpus = 1}));
+    sim.run_for(1s);
+    add_gpu_node();
+    std::atomic<bool>& refuses_work = detail::calls_of(peers[1]->root_context()).records().leaves;
+    refuses_work = true;
+    sim.run_for(5s);
+    REQUIRE(peers[0]->mesh_view()->members.size() == 2);
+    CHECK(only_demand().count == 3);
+    refuses_work = false;
+    sim.run_for(5s);
+    for (int i = 0; i < 2; ++i) add_gpu_node();
+    const time_point began = sim.now();
+    running.finish();
+    CHECK(sim.now() - began < 150s);
 }
 
 TEST_CASE_METHOD(scalable_mesh, "a request that no node type could meet fails at once", "[demand]") {

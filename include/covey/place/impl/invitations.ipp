@@ -39,7 +39,8 @@ COVEY_INLINE void inviter::maintain() {
             state.began = state.had_eligible = now;
         }
         state.fanout = std::min(std::max(state.fanout, size), max_fanout);
-        if (state.next_round <= now && !run_round(state, *view, now))
+        // A member that has joined meanwhile would get all the calls, though more members may follow.
+        if (state.next_round <= now && !run_round(state, *view, now) && m_calls.members() == view)
             m_queue.resolve(group->id, pending_call::state::direct, [](const pending_call&) { return true; });
         m_timer.schedule(state.next_round - now);
     }
@@ -52,6 +53,8 @@ COVEY_INLINE bool inviter::run_round(campaign& state, const mesh::view& view, ti
     state.interval = std::min(2 * state.interval, max_interval);
     std::erase_if(state.peers, [&view](const auto& each) { return view.find(each.first) == nullptr; });
 
+    // Where nodes are added on demand, the first one may be slow to answer, and the calls should still spread over the later ones.
+    const duration timeout = m_calls.records().demand.has_node_types() ? 15 * unreachable_timeout : unreachable_timeout;
     bool has_eligible = group.suits_self;
     bool has_reachable = group.suits_self;
     std::size_t invited = 0;
@@ -61,7 +64,7 @@ COVEY_INLINE bool inviter::run_round(campaign& state, const mesh::view& view, ti
         if (m.id() == m_calls.self() || !call_service::is_in_reach(m, group.request.among) || !group.request.suits(m)) continue;
         invitee& known = state.peers[m.id()];
         has_eligible = true;
-        has_reachable = has_reachable || known.failing_since == never || now < known.failing_since + unreachable_timeout;
+        has_reachable = has_reachable || known.failing_since == never || now < known.failing_since + timeout;
         if (invited == state.fanout || known.next_invitation > now || (now < opens && !group.prefers(m.id()))) continue;
         m_calls.services().spawn_control(invite(state.group, m.id()));
         known.next_invitation = never;
