@@ -11,6 +11,7 @@
 #include <charconv>
 #include <cmath>
 #include <cstdio>
+#include <cstdlib>
 #include <map>
 #include <set>
 #include <string>
@@ -180,7 +181,7 @@ bool add_sample(exposition& out, const std::string& peer, const covey::metrics::
 double demanded_amount(const covey::metrics::sample& s, std::string_view resource) {
     double each = 0;
     for (const auto& [name, value] : s.labels) {
-        if (name == resource) std::from_chars(value.data(), value.data() + value.size(), each);
+        if (name == resource) each = std::strtod(value.c_str(), nullptr);
     }
     return std::isfinite(each * s.value) ? std::max(each * s.value, 0.0) : 0;
 }
