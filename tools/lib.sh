@@ -96,6 +96,7 @@ need_to_build() {
     need g++ "the compiler (GCC 12 or later)" have_compiler
     need cmake "configures the build (3.22 or later)" have_cmake
     need ninja-build "runs the build" have ninja
+    need ccache "caches compilations" have ccache # installing it later changes every compile command
     need libasio-dev "sockets and timers" have_header asio.hpp
     need libcereal-dev "serialisation of users' types" have_header cereal/cereal.hpp
     need libssl-dev "OpenSSL 3: keys and encryption" have_header openssl/ssl.h
@@ -112,7 +113,6 @@ need_to_build() {
 }
 
 need_to_test() {
-    need ccache "caches compilations" have ccache
     need python3 "drives the tests of the autoscaler, the dashboard and the manual" have python3
     need bubblewrap "runs jobs in images" have bwrap
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
