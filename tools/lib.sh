@@ -159,7 +159,8 @@ install_missing() {
         found=''
         for name in "${names[@]}"; do
             # "a,b" stands for two packages that belong together.
-            if apt-cache show "${name%%,*}" > /dev/null 2>&1; then
+            # apt-cache also succeeds, without a record, for a name that other packages only refer to.
+            if [[ $(apt-cache show "${name%%,*}" 2> /dev/null) == *Package:* ]]; then
                 found=$name
                 break
             fi
