@@ -47,7 +47,8 @@ public:
         if (handle == nullptr) throw error(errc::bad_argument, "empty actor handle: it was default-constructed, released or moved from");
         options.target = id_of(*handle).owner;
         const task_context& reader = co_await get_context();
-        stream<item> items = items_of(request(options, numbered_actor{id_of(*handle).number, reader.turn}, std::move(arguments)));
+        const numbered_actor callee{id_of(*handle).number, reader.turn};  // nvcc passes the wrong type to Clang for a temporary
+        stream<item> items = items_of(request(options, callee, std::move(arguments)));
         while (std::optional<item> each = co_await items.next()) co_yield covey::moved(*each);
     }
 
