@@ -14,6 +14,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <cstdio>
+#include <cstring>
 #include <memory>
 #include <span>
 #include <utility>
@@ -72,15 +73,16 @@ inline covey::task<std::uint64_t> check(covey::object<words> o) {
 inline covey::task<void> make_equal(std::uint64_t n, std::uint64_t word) {
     drop();
     covey::buffer<std::uint64_t> all = covey::allocate<std::uint64_t>(n);
-    std::fill(all.begin(), all.end(), word);
+    // Tests are not optimized, so memcpy and memcmp are many times faster than loops.
+    all[0] = word;
+    for (std::size_t done = 1; done < n; done *= 2) std::memcpy(&all[done], &all[0], std::min<std::size_t>(done, n - done) * sizeof word);
     g_kept = co_await g_put(std::move(all));
 }
 /// That word; 0 if there are others among them.
 inline covey::task<std::uint64_t> check_equal(covey::object<words> o) {
     const seen view = co_await g_see(std::move(o));
-    std::uint64_t differences = 0;
-    for (const std::uint64_t each : view.all) differences |= each ^ view.all.front();
-    co_return differences == 0 ? view.all.front() : 0;
+    const std::span<const std::uint64_t> tail = view.all.subspan(1);
+    co_return std::memcmp(view.all.data(), tail.data(), tail.size_bytes()) == 0 ? view.all.front() : 0;
 }
 
 inline std::vector<covey::object<words>> g_many;

@@ -3,6 +3,7 @@
 #include <task/support.hpp>
 
 #include <atomic>
+#include <chrono>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -118,7 +119,7 @@ TEST_CASE("the destructor of a callback waits for it on another thread", "[task]
             void operator()() const {
                 in->store(true);
                 while (!seen->load()) std::this_thread::yield();
-                for (int i = 0; i < 100; ++i) std::this_thread::yield();
+                std::this_thread::sleep_for(std::chrono::microseconds(200));
                 out->store(true);
             }
         };
