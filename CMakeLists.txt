@@ -80,6 +80,8 @@ endif()
 target_compile_definitions(covey_compiled PUBLIC COVEY_COMPILED=1 PRIVATE ASIO_NO_DEPRECATED)
 target_link_libraries(covey_compiled PUBLIC covey_header_only)
 covey_own_target(covey_compiled)
+# Lets a program that links with --gc-sections drop the functions that it does not use.
+target_compile_options(covey_compiled PRIVATE "$<$<CONFIG:Release>:-ffunction-sections;-fdata-sections>")
 # Warns of a local class in a coroutine of a file that is included, because several might include it; here one does.
 target_compile_options(covey_compiled PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 

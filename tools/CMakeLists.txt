@@ -73,6 +73,7 @@ if(sources)
     target_compile_options(peerd PRIVATE -O0)
   else()
     target_compile_options(peerd PRIVATE $<$<CONFIG:Release>:-Os>)
+    target_link_options(peerd PRIVATE $<$<CONFIG:Release>:LINKER:--gc-sections>)
   endif()
   if(COVEY_UNITY)
     set_target_properties(peerd PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13)  # most of the work are the headers that all of them include
