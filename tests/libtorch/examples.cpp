@@ -102,7 +102,7 @@ TEST_CASE("Fashion-MNIST trains while its team goes from 4 to 3 to 5 and every p
         covey_test::peerd({"run", "-n", is_full ? "5" : "2", example, "--epochs", is_full ? "10" : "2", "--output", output.path()});
     CHECK(again.wait(is_full ? 900s : 240s) == 0);
     INFO(again.out() << again.err());
-    CHECK_THAT(again.err(), Catch::Contains("skipped a damaged checkpoint") && Catch::Contains(newest.filename()));
+    CHECK_THAT(again.err(), Catch::Contains("skipped a damaged checkpoint") && Catch::Contains(newest.filename().string()));
     CHECK_THAT(again.out(), Catch::Contains("ranks start at step ") && !Catch::Contains("at step 0"));
     const double accuracy = std::stod(again.out().substr(again.out().find("accuracy ") + 9));
     CHECK(accuracy >= (is_full ? 0.88 : 0.82));

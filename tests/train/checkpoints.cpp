@@ -150,7 +150,7 @@ TEST_CASE("a damaged checkpoint is reported and the previous one is used", "[tra
     const resumed again = resume(peers[0], options, {0});
     CHECK(again.step == 1);
     REQUIRE(again.damaged.size() == 1);
-    CHECK_THAT(again.damaged[0], Contains(newest.filename()));
+    CHECK_THAT(again.damaged[0], Contains(newest.filename().string()));
     CHECK(steps_in(peers[0], folder.path()) == steps{2, 1});  // the damaged one does not displace an intact one
 
     for (const train::saved_checkpoint& each : list(peers[0], folder.path())) flip_last_byte(folder.file(each.name() + "/rank-0-0"));
