@@ -183,6 +183,24 @@ TEST_CASE("an actor with replicas goes on when its peer dies, and each call has 
     }
 }
 
+TEST_CASE("a reply waits for a replica on a peer that has just joined", "[actor][names]") {
+    group peers(1);
+    const actor<ledger> a = peers[0].run(spawn_actor<ledger>({.name = "books", .replicas = 1}));
+    peer_config config;
+    config.threads = 1;
+    config.join = {to_string(peers[0].address())};
+    peer late(config);
+    late.run(late.wait_for_members(2, covey_test_call::patience));
+    peers[0].run(peers[0].wait_for_members(2, covey_test_call::patience));
+    peers[0].run(a.call<&ledger::add>(7));
+    const std::vector<name_info> hosted = peers[0].run(names_at(peers.id(0)));
+    REQUIRE(hosted.size() == 1);
+    CHECK(hosted[0].keepers == std::vector{late.id()});
+    const actor<ledger> same = *late.run(find<ledger>("books"));
+    peers[0].close();
+    CHECK(late.run(same.call<&ledger::read>()) == std::vector{7});
+}
+
 TEST_CASE("an actor without replicas begins anew from its arguments, so often and not more", "[actor][names]") {
     group peers(4);
     const actor<account> a = peers[0].run(spawn_actor<account>({.target = peers.id(3), .restarts = 1}, 7));

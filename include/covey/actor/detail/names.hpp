@@ -63,6 +63,8 @@ public:
     /// Null: it is not at this peer.
     std::shared_ptr<named_actor> find_here(const std::string& name) const;
     std::vector<std::shared_ptr<named_actor>> all_here() const;
+    /// Sets the keepers of an actor of this peer from the current membership, and returns them. Call it with no mutex held.
+    std::vector<peer_id> update_keepers(call_service& calls, named_actor& actor);
     /// One that has ended here. `is_altogether`: elsewhere too. False: another has its name here.
     bool drop(const std::shared_ptr<named_actor>& over, bool is_altogether);
     /// Who holds a name, by the word of its keepers.

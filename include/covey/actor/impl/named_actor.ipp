@@ -2,6 +2,7 @@
 
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
+#include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -221,11 +222,18 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
 COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
     const auto guard = co_await m_keeping.lock();
     std::size_t replicas = 0;
+    bool lacks_keepers = false;
     {
         const std::lock_guard lock(m_mutex);
         check_held();
         replicas = m_record->plan.replicas;
         if (replicas == 0 || m_changes_kept >= changes) co_return;
+        lacks_keepers = m_keepers.size() < replicas;
+    }
+    if (lacks_keepers) {
+        // A peer may have joined since the last maintenance, and the reply must wait for its copy.
+        call_service& calls = calls_of(co_await get_context());
+        if (const std::shared_ptr<names>& all = names::of(calls); all->is_open()) all->update_keepers(calls, *this);
     }
     if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));
     std::uint64_t version = 0;

@@ -90,6 +90,22 @@ inline task<void> end_unneeded(std::string name) {
     } catch (const stopped&) {}
 }
 
+COVEY_INLINE std::vector<peer_id> names::update_keepers(call_service& calls, named_actor& actor) {
+    see_members(calls);
+    const std::shared_ptr<const name_record> r = actor.record();
+    std::vector<peer_id> keepers;
+    std::size_t missed = 0;
+    bool may_run = true;
+    {
+        const std::lock_guard lock(m_mutex);
+        keepers = others_keeping(r->name);
+        may_run = r->plan.may_run(m_members.size(), m_sees_half);
+        missed = awaited_peers();
+    }
+    actor.set_keepers(calls, keepers, missed, may_run);
+    return keepers;
+}
+
 COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hosted>& all) {
     std::map<peer_id, std::vector<name_stamp>> stamps;
     for (const hosted& each : all) {
@@ -107,17 +123,7 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
         }
         if (after(each.since, recovered_after) <= now()) each.actor->has_lasted();
         if (each.actor->may_rest(now())) calls.run_detached(rest_one(each.actor), calls.root_context());
-        std::vector<peer_id> keepers;
-        std::size_t missed = 0;
-        bool may_run = true;
-        {
-            const std::lock_guard lock(m_mutex);
-            keepers = others_keeping(r->name);
-            may_run = r->plan.may_run(m_members.size(), m_sees_half);
-            missed = awaited_peers();
-        }
-        each.actor->set_keepers(calls, keepers, missed, may_run);
-        for (const peer_id who : keepers) {
+        for (const peer_id who : update_keepers(calls, *each.actor)) {
             std::vector<name_stamp>& to = stamps[who];
             to.push_back({r->name, r->held, r->version});
             if (to.size() < stamps_most) continue;
