@@ -1,5 +1,6 @@
 // Where calls are made, and after which errors again.
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/channel.hpp>
 
 #include <covey/call/map.hpp>
 #include <covey/call/on_every.hpp>
@@ -150,7 +151,8 @@ TEST_CASE("a call runs on one of those named, on the one with the least to do", 
     CHECK(a.run(remote(on_any_of(std::vector<peer_id>{a.id()}), where, 1)) == a.id().value);
 
     const std::vector<std::uint64_t> all = a.run(map(std::vector<int>(50), where, {.any_of = ids, .priority = priority::low}));
-    CHECK(std::set<std::uint64_t>(all.begin(), all.end()) == named);
+    REQUIRE(all.size() == 50);
+    for (const std::uint64_t id : all) CHECK(named.contains(id));  // one of them may take all of these short calls
 
     // Who is no member, or has gone, is passed over.
     const peer_id nobody{42};
