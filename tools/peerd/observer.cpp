@@ -135,7 +135,11 @@ observer::observer(const mesh_options& options, const char* name, std::vector<st
     m_state->self = std::make_unique<covey::peer>(*m_state->environment, config_of(options, name, std::move(settings)));
 }
 
-observer::~observer() = default;
+// A peer on a caller's environment does not wait for the cleanup of cancelled calls, which needs the threads.
+observer::~observer() {
+    self().close();
+    static_cast<void>(self().drain(2s));
+}
 
 covey::peer& observer::self() noexcept { return *m_state->self; }
 
