@@ -1,8 +1,9 @@
 // A program with its own main(), for embedded.cpp. Its argument selects what it does.
 #include <covey/covey.hpp>
 
+#include <condition_variable>
 #include <cstdio>
-#include <future>
+#include <mutex>
 #include <thread>
 
 #include <unistd.h>
@@ -25,9 +26,18 @@ int application(covey::peer& self) {
     std::printf("listening %s\n", to_string(self.address()).c_str());
     std::fflush(stdout);
     if (self.args().back() == "idle") {
-        std::promise<void> ended;
-        const covey::stop_callback on_signal(self.root_context().stop, [&ended] { ended.set_value(); });
-        ended.get_future().wait();
+        // Not a future: ThreadSanitizer holds back a signal while its thread waits in a raw futex call.
+        std::mutex mutex;
+        std::condition_variable changed;
+        bool has_ended = false;
+        const covey::stop_callback on_signal(self.root_context().stop, [&] {
+            const std::lock_guard lock(mutex);
+            has_ended = true;
+            changed.notify_one();
+        });
+        std::unique_lock lock(mutex);
+        changed.wait(lock, [&has_ended] { return has_ended; });
+        lock.unlock();
         std::this_thread::sleep_for(std::chrono::milliseconds(200));
         std::puts("cleaned up");
         return 0;
