@@ -1,17 +1,17 @@
 #include <peerd/autoscale_record.hpp>
 
-#include <nlohmann/json.hpp>
+#include <peerd/record_json.hpp>
 
 #include <stdexcept>
 
 namespace covey {
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(node_type, name, cpus, gpus, memory_mib, resources, labels, max_nodes)
+PEERD_JSON_FIELDS(node_type, name, cpus, gpus, memory_mib, resources, labels, max_nodes)
 }
 
 namespace peerd {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(node_intents, requested, draining, stopping)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(autoscale_record, owner, takeover_ms, types, refused, intents)
+PEERD_JSON_FIELDS(node_intents, requested, draining, stopping)
+PEERD_JSON_FIELDS(autoscale_record, owner, takeover_ms, types, refused, intents)
 
 namespace {
 
@@ -26,7 +26,7 @@ autoscale_record decode_autoscale(std::string_view value) {
     if (value.starts_with(autoscale_format_line)) {
         try {
             return nlohmann::json::parse(value.substr(autoscale_format_line.size())).get<autoscale_record>();
-        } catch (const nlohmann::json::exception&) {
+        } catch (const std::exception&) {
             // Reported below.
         }
     } else if (value.starts_with("covey-autoscale ")) {

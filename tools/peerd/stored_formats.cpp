@@ -1,6 +1,6 @@
 #include <peerd/stored_formats.hpp>
 
-#include <nlohmann/json.hpp>
+#include <peerd/record_json.hpp>
 
 #include <array>
 #include <memory>
@@ -11,10 +11,10 @@
 
 namespace peerd {
 
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(schedule_rule, cron, zone, missed, overlap)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(schedule_progress, handled, pending, started, skipped)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(app_build, number, program, blobs, argv, environment, secrets, idle_s, ready_limit_s, by)
-NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(app_record, daemon, machine, listen, builds)
+PEERD_JSON_FIELDS(schedule_rule, cron, zone, missed, overlap)
+PEERD_JSON_FIELDS(schedule_progress, handled, pending, started, skipped)
+PEERD_JSON_FIELDS(app_build, number, program, blobs, argv, environment, secrets, idle_s, ready_limit_s, by)
+PEERD_JSON_FIELDS(app_record, daemon, machine, listen, builds)
 
 namespace {
 
@@ -104,7 +104,7 @@ schedule_record decode_schedule(std::string_view value) {
         schedule_record schedule{head.at("rule"), head.at("progress"), std::string(body.substr(end + 1))};
         if (schedule.rule.missed > missed_policy::skip || schedule.rule.overlap > overlap_policy::allow) reject_damaged("schedule");
         return schedule;
-    } catch (const nlohmann::json::exception&) {
+    } catch (const std::exception&) {
         reject_damaged("schedule");
     }
 }
@@ -118,11 +118,12 @@ std::string encode_app(const app_record& app) {
 }
 
 app_record decode_app(std::string_view value) {
+    const std::string_view body = after_format_line(value, "app");
     try {
-        app_record app = nlohmann::json::parse(after_format_line(value, "app"));
+        app_record app = nlohmann::json::parse(body);
         if (app.builds.empty()) reject_damaged("app");
         return app;
-    } catch (const nlohmann::json::exception&) {
+    } catch (const std::exception&) {
         reject_damaged("app");
     }
 }

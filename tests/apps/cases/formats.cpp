@@ -42,6 +42,14 @@ TEST_CASE("version 1 schedules and apps open") {
     CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 }
 
+TEST_CASE("a schedule or app with a number that does not fit its field is damaged") {
+    const std::string number = GENERATE(as<std::string>(), "1e30", "1.5", "18446744073709551615");
+    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), "300", number)), Contains("damaged"));
+    CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), "1774661400", number)), Contains("damaged"));
+    CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), R"("missed":1)", R"("missed":)" + number)),
+                      Contains("damaged"));
+}
+
 TEST_CASE("a secret opens only intact, with its key and under its name") {
     const auto key = covey::net::cluster_key::parse(std::string(64, '1'));
     const auto other = covey::net::cluster_key::generate();

@@ -133,6 +133,8 @@ TEST_CASE("the frozen record opens, and a newer or damaged one is refused") {
     CHECK_THROWS_WITH(decode_autoscale("covey-autoscale 2\n{}"), Catch::Contains("newer format"));
     for (std::size_t size = 1; size + 1 < frozen.size(); ++size)
         REQUIRE_THROWS_AS(decode_autoscale(frozen.substr(0, size)), std::runtime_error);
+    for (const char* const number : {"1e30", "1.5", "-1", "4294967296"})
+        CHECK_THROWS_WITH(decode_autoscale(std::string(frozen).replace(frozen.find("15000"), 5, number)), Catch::Contains("damaged"));
 }
 
 }  // namespace covey_test_autoscale_formats
