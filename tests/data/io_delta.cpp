@@ -77,6 +77,10 @@ TEST_CASE("a Delta table is the result of its commits", "[data][io]") {
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("version 3 is missing"));
     delta.commit(3, {"{\"add\":"});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("3.json, line 2"));
+    for (const std::string size : {"1e30", "1.5", "-1", "18446744073709551615"}) {
+        delta.commit(3, {R"({"add":{"path":"c.parquet","modificationTime":1e30,"size":)" + size + "}}"});
+        CHECK_THROWS_WITH(rows_at(delta.path()), Contains("3.json, line 2") && Contains("size is not a count"));
+    }
     CHECK_THROWS_WITH(scan({.format = file_format::delta, .paths = {delta.file("none")}}), Contains("not a Delta table"));
 }
 
@@ -126,6 +130,8 @@ TEST_CASE("unsupported Delta features are refused by name", "[data][io]") {
     CHECK(rows_at(delta.path()).empty());
     delta.commit(0, {R"({"protocol":{"minReaderVersion":4}})", columns});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("reader version 4"));
+    delta.commit(0, {R"({"protocol":{"minReaderVersion":1e30}})", columns});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("reader version 1e+30"));
     delta.commit(0, {R"({"protocol":{"minReaderVersion":2}})", metadata({{"id", "long"}}, "", R"("delta.columnMapping.mode":"name")")});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("columnMapping"));
     delta.write(table::log_name(9, ".checkpoint.80a083e8-7026-4e79-81be-64bd76c43a11.json"), "");

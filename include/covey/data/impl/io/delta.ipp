@@ -146,6 +146,9 @@ private:
     };
 
     void apply(std::string_view text, const input_file& file, const char* unit, std::int64_t number) {
+        const auto reject = [&](const std::string& why) {
+            fail(file.path, "the Delta log is damaged (" + why + "); restore the file", unit + std::to_string(number));
+        };
         try {
             const nlohmann::json action = nlohmann::json::parse(text);
             if (const auto& protocol = json_member(action, "protocol"); !protocol.is_null()) m_protocol = protocol;
@@ -153,14 +156,14 @@ private:
             if (const auto& remove = json_member(action, "remove"); !remove.is_null()) m_files.erase(resolve(remove));
             if (const auto& add = json_member(action, "add"); !add.is_null()) {
                 const nlohmann::json& time = json_member(add, "modificationTime");
-                const std::int64_t milliseconds =
-                    time.is_null() ? 0 : std::clamp<std::int64_t>(time.get<std::int64_t>(), 0, 9'000'000'000'000);
-                m_files[resolve(add)] = {add.at("size").get<std::int64_t>(), milliseconds * 1'000'000, json_member(add, "partitionValues"),
+                const auto milliseconds = static_cast<std::int64_t>(time.is_null() ? 0 : std::clamp(time.get<double>(), 0.0, 9e12));
+                const nlohmann::json& size = add.at("size");
+                if (!size.is_number_unsigned() || size.get<std::uint64_t>() > INT64_MAX) reject("a file's size is not a count");
+                m_files[resolve(add)] = {size.get<std::int64_t>(), milliseconds * 1'000'000, json_member(add, "partitionValues"),
                                          !json_member(add, "deletionVector").is_null()};
             }
         } catch (const nlohmann::json::exception& error) {
-            fail(file.path, std::string("the Delta log is damaged (") + error.what() + "); restore the file",
-                 unit + std::to_string(number));
+            reject(error.what());
         }
     }
 
@@ -179,8 +182,8 @@ private:
     }
 
     void check_protocol() const {
-        const std::int64_t version = m_protocol.at("minReaderVersion").get<std::int64_t>();
-        if (version > 3) refuse_delta(m_table, "reader version " + std::to_string(version));
+        const nlohmann::json& version = m_protocol.at("minReaderVersion");
+        if (version.get<double>() > 3) refuse_delta(m_table, "reader version " + version.dump());
         static const std::set<std::string> supported{"timestampNtz", "typeWidening", "typeWidening-preview", "vacuumProtocolCheck"};
         std::string refused;
         for (const nlohmann::json& feature : json_member(m_protocol, "readerFeatures")) {

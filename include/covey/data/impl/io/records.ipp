@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/io/location.ipp>
+#include <covey/wire/json.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -90,8 +91,8 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {
-    file = {json.at("partition").get<std::size_t>(), decode_name(json.at("name")), json.at("rows").get<std::int64_t>(),
-            json.at("bytes").get<std::int64_t>()};
+    file = {wire::from_json<std::size_t>(json.at("partition")), decode_name(json.at("name")),
+            wire::from_json<std::int64_t>(json.at("rows")), wire::from_json<std::int64_t>(json.at("bytes"))};
 }
 
 inline void decode(const nlohmann::json& json, manifest& committed) {
@@ -121,7 +122,7 @@ Record read_record(const location& file) {
     std::int64_t version = 0;
     try {
         const nlohmann::json json = nlohmann::json::parse(text);
-        version = json.at("version").get<std::int64_t>();
+        version = wire::from_json<std::int64_t>(json.at("version"));
         if (version <= record_version) decode(json, record);
     } catch (const std::exception& error) {
         fail(file.path, std::string("the file is damaged (") + error.what() + "); remove its folder and write the output again");
