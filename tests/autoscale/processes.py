@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import subprocess
 import sys
 import urllib.request
 from pathlib import Path
@@ -59,6 +60,8 @@ def run_burst(cluster, provider):
     cluster.peerd("wait", "burst")
     log = cluster.peerd("logs", "burst")
     assert sorted(re.findall(r"computing (\d)", log)) == list("12345678"), log
+    job = cluster.job("burst")
+    assert job["peers"] == 9 and len(job["machines"]) == 9, job
 
 
 def case_local(cluster):
@@ -116,7 +119,8 @@ def case_queued(cluster):
     script = f'echo "on $COVEY_LABELS"; until [ -e {os.getcwd()}/end ]; do sleep 0.2; done'
     cluster.peerd("submit", "-d", "--id", "wide", "--cpus", "2", "--resource", "seats=1", "sh", "-c", script)
     cluster.peerd("submit", "-d", "--id", "huge", "--cpus", "5", "true")
-    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == "would start 1 of type spot\nthat adds 1 per hour\n"
+    unsuited = "job huge cannot run on the daemons and node types, even at their max; see `peerd why`"
+    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == f"would start 1 of type spot\nthat adds 1 per hour\n{unsuited}\n"
     until(lambda: cluster.job("wide"), lambda job: "even when idle" in job["reason"])
     assert not list(Path("machines").iterdir())
 
@@ -124,6 +128,7 @@ def case_queued(cluster):
     autoscaler = cluster.start_autoscaler()
     assert "sold out" in autoscaler.wait_for("refused")["reason"]
     until(lambda: cluster.job("wide"), lambda job: job["state"] == "running" and job["node_seconds"] > 0)
+    assert [event["reason"] for event in autoscaler.events("unmet")].count(unsuited) == 1
     [node] = cluster.nodes()
     assert "-regular-" in node and Path("it's $HOME; here", node, "state.db").exists()
     until(lambda: cluster.peerd("why"), lambda text: re.search(r"huge .*even when idle, and no node type suits it", text))
@@ -184,6 +189,12 @@ def case_drained(cluster):
     cluster.peerd("submit", "--id", "second", *job)
     assert drained not in cluster.job("second")["machines"]
     assert not Path("nodes/last-failure.log").exists()
+    logs = until(lambda: subprocess.run([PEERD, "logs", "first"], capture_output=True, text=True, timeout=240, check=False),
+                 lambda result: result.returncode != NO_ANSWER)
+    assert "the job ran there" not in logs.stderr, logs  # it printed nothing, so nothing is lost
+
+    cluster.configure(LOCAL, SMALL)
+    assert "other node types" in cluster.start_autoscaler().wait_for("standby")["reason"]
 
 
 def case_launcher(cluster):

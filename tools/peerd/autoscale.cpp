@@ -71,6 +71,7 @@ nlohmann::json plan_without_acting(const autoscale_config& config, provider& nod
         added_price += static_cast<double>(count) * rule.price;
     }
     result["added_price"] = added_price;
+    result["unsuited"] = load.unsuited;
     for (const scaling_event& start : plan.starts) states.erase(start.node);
     for (const auto& [name, state] : states) {
         const bool stops = intents.draining.contains(name) || intents.stopping.contains(name);
@@ -93,6 +94,7 @@ void print_dry_run(const nlohmann::json& plan) {
     if (const double price = plan["added_price"].get<double>(); price > 0) std::printf("that adds %g per hour\n", price);
     for (const nlohmann::json& job : plan["unmet"])
         std::printf("job %s would use more nodes than max allows\n", printable(job.get<std::string>()).c_str());
+    for (const nlohmann::json& job : plan["unsuited"]) std::puts(printable(describe_unsuited(job.get<std::string>())).c_str());
 }
 
 /// Needs no daemon, so that nodes can be removed after the cluster is gone.

@@ -68,9 +68,10 @@ struct host_load {
 
 struct cluster_load {
     std::vector<host_load> hosts;
-    std::vector<job_need> needs;     ///< in the order in which the scheduler serves them
-    std::set<std::string> cordoned;  ///< the scheduler assigns nothing more to these nodes
-    std::string storage;             ///< the leader's --storage, which new nodes get
+    std::vector<job_need> needs;        ///< in the order in which the scheduler serves them
+    std::set<std::string> cordoned;     ///< the scheduler assigns nothing more to these nodes
+    std::string storage;                ///< the leader's --storage, which new nodes get
+    std::vector<std::string> unsuited;  ///< queued jobs that the daemons and node types could never run
 };
 
 resource_amounts amounts_of(const covey::node_type& type);

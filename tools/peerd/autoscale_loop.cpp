@@ -35,6 +35,10 @@ std::vector<covey::node_type> node_types_of(const scaling_rules& rules) {
     return types;
 }
 
+std::string describe_unsuited(const std::string& job) {
+    return "job " + job + " cannot run on the daemons and node types, even at their max; see `peerd why`";
+}
+
 autoscale_loop::autoscale_loop(autoscale_config config, provider& nodes, scaled_cluster& cluster,
                                std::function<void(const scaling_event&)> report)
     : m_config(std::move(config)),
@@ -84,7 +88,12 @@ void autoscale_loop::tick() {
         m_report(each);
     }
     if (!std::exchange(m_had_unmet, !plan.unmet.empty()) && m_had_unmet)
-        report_once("unmet", "job " + plan.unmet[0] + " would use more nodes, but the types that suit it are at their max or refused");
+        report_once("unmet", "job " + plan.unmet[0] + " waits for nodes, but the types that suit it are at their max or refused");
+    std::set<std::string> unsuited(load->unsuited.begin(), load->unsuited.end());
+    for (const std::string& job : unsuited) {
+        if (!m_unsuited.contains(job)) m_report({"unmet", "", "", describe_unsuited(job)});
+    }
+    m_unsuited = std::move(unsuited);
     try {
         for (const scaling_event& each : plan.starts) launch(each, *load);
         for (const scaling_event& each : plan.stops) launch(each, *load);
@@ -99,8 +108,9 @@ bool autoscale_loop::take_over() {
     if (std::exchange(m_record, stored).version != stored.version) m_record_since = scaling_now();
     const autoscale_record earlier = decode_autoscale(stored.value);
     if (earlier.owner != 0 && earlier.owner != m_id && scaling_now() - m_record_since < scaling_time(earlier.takeover_ms)) {
+        const std::string other = earlier.types == m_types ? "another autoscaler" : "an autoscaler with other node types";
         if (!std::exchange(m_is_standby, true))
-            m_report({"standby", "", "", "another autoscaler has been active; this one takes over if it is silent"});
+            m_report({"standby", "", "", other + " has been active; this one takes over if it is silent"});
         return false;
     }
     // A list that began earlier may lack the last owner's nodes, and its results belong to an earlier policy.

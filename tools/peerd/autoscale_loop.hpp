@@ -71,6 +71,7 @@ private:
     bool m_is_standby = false;
     std::map<std::string, scaling_time> m_reported;
     bool m_had_unmet = false;
+    std::set<std::string> m_unsuited;  // the jobs that have been reported as such
     scaling_time m_list_asked{};
     scaling_time m_next_list{};
     std::future<std::vector<std::string>> m_listing;
@@ -79,5 +80,7 @@ private:
 
 scaling_time scaling_now();
 std::vector<covey::node_type> node_types_of(const scaling_rules& rules);
+/// Explains an entry of `cluster_load::unsuited`.
+std::string describe_unsuited(const std::string& job);
 
 }  // namespace peerd

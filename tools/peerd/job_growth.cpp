@@ -12,6 +12,7 @@ namespace {
 constexpr const char* max_peers_extra = "max_peers";
 constexpr const char* growth_types_extra = "node_types";
 constexpr const char* failed_workers_extra = "failed_workers";
+constexpr const char* peak_peers_extra = "peak_peers";
 constexpr std::uint32_t failed_workers_max = 3;
 constexpr std::string_view share_extra_prefix = "share.";
 
@@ -60,6 +61,15 @@ void add_extra_share(job_record& job, job_share share, const job_resources& need
     share.count = 1;
     put_extra(job.spec, share_extra_of(share), needs);
     job.shares.push_back(std::move(share));
+    std::uint32_t peers = 0;
+    for (const job_share& each : job.shares) peers += each.count;
+    put_extra(job.spec, peak_peers_extra, std::max(peers, peak_peers_of(job.spec)));
+}
+
+std::uint32_t peak_peers_of(const job_spec& spec) { return extra_or(spec, peak_peers_extra, spec.peers); }
+
+bool tells_of_growth(std::string_view extra) {
+    return extra == max_peers_extra || extra == peak_peers_extra || extra.starts_with(earlier_daemon_extras);
 }
 
 void forget_removed_shares(job_record& job) {

@@ -20,6 +20,10 @@ inline bool is_extra_share(const job_spec& spec, const job_share& share) { retur
 job_resources needs_of_share(const job_spec& spec, const job_share& share);
 /// Gives the share the lowest free peer number.
 void add_extra_share(job_record& job, job_share share, const job_resources& needs);
+/// Returns the most peers that the job has had at once.
+std::uint32_t peak_peers_of(const job_spec& spec);
+/// Returns true for the extras that `may_grow`, `peak_peers_of` and `daemons_used_by` read.
+bool tells_of_growth(std::string_view extra);
 /// Call it after shares were removed.
 void forget_removed_shares(job_record& job);
 

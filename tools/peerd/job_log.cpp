@@ -6,6 +6,7 @@
 #include <fstream>
 #include <stdexcept>
 #include <string_view>
+#include <tuple>
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -50,14 +51,15 @@ void read_log_segment(const std::string& path, log_page& page) {
 
 job_log_writer::job_log_writer(const std::string& root, const std::string& id) : m_directory(root + "/" + id) {
     std::error_code ignored;
-    std::vector<std::pair<std::filesystem::file_time_type, std::filesystem::path>> jobs;
+    std::vector<std::tuple<bool, std::filesystem::file_time_type, std::filesystem::path>> jobs;  // those without output first
     for (const auto& each : std::filesystem::directory_iterator(root, ignored)) {
         const std::vector<std::uint64_t> segments = log_segments(each.path());
         const std::filesystem::path newest = segments.empty() ? each.path() : each.path() / std::to_string(segments.back());
-        jobs.emplace_back(std::filesystem::last_write_time(newest, ignored), each.path());
+        jobs.emplace_back(!segments.empty(), std::filesystem::last_write_time(newest, ignored), each.path());
     }
     std::sort(jobs.begin(), jobs.end());
-    for (std::size_t i = 0; i + logged_jobs_max <= jobs.size(); ++i) std::filesystem::remove_all(jobs[i].second, ignored);
+    for (std::size_t i = 0; i + logged_jobs_max <= jobs.size(); ++i) std::filesystem::remove_all(std::get<2>(jobs[i]), ignored);
+    std::filesystem::create_directories(m_directory, ignored);
 }
 
 void job_log_writer::start_segment() {

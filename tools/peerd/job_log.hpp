@@ -29,7 +29,7 @@ struct log_page {
 /// Blocks. Output that cannot be written is dropped, so that a full disk does not stop the job.
 class job_log_writer {
 public:
-    /// Removes the logs of the oldest jobs in `root`.
+    /// Removes the logs of the oldest jobs in `root`, and creates this job's folder, which shows that it ran even if it prints nothing.
     job_log_writer(const std::string& root, const std::string& id);
     void append(const log_piece& piece);
 

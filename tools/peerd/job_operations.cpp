@@ -3,6 +3,7 @@
 
 #include <peerd/cost.hpp>
 #include <peerd/job_files.hpp>
+#include <peerd/job_growth.hpp>
 #include <peerd/job_scheduler.hpp>
 
 #include <covey/call/expose.hpp>
@@ -117,7 +118,10 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
     for (job_record& job : jobs) {
         job.spec.argv.resize(1);
         job.spec.environment.clear();
-        std::erase_if(job.spec.extras, [](const auto& extra) { return extra.first != usage_extra; });
+        const bool has_grown = job.has_ended() && may_grow(job.spec);
+        std::erase_if(job.spec.extras, [has_grown](const auto& extra) {
+            return extra.first != usage_extra && !(has_grown && tells_of_growth(extra.first));
+        });
         job.spec.blobs.clear();
         if (job.reason.starts_with("cannot start on "))
             job.reason.erase(std::min(job.reason.size(), job.reason.find(':'))).append("; its log has the cause");

@@ -56,6 +56,20 @@ void check_job_spec(const job_spec& spec) {
     if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
 }
 
+void note_earlier_daemon(job_spec& spec, const job_share& share) {
+    constexpr std::size_t max_extras = 256;
+    if (spec.extras.size() < max_extras) spec.extras[std::string(earlier_daemon_extras).append(std::to_string(share.daemon))] = share.name;
+}
+
+std::map<std::string, std::string> daemons_used_by(const job_record& job) {
+    std::map<std::string, std::string> names;
+    for (const job_share& share : job.shares) names[std::to_string(share.daemon)] = share.name;
+    for (const auto& [key, name] : job.spec.extras) {
+        if (key.starts_with(earlier_daemon_extras)) names.emplace(key.substr(earlier_daemon_extras.size()), name);
+    }
+    return names;
+}
+
 std::string encode_job(const job_record& job) {
     covey::byte_buffer encoded;
     covey::wire::encode(encoded, job);

@@ -21,7 +21,7 @@ inline constexpr std::string_view history_extras = "history/";
 inline constexpr const char* storage_extra = "history/storage";
 /// The name of the daemon whose default storage the latest start has left behind.
 inline constexpr const char* left_storage_extra = "history/left-storage";
-/// With a daemon's id appended: the name of a daemon of an earlier start.
+/// With a daemon's id appended: the name of a daemon of an earlier start, or of a worker that has left.
 inline constexpr std::string_view earlier_daemon_extras = "history/daemon/";
 
 /// The exit code by which a program asks not to be restarted.
@@ -94,6 +94,11 @@ void check_job_id(const std::string& id);
 std::string variable_name(const std::string& variable);
 /// Throws as `variable_name`, and if the daemon sets that variable.
 void check_job_variable(const std::string& variable);
+
+/// Keeps the daemon of a share that is about to be removed. A job keeps about 250.
+void note_earlier_daemon(job_spec& spec, const job_share& share);
+/// Returns the names of the daemons of the job's shares and of its earlier ones, by decimal id.
+std::map<std::string, std::string> daemons_used_by(const job_record& job);
 
 std::string encode_job(const job_record& job);
 /// Throws std::runtime_error for a newer format, and covey::error for damage.

@@ -108,15 +108,12 @@ std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const 
 
 /// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
 void note_job_history(job_record& job, const host_report& main) {
-    constexpr std::size_t max_extras = 256;
     std::map<std::string, std::string>& extras = job.spec.extras;
     extras.erase(left_storage_extra);
     const bool had_default = !job.shares.empty() && !extras.contains(storage_extra);
     if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) extras[left_storage_extra] = job.shares[0].name;
     if (!main.storage.empty()) extras[storage_extra] = main.storage;
-    for (const job_share& share : job.shares) {
-        if (extras.size() < max_extras) extras[std::string(earlier_daemon_extras).append(std::to_string(share.daemon))] = share.name;
-    }
+    for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
 }
 
 bool compete_for_resources(const job_resources& a, const job_resources& b) {

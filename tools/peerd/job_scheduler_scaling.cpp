@@ -215,6 +215,9 @@ std::optional<cluster_load> job_scheduler::load(const record_map& active, const 
         if (each.is_answering || each.is_busy) load.hosts.push_back(std::move(each));
     }
     std::erase_if(jobs, [this](const job_record& job) { return !may_use_storage(job, m_node_storage); });
+    for (const job_record& job : jobs) {
+        if (job.phase == job_phase::queued && !could_ever_run(job.spec, types, now)) load.unsuited.push_back(job.spec.id);
+    }
     load.storage = m_node_storage;
     load.needs = needs_of(jobs, types, now);
     load.cordoned = m_wishes.cordoned;
@@ -231,6 +234,9 @@ void job_scheduler::remove_ended_workers(job_record& job, time now) const {
             return now - heard > time(share.lease_ms + share.lease_ms / 4) ||
                    (is_extra_share(job.spec, share) && attempt != nullptr && attempt->state != attempt_report::outcome::running);
         };
+        for (auto share = job.shares.begin() + 1; share != job.shares.end(); ++share) {
+            if (has_ended(*share)) note_earlier_daemon(job.spec, *share);
+        }
         job.shares.erase(std::remove_if(job.shares.begin() + 1, job.shares.end(), has_ended), job.shares.end());
     }
     forget_removed_shares(job);

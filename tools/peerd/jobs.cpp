@@ -138,6 +138,16 @@ struct jobs_options {
     bool follows = false;    ///< logs: until the job has ended
 };
 
+/// Workers come and go, so the last shares of a job that grows say little about it.
+void show_whole_growth(known_job& job, const job_record& ended) {
+    job.first.peers = peak_peers_of(ended.spec);
+    for (const auto& used : daemons_used_by(ended)) {
+        const auto is_it = [&used](const auto& machine) { return machine.first == used.second; };
+        if (std::none_of(job.machines.begin(), job.machines.end(), is_it))
+            job.machines.emplace_back(used.second, std::vector<std::uint32_t>());
+    }
+}
+
 /// The record of a submitted job replaces what the machines remember of its starts. Returns false if the records cannot be read.
 bool add_submitted(observer& looking, std::map<std::string, known_job>& all, bool with_ended) {
     try {
@@ -150,6 +160,7 @@ bool add_submitted(observer& looking, std::map<std::string, known_job>& all, boo
                 if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
                 if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
             }
+            if (record.has_ended() && may_grow(record.spec)) show_whole_growth(job, record);
             job.submitted = std::move(record);
         }
         return true;
@@ -184,7 +195,7 @@ std::vector<std::string> usage_cells(const known_job& job) {
     char seconds[32], cost[32];
     std::snprintf(seconds, sizeof seconds, "%.0f", used->node_seconds);
     std::snprintf(cost, sizeof cost, "%.*f", used->cost < 1 ? 4 : 2, used->cost);
-    return {seconds, used->cost > 0 ? cost : "-"};
+    return {seconds, used->cost <= 0 ? "-" : used->cost < 0.0001 ? "<0.0001" : cost};
 }
 
 std::string state_text(const known_job& job) {

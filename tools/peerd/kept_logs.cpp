@@ -83,6 +83,7 @@ covey::task<void> send_log_segments(job_service& service) {
         // The oldest first, because a reader never goes back.
         std::map<std::uint64_t, std::filesystem::path> in_order;
         for (const auto& each : segments) in_order[std::strtoull(each.second.filename().c_str(), nullptr, 10)] = each.second;
+        if (in_order.empty()) in_order[0] = "/dev/null";  // tells readers that no output was lost
         for (const auto& each : in_order) {
             std::ifstream file(each.second, std::ios::binary);
             const std::string bytes(std::istreambuf_iterator<char>(file), {});
@@ -118,9 +119,10 @@ covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, s
         std::size_t bytes = 0;
         for (const auto& [time, folder] : newest_entries(kept_logs_root() / id)) {
             const daemon_id source = std::strtoull(folder.filename().c_str(), nullptr, 16);
+            const bool is_new_to_reader = !from.contains(source);
             log_page page = read_job_log(folder.parent_path(), folder.filename(), from[source]);
             for (const log_piece& piece : page.pieces) bytes += piece.text.size();
-            if (!page.pieces.empty()) pages[source] = std::move(page);
+            if (is_new_to_reader || !page.pieces.empty()) pages[source] = std::move(page);
             if (bytes >= kept_log_answer_bytes) break;
         }
     };

@@ -70,11 +70,7 @@ public:
     /// Names the daemons that have run the job, but were not in the mesh to be asked.
     void finish(const job_record& job) {
         m_printer.finish();
-        std::map<std::string, std::string> absent;  // names by decimal id
-        for (const job_share& share : job.shares) absent[std::to_string(share.daemon)] = share.name;
-        for (const auto& [key, name] : job.spec.extras) {
-            if (key.starts_with(earlier_daemon_extras)) absent[key.substr(earlier_daemon_extras.size())] = name;
-        }
+        std::map<std::string, std::string> absent = daemons_used_by(job);
         for (const auto& [daemon, from] : m_sources) absent.erase(std::to_string(daemon));
         for (const auto& [daemon, name] : absent)
             std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down\n", printable(name).c_str());

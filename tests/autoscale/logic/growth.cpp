@@ -87,6 +87,8 @@ TEST_CASE_METHOD(three_daemons, "an extra worker takes what is free on a suitabl
     CHECK(jobs["a"].shares.size() == 1);
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["c"].shares.at(0).daemon == 3);
+    CHECK(peak_peers_of(jobs["a"].spec) == 2);
+    CHECK(daemons_used_by(jobs["a"]) == std::map<std::string, std::string>{{"1", "d1"}, {"3", "d3"}});
 }
 
 TEST_CASE_METHOD(three_daemons, "a job outlives extra workers that cannot start, and stops growing after three") {

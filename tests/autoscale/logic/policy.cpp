@@ -238,7 +238,7 @@ TEST_CASE("an empty or failing list starts no further nodes, and foreign machine
     CHECK(cluster.starts == 2);
 
     scaling_policy other(cluster.rules, {}, 1, 0s);
-    const cluster_load load{{}, {{"job", true, {{{{1}}, 1}}}}, {}, ""};
+    const cluster_load load{{}, {{"job", true, {{{{1}}, 1}}}}, {}, "", {}};
     CHECK(other.step(load, 1s).starts.empty());
     other.see_list({"sim-small-0123456789ab", "sim-db", "", make_node_name("sim-2", "small", 1), make_node_name("si", "m-small", 1)}, 1s);
     other.step({}, 2s);
@@ -251,7 +251,7 @@ TEST_CASE("a running job gets whole nodes for its most demanding requests first,
     scaling_policy policy(rules, {}, 1, 0s);
     policy.see_list({}, 0s);
     const covey::job_demand demand{{{.count = 1'000'000'000, .cores = 1}, {.count = 4, .gpus = 0.4}}, {}};
-    const cluster_load load{{}, {{"job", false, requests_of(demand), 5}}, {}, ""};
+    const cluster_load load{{}, {{"job", false, requests_of(demand), 5}}, {}, "", {}};
     CHECK(policy.step(load, 1s).starts.empty());
     std::map<std::string, int> started;
     for (const scaling_event& each : policy.step(load, 6s).starts) ++started[each.type];

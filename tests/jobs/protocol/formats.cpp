@@ -74,4 +74,12 @@ TEST_CASE("a job log keeps only its latest output") {
     CHECK(times.front() + static_cast<std::int64_t>(times.size()) == 1000);
 }
 
+TEST_CASE("jobs that print nothing do not displace the logs of others") {
+    const temporary_directory files;
+    peerd::job_log_writer(files.path(), "first").append({1, 0, false, "text"});
+    for (int i = 0; i < 300; ++i) const peerd::job_log_writer silent(files.path(), "silent-" + std::to_string(i));
+    CHECK(peerd::read_job_log(files.path(), "first", {}).pieces.size() == 1);
+    CHECK(std::distance(std::filesystem::directory_iterator(files.path()), {}) == 256);
+}
+
 }  // namespace covey_test_job_formats
