@@ -5,6 +5,7 @@
 
 #include <support/skip.hpp>
 
+#include <cstdio>
 #include <map>
 #include <sstream>
 
@@ -111,17 +112,30 @@ TEST_CASE("ASHA comes close to a full search on Fashion-MNIST with fewer epochs"
         return skip("Fashion-MNIST is not installed (Debian: dataset-fashion-mnist)");
     const temporary_directory folder;
     const bool is_long = !variable("COVEY_TEST_TUNE_LONG").empty();
-    std::vector<std::string> command{program("tune_fashion_mnist"), "--output", folder.path()};
-    if (!is_long) command.insert(command.end(), {"--trials", "9", "--epochs", "4", "--images", "4000"});
-    std::istringstream output(output_of(process(command), is_long ? 2900s : 280s));
-    std::string word;
+    // Means over seeds, because the CPU's rounding decides close rungs, and one run can lose the best trial that way.
+    const int seeds = is_long ? 5 : 1;
     double epochs[2]{}, validation[2]{}, test[2]{};
-    for (int i = 0; i < 2; ++i) REQUIRE(output >> word >> word >> epochs[i] >> word >> validation[i] >> word >> test[i]);
+    for (int seed = 0; seed < seeds; ++seed) {
+        const std::string number = std::to_string(seed);
+        std::vector<std::string> command{program("tune_fashion_mnist"), "--seed", number, "--output", folder.file(number)};
+        if (!is_long) command.insert(command.end(), {"--trials", "9", "--epochs", "4", "--images", "4000"});
+        std::istringstream output(output_of(process(command), is_long ? 580s : 280s));
+        for (int i = 0; i < 2; ++i) {
+            std::string word;
+            output >> word;  // the name of the search
+            for (double* const mean : {&epochs[i], &validation[i], &test[i]}) {
+                double value = 0;
+                REQUIRE(output >> word >> value);
+                *mean += value / seeds;
+            }
+        }
+    }
+    for (int i = 0; i < 2; ++i) std::printf("mean epochs %.0f validation %.2f test %.2f\n", epochs[i], validation[i], test[i]);
     CHECK(epochs[0] <= epochs[1] * (is_long ? 1.0 / 3 : 0.9));
     CHECK(validation[0] >= validation[1] - (is_long ? 0.5 : 3));
     CHECK(test[0] >= test[1] - (is_long ? 0.5 : 3));
     CHECK(test[0] >= (is_long ? 86 : 72));
-    CHECK_THAT(read_file(folder.file("curves.svg")), Contains("best trial"));
+    CHECK_THAT(read_file(folder.file("0/curves.svg")), Contains("best trial"));
 }
 
 }  // namespace covey_test_tune_processes
