@@ -29,7 +29,7 @@ public:
     using value_type = T;
     using error_type = E;
     using unexpected_type = unexpected<E>;
-    using stored = std::conditional_t<std::is_void_v<T>, std::monostate, T>;
+    using stored = std::conditional_t<std::is_void_v<T>, int, T>;  // with an empty type, GCC 12 warns about the variant's unused bytes
 
     expected() = default;
     template <class U = stored>

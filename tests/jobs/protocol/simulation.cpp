@@ -216,7 +216,8 @@ private:
         execute_here(m, request, [&d](const record_result&) { d.is_planning = false; });
     }
     void report(machine& m) {
-        host_report own{m.id, m.up->database->boot(), "d", static_cast<std::uint32_t>(lease.count()), false, {}, {"0", "1"}, {}, {}};
+        host_report own{m.id, m.up->database->boot(), "d", static_cast<std::uint32_t>(lease.count()), false, {}, {}, {}, {}};
+        own.gpus = {"0", "1"};
         for (const memory::attempt& each : m.up->attempts) own.attempts.push_back(each.report);
         const std::uint64_t number = m.up->latest_report = ++m_tickets;
         if (m.up->replica->leader().id == 0) return;
