@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <mutex>
 #include <stdexcept>
 #include <string_view>
 #include <tuple>
@@ -20,6 +21,9 @@ constexpr std::string_view log_header = "covey-log 1\n";
 constexpr std::size_t log_segment_bytes = std::size_t{1} << 20;
 constexpr std::size_t log_segments_max = 8;
 constexpr std::size_t logged_jobs_max = 256;
+
+/// Keeps one job from removing the empty folder in which another starts its first segment.
+std::mutex log_folders_mutex;
 
 std::vector<std::uint64_t> log_segments(const std::string& directory) {
     std::vector<std::uint64_t> numbers;
@@ -50,6 +54,7 @@ void read_log_segment(const std::string& path, log_page& page) {
 }  // namespace
 
 job_log_writer::job_log_writer(const std::string& root, const std::string& id) : m_directory(root + "/" + id) {
+    const std::lock_guard lock(log_folders_mutex);
     std::error_code ignored;
     std::vector<std::tuple<bool, std::filesystem::file_time_type, std::filesystem::path>> jobs;  // those without output first
     for (const auto& each : std::filesystem::directory_iterator(root, ignored)) {
@@ -63,6 +68,7 @@ job_log_writer::job_log_writer(const std::string& root, const std::string& id) :
 }
 
 void job_log_writer::start_segment() {
+    const std::lock_guard lock(log_folders_mutex);
     std::error_code ignored;
     std::filesystem::create_directories(m_directory, ignored);
     const std::vector<std::uint64_t> segments = log_segments(m_directory);

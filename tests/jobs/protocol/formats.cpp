@@ -7,6 +7,7 @@
 #include <catch2/catch.hpp>
 
 #include <filesystem>
+#include <thread>
 
 namespace covey_test_job_formats {
 
@@ -80,6 +81,22 @@ TEST_CASE("jobs that print nothing do not displace the logs of others") {
     for (int i = 0; i < 300; ++i) const peerd::job_log_writer silent(files.path(), "silent-" + std::to_string(i));
     CHECK(peerd::read_job_log(files.path(), "first", {}).pieces.size() == 1);
     CHECK(std::distance(std::filesystem::directory_iterator(files.path()), {}) == 256);
+}
+
+TEST_CASE("a job's first output survives the start of other jobs") {
+    const temporary_directory files;
+    for (int i = 0; i < 256; ++i) peerd::job_log_writer(files.path(), "old-" + std::to_string(i)).append({1, 0, false, "text"});
+    const auto run_jobs = [&files](int first) {
+        for (int i = first; i < 100; i += 2) {
+            peerd::job_log_writer log(files.path(), std::to_string(i));
+            std::this_thread::sleep_for(std::chrono::microseconds(20 * i));
+            log.append({1, 0, false, "text"});
+        }
+    };
+    std::thread others(run_jobs, 1);
+    run_jobs(0);
+    others.join();
+    for (int i = 0; i < 100; ++i) CHECK(peerd::read_job_log(files.path(), std::to_string(i), {}).pieces.size() == 1);
 }
 
 }  // namespace covey_test_job_formats
