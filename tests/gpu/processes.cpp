@@ -98,8 +98,8 @@ TEST_CASE("who is asked to leave has his GPU processes hand over their actors fi
     CHECK(main_one.expect("moved ", limit(20s)) == "here with 4 steps");
     CHECK(other.wait() == 128 + SIGTERM);
     CHECK(main_one.wait() == 0);
-    CHECK(main_one.err().empty());
-    CHECK(other.err().empty());
+    CHECK(main_one.err() == "");
+    CHECK(other.err() == "");
 }
 
 TEST_CASE("GPUs that nobody can name get no processes", "[gpu][processes]") {

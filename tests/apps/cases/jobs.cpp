@@ -30,7 +30,8 @@ TEST_CASE("a job with two peers runs in an image that has only the C library") {
     const std::string probe = covey_test::program("apps_probe");
     make_root(mesh.files.file("root"), probe);
     const std::string note = mesh.files.write("note", "shipped") + "=data/note.txt";
-    CHECK_THAT(mesh.ok({"submit"}, {"-n", "2", "--image", mesh.files.file("root"), "--files", note, probe}),
+    const std::string without_suppressions = "TSAN_OPTIONS=halt_on_error=1";  // their file is not in the image
+    CHECK_THAT(mesh.ok({"submit"}, {"-n", "2", "--image", mesh.files.file("root"), "--files", note, "--env", without_suppressions, probe}),
                Contains("found 42 shipped 0 on 2 peers"));
 }
 

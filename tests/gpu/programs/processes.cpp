@@ -171,6 +171,8 @@ task<int> see_one_move(peer& self, bool all) {
     while (now == other) now = co_await a.call<&model::parent>();
     const int steps = co_await a.call<&model::step>();
     std::printf("moved %s with %d steps\n", now == ::getpid() ? "here" : "away", steps);
+    // Otherwise the other peer may outlast the actor, and warn that it cannot restart it.
+    while (self.members().size() > 2) co_await schedule_after(10ms);
     co_return 0;
 }
 
