@@ -6,6 +6,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/detail/process_fault.hpp>
+#include <covey/core/error.hpp>
 #include <covey/peer.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/event.hpp>
@@ -151,7 +152,7 @@ private:
     /// Gives how it ended, in words. `has_exited`: by itself, and its GPU has not failed.
     std::string run_once(process& it, bool& has_exited) {
         int ends[2];
-        if (::pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) throw std::system_error(errno, std::generic_category(), "pipe");
+        if (::pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) throw basic_error<std::system_error>(errno, std::generic_category(), "pipe");
         const descriptor told(ends[0]);
         descriptor tells(ends[1]);
         pid_t pid = 0;
@@ -229,7 +230,7 @@ private:
         const int failure =
             ::posix_spawn(&pid, "/proc/self/exe", &files.all, &apart, pointers_to(arguments).data(), pointers_to(variables).data());
         ::posix_spawnattr_destroy(&apart);
-        if (failure != 0) throw std::system_error(failure, std::generic_category(), "posix_spawn");
+        if (failure != 0) throw basic_error<std::system_error>(failure, std::generic_category(), "posix_spawn");
         return pid;
     }
 

@@ -2,6 +2,8 @@
 #pragma once
 
 #include <covey/call/portable_function.hpp>
+#include <covey/core/error.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/place/team.hpp>
 #include <covey/train/session.hpp>
@@ -31,9 +33,9 @@ struct run_options {
 static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Thrown when ranks have waited for `stall_timeout`. The message names the rank, process and host that they waited for.
-class stalled : public std::runtime_error {
+class stalled : public basic_error<> {
 public:
-    using std::runtime_error::runtime_error;
+    using basic_error::basic_error;
 };
 
 namespace detail {
