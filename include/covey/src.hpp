@@ -80,6 +80,7 @@
 #include <covey/core/impl/error.ipp>
 #include <covey/core/impl/id.ipp>
 #include <covey/core/impl/metrics.ipp>
+#include <covey/core/impl/option_text.ipp>
 #include <covey/core/impl/progress_bar.ipp>
 #include <covey/core/impl/progress_format.ipp>
 #include <covey/group/impl/collectives.ipp>

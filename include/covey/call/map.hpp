@@ -7,6 +7,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
 #include <covey/task/on.hpp>
@@ -59,19 +60,19 @@ struct map_options {
     /// Called when one has finished, by whatever thread, perhaps by several at a time.
     progress_callback progress{};
     /// Only on these peers; empty: on all. Must outlive the map, as what `resources` and `where` show.
-    std::span<const peer_id> any_of{};
+    option_list<peer_id> any_of{};
     /// What each call takes of its peer, and where it may run; see call_options. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     covey::priority priority = covey::priority::normal;  ///< as that of call_options
     /// Shows a progress_bar on standard error, with the count and rate, and the time left if the range has a `size()`.
     bool show_progress = false;
     /// The label of that bar. Must outlive the map.
-    std::string_view progress_label{};
+    option_text progress_label{};
 
     /// Of the call for one input.
     call_options for_each() const noexcept {

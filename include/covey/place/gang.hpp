@@ -4,6 +4,7 @@
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/place/gang_plan.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
@@ -25,8 +26,8 @@ struct gang_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<gang_options>);

@@ -5,6 +5,7 @@
 #include <covey/call/expose.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/group/cpu_group.hpp>
 #include <covey/object/object.hpp>
 #include <covey/place/detail/team_leader.hpp>
@@ -39,8 +40,8 @@ struct team_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     /// How many other peers have a copy of a state before it counts as committed, if so many can be reached: 0 to 3. The peer that leads the team needs
     /// none for what it has itself, for the team ends with it.

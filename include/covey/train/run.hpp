@@ -22,7 +22,7 @@ struct run_options {
     /// The number of ranks and the resources of each.
     team_options team{};
     /// A directory that all ranks share, or "s3://bucket/prefix". Empty means no checkpoints.
-    std::string_view checkpoints{};
+    option_text checkpoints{};
     /// Which checkpoints are kept.
     retention keep{};
     /// Where rank 0 records metrics.
