@@ -9,6 +9,7 @@
 #include <covey/group/cpu_group.hpp>
 #include <covey/object/object.hpp>
 #include <covey/place/detail/team_leader.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/wire/schema.hpp>
 
 #include <algorithm>
@@ -125,11 +126,13 @@ public:
     /// same time; only rank 0's state is looked at. Both must stay until this is awaited. If others are to take part, it throws errc::group_broken at all
     /// ranks, which the function should not catch: then it is called again, with them.
     template <class Group, class T>
-    task<void> commit(const Group& peers, const T& state) {
+    task<void> commit(const Group& peers, T&& state) {
+        static_assert(detail::are_not_braced<T>());
+        const argument_value<T>& value = state;
         if constexpr (requires { peers.host(); }) {
-            return commit_with(peers.host(), state);
+            return commit_with(peers.host(), value);
         } else {
-            return commit_with(peers, state);
+            return commit_with(peers, value);
         }
     }
 
@@ -269,6 +272,7 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
+    static_assert(detail::are_not_braced<Args...>());
     detail::request_ptr what = detail::request_of_team(options);
     return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
 }

@@ -6,6 +6,7 @@
 #include <covey/core/option_text.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/place/team.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/train/session.hpp>
 
 #include <chrono>
@@ -85,6 +86,7 @@ template <auto F, class... Args>
     requires trains_with<F, Args&&...>
 auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&... args) {
     using function = detail::training_function<decltype(F)>;
+    static_assert(check_arguments<Args...>());
     const typename function::arguments arguments(std::forward<Args>(args)...);
     const auto run_rank = detail::rank_function::of<&function::template run_rank<F>>();
     return function::unpack(detail::run_packed(options, run_rank, packed::from(arguments)));
