@@ -174,6 +174,7 @@
 #include <covey/place/impl/work_finder.ipp>
 #include <covey/place/impl/work_stealer.ipp>
 #include <covey/sched/impl/blocking.ipp>
+#include <covey/sched/impl/compute_threads.ipp>
 #include <covey/sched/impl/concurrency.ipp>
 #include <covey/sched/impl/machine.ipp>
 #include <covey/sched/impl/pool.ipp>
@@ -182,6 +183,7 @@
 #include <covey/sched/impl/pool_relief.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
 #include <covey/sched/impl/pool_timers.ipp>
+#include <covey/sched/impl/user_thread.ipp>
 #include <covey/serve/impl/batcher.ipp>
 #include <covey/serve/impl/client.ipp>
 #include <covey/serve/impl/controller.ipp>

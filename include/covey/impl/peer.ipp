@@ -25,6 +25,7 @@ namespace covey {
 COVEY_INLINE peer::peer(peer_config config) : peer(std::move(config), [](peer&) {}) {}
 
 COVEY_INLINE peer::peer(peer_config config, function_ref<void(peer&)> before_joining) {
+    detail::apply_process_limits(config);  // the workers' stacks follow one of them
     auto runtime = std::make_unique<state::own_runtime>();
     runtime->workers = std::make_unique<pool>(
         pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true, .skip_pauses = true});

@@ -7,6 +7,9 @@
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
+#include <covey/sched/compute_threads.hpp>
+#include <covey/sched/concurrency.hpp>
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
@@ -327,6 +330,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
     launcher_socket launcher = launcher_socket::inherit();
+    const monitored_thread main_thread;
     std::optional<fatal_signals> faults;
     std::optional<peer> self;
     std::optional<crash_monitor> monitor;
@@ -344,6 +348,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         config.log_refusal = false;                                         // it ends the program with the same words
         if (serves) flush_output_by_line();
         const bool enforces_deadlines = serves && config.isolate;
+        share_compute_threads(config.threads != 0 ? config.threads : default_concurrency());
         faults.emplace();
         signals.emplace();
         self.emplace(std::move(config), [&launcher, &scaling](peer& made) {
