@@ -59,7 +59,7 @@ public:
     /// What it runs on.
     environment& env() noexcept;
 
-    /// The live members that run this same program, this peer first: those that calls without a target go to.
+    /// The live members that run this same build (see peer_config::build_tag), this peer first: those that calls without a target go to.
     std::vector<member> members() const;
     /// All live members of the mesh, whatever they run.
     std::vector<member> mesh_members() const;

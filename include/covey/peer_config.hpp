@@ -107,6 +107,9 @@ struct peer_config {
     bool reports_to_launcher = false;
     /// Limits of the whole process, as `set_limit` adds them: "gang_size_max=2048". They apply from this peer's start, and outlast it.
     std::vector<std::string> process_limits{};
+    /// Untargeted work goes only to peers that run the same executable and libraries. Peers with the same tag (COVEY_BUILD_TAG) and the same
+    /// remote functions count as one build instead: for other architectures, or an upgrade that keeps every result.
+    std::string build_tag{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

@@ -36,6 +36,7 @@
 #include <covey/actor/impl/tenure.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/build.ipp>
+#include <covey/call/impl/build_claim.ipp>
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
 #include <covey/call/impl/captured_error.ipp>
@@ -49,6 +50,7 @@
 #include <covey/call/impl/exception_table.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
+#include <covey/call/impl/left_out_peers.ipp>
 #include <covey/call/impl/link_room.ipp>
 #include <covey/call/impl/local_call.ipp>
 #include <covey/call/impl/map.ipp>

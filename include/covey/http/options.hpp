@@ -29,7 +29,7 @@ struct server_limits {
     duration drain_timeout = std::chrono::seconds(20);        ///< A stopping server cancels its handlers after this (503).
 };
 
-/// The options of `start` and `listen`, which copy the strings.
+/// The options of `start` and `listen`.
 struct server_options {
     /// The IP address and port. Port 0 picks a free one. Outside loopback, `token` or `allow_unauthenticated` is required.
     option_text bind = "127.0.0.1:8000";

@@ -56,6 +56,7 @@ COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
     if (const char* text = std::getenv("COVEY_CERTIFICATE_FILE")) c.certificate_file = text;
     if (const char* text = std::getenv("COVEY_PRIVATE_KEY_FILE")) c.private_key_file = text;
     if (const char* text = std::getenv("COVEY_AUTHORITY_FILE")) c.authority_file = text;
+    if (const char* text = std::getenv("COVEY_BUILD_TAG")) c.build_tag = text;
     if (const char* text = std::getenv("COVEY_CLUSTER")) c.cluster = text;
     if (const char* text = std::getenv("COVEY_NAME")) c.name = text;
     if (const char* text = std::getenv("COVEY_THREADS")) c.threads = detail::parse_threads(text);

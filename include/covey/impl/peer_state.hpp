@@ -54,7 +54,7 @@ struct peer::state final : net::link_events {
     };
 
     state(peer& self, std::unique_ptr<own_runtime> runtime, environment& e, peer_config&& c)
-        : owned(std::move(runtime)), env(e), config(std::move(c)) {
+        : owned(std::move(runtime)), env(e), config(std::move(c)), build(config.build_tag) {
         function_table::instance().freeze();
         do {
             id = peer_id{env.random()};
@@ -108,7 +108,7 @@ struct peer::state final : net::link_events {
         info.id = id;
         info.name = config.name;
         info.role = config.role;
-        info.build_hash = fnv1a(build_id());
+        info.build_hash = detail::build_claim::current();
         info.table_digest = hello.table_digest;
         const bool is_isolated = config.isolate && config.role == member_role::main;
         info.threads = static_cast<std::uint16_t>(config.for_gpus_only || is_isolated ? 0 : std::min(thread_count, 65535u));
@@ -323,8 +323,14 @@ struct peer::state final : net::link_events {
         if (m.role() == member_role::main && m.is_live() && m.table_digest() == function_table::instance().digest()) {
             const bool is_here = membership->members()->find(m.id()) != nullptr;  // else it has left again already
             const std::lock_guard lock(mutex);
-            if (is_here || !main_seen) main_seen = m.id();
+            // A stale worker ends with the job that left it out, but the main peer of another build never replaces one of this build.
+            const bool is_this_build = call_service::runs_this_build(m);
+            if (!main_seen || (is_this_build ? is_here || !is_main_of_this_build : is_here && !is_main_of_this_build)) {
+                main_seen = m.id();
+                is_main_of_this_build = is_this_build;
+            }
         }
+        if (ready.load(std::memory_order_acquire) && config.role != member_role::observer) calls->records().left_out.on_member(env, m);
         if (ready.load(std::memory_order_acquire)) work->on_members_changed();
         env.log(log_level::info, detail::concat({"member ", to_string(m.id()), " (", m.name(), ") ", to_string(event.kind)}));
         changes->changed();
@@ -385,7 +391,7 @@ struct peer::state final : net::link_events {
         const std::shared_ptr<const mesh::view> view = membership->members();
         for (const member& m : view->members) {
             if (m.role() == member_role::observer) continue;
-            if (!same_program || m.table_digest() == function_table::instance().digest()) result.push_back(m);
+            if (!same_program || call_service::runs_this_build(m)) result.push_back(m);
         }
         return result;
     }
@@ -464,6 +470,7 @@ struct peer::state final : net::link_events {
     std::unique_ptr<own_runtime> owned;
     environment& env;
     peer_config config;
+    const detail::build_claim build;
     std::optional<detail::object_budget> budget;
     peer_id id;
     endpoint bound;
@@ -473,9 +480,10 @@ struct peer::state final : net::link_events {
     std::atomic<bool> closing{false};
     std::shared_ptr<int> alive = std::make_shared<int>();
     const std::shared_ptr<detail::change_list> changes = std::make_shared<detail::change_list>();  // waiters may outlive the peer
-    mutable std::mutex mutex;                                                                      // guards the next two
+    mutable std::mutex mutex;                                                                      // guards the next three
     std::optional<error> refusal;
     std::optional<peer_id> main_seen;
+    bool is_main_of_this_build = false;
     std::optional<call_service> calls;
     place::placement* work = nullptr;  // a part of them
     std::optional<detail::key_service> keys;

@@ -123,6 +123,7 @@ inline constexpr const char* flags_help =
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
     "                            authenticate links with certificates (peerd certs)\n"
     "  --covey-cluster NAME      peers of other clusters are refused (default covey)\n"
+    "  --covey-build-tag TEXT    share untargeted work with other builds that have this tag\n"
     "  --covey-name NAME         display name\n"
     "  --covey-threads N         worker threads\n"
     "  --covey-busy-poll         workers never sleep: lower latency, one full CPU each\n"
@@ -175,10 +176,10 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
             std::exit(0);
         }
         constexpr std::string_view with_value[] = {
-            "--covey-bind",           "--covey-join",    "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
-            "--covey-authority-file", "--covey-cluster", "--covey-name",       "--covey-threads",          "--covey-label",
-            "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership",
-            "--covey-limit"};
+            "--covey-bind",           "--covey-join",     "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
+            "--covey-authority-file", "--covey-cluster",  "--covey-name",       "--covey-threads",          "--covey-label",
+            "--covey-resource",       "--covey-gpus",     "--covey-memory-mib", "--covey-profile",          "--covey-membership",
+            "--covey-limit",          "--covey-build-tag"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
         if (!known && !argument.starts_with("--covey-")) {  // only that exact prefix is reserved
             config.args.emplace_back(argument);
@@ -194,6 +195,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (flag == "--covey-private-key-file") config.private_key_file = value;
         if (flag == "--covey-authority-file") config.authority_file = value;
         if (flag == "--covey-cluster") config.cluster = value;
+        if (flag == "--covey-build-tag") config.build_tag = value;
         if (flag == "--covey-name") config.name = value;
         if (flag == "--covey-threads") config.threads = parse_threads(value);
         if (flag == "--covey-label") config.add_label(value);
