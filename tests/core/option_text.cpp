@@ -10,6 +10,9 @@
 #include <sstream>
 #include <string>
 #include <vector>
+#if __has_include(<format>)
+#include <format>
+#endif
 
 namespace covey_test_core_option_text {
 
@@ -77,8 +80,11 @@ TEMPLATE_TEST_CASE("option text is read and assigned as a string_view is", "[cor
     CHECK(std::filesystem::path(field).filename() == "file");
     CHECK(std::optional<std::string_view>(field) == view);
     CHECK(std::hash<TestType>()(field) == std::hash<std::string_view>()(view));
+#ifdef __cpp_lib_format
+    CHECK(std::format("{}", field) == view);
+#endif
     field = {text.data(), 4};
-    CHECK(std::string_view(field.data()) == "some");  // zero-terminated
+    CHECK(std::string_view(field.data()) == "some");  // NOLINT(bugprone-suspicious-stringview-data-usage): it is zero-terminated
     field = text.c_str();
     CHECK(field == text);
     field = {};

@@ -6,9 +6,9 @@
 
 #include <algorithm>
 #include <array>
+#include <chrono>
 #include <concepts>
 #include <cstddef>
-#include <functional>
 #include <span>
 #include <string_view>
 #include <type_traits>
@@ -70,7 +70,7 @@ public:
         keep(text);
     }
     constexpr option_name(const char* text, std::size_t count) noexcept { keep({text, count}); }
-    constexpr option_name(const option_name& other) noexcept : option_view() { keep(other); }
+    constexpr option_name(const option_name& other) noexcept : option_view(static_cast<const option_view&>(other)) { keep(other); }
     constexpr option_name& operator=(const option_name& other) noexcept {
         if (this != &other) keep(other);
         return *this;
@@ -124,10 +124,8 @@ inline constexpr bool std::ranges::enable_borrowed_range<covey::option_text> = t
 template <class T>
 inline constexpr bool std::ranges::enable_borrowed_range<covey::option_list<T>> = true;
 
-#if __has_include(<format>)
-#include <format>
-#endif
-#ifdef __cpp_lib_format
+// Where there is std::format, <chrono> has declared its formatters.
+#if defined(_GLIBCXX_FORMAT) || defined(_LIBCPP___FORMAT_FORMATTER_STRING_H)
 template <>
 struct std::formatter<covey::option_text> : std::formatter<std::string_view> {};
 template <>

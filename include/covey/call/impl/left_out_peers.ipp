@@ -30,10 +30,11 @@ COVEY_INLINE void left_out_peers::on_member(environment& env, const member& othe
             return;
         }
     }
-    env.log(log_level::warning, concat({other.name(), " at ", to_string(other.address()),
-                                        " runs another build of this program, so the two share no untargeted work; start the same "
-                                        "executable and libraries on both, or give both the same COVEY_BUILD_TAG",
-                                        is_last ? " (further such peers are not named)" : ""}));
+    constexpr const char* advice =
+        " runs another build of this program, so the two share no untargeted work; start the same "
+        "executable and libraries on both, or give both the same COVEY_BUILD_TAG";
+    env.log(log_level::warning,
+            concat({other.name(), " at ", to_string(other.address()), advice, is_last ? " (further such peers are not named)" : ""}));
 }
 
 COVEY_INLINE void left_out_peers::report_deferred(environment& env) {

@@ -40,7 +40,7 @@ COVEY_INLINE std::vector<std::string> compute_thread_variables(unsigned threads)
 COVEY_INLINE void share_compute_threads(unsigned threads) {
     if (has_user_set_openmp_threads()) return;
     const int cpus = static_cast<int>(available_cpus());
-    const int inherited = std::atoi(variable_text(openmp_variable).data());
+    const int inherited = std::atoi(std::string(variable_text(openmp_variable)).c_str());
     const int initial = inherited > 0 ? inherited : cpus, share = std::clamp(static_cast<int>(threads), 1, cpus);
     if (share == initial) return;
     compute_share.store(share, std::memory_order_relaxed);
