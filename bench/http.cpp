@@ -1,4 +1,5 @@
 // An echo service under wrk, against nginx with a fixed reply on as many threads; and the memory of idle connections.
+// An instance in another process is compared with one nginx that proxies to another. Both pairs talk over loopback TCP.
 //
 //   bench_http [--threads 1] [--connections 64] [--seconds 2] [--repeat 5] [--idle 10000] [--csv FILE]
 //
@@ -121,28 +122,37 @@ double idle_mb(const child& process, const address& server, unsigned count) {
     return resident;
 }
 
-std::string nginx_command(const std::string& folder, const address& at, unsigned threads) {
+/// Returns the command of an nginx that replies itself, or passes requests to `upstream` over persistent connections.
+std::string nginx_command(const std::string& folder, const address& at, unsigned threads, const address* upstream = nullptr) {
+    std::filesystem::create_directories(folder);
     std::ofstream config(folder + "/nginx.conf");
     config << "daemon off; pid nginx.pid; error_log stderr; worker_processes " << threads << "; events { worker_connections 1000; }\n"
            << "http { access_log off; keepalive_requests 1000000000;\n";
     for (const char* const kind : {"client_body", "proxy", "fastcgi", "uwsgi", "scgi"}) config << kind << "_temp_path .;\n";
-    config << "server { listen " << at.text() << " reuseport; location /echo { return 200 ''; } } }\n";
+    const char* action = "return 200 '';";
+    if (upstream != nullptr) {
+        config << "upstream back { server " << upstream->text() << "; keepalive 400; keepalive_requests 1000000000; }\n";
+        action = "proxy_pass http://back; proxy_http_version 1.1; proxy_set_header Connection '';";
+    }
+    config << "server { listen " << at.text() << " reuseport; location /echo { " << action << " } } }\n";
     return "nginx -e stderr -c nginx.conf -p " + folder;
 }
 
 int measure(const bench::arguments& how, const std::string& folder) {
     const unsigned threads = how.number("--threads", 1), idle = how.number("--idle", 10'000);
     const std::string peer = "/proc/" + std::to_string(::getpid()) + "/exe --covey-threads " + std::to_string(threads) + " --server ";
-    const address nginx_at, local_at, remote_at, mesh_at;
+    const address nginx_at, proxy_at, local_at, remote_at, mesh_at;
     const child nginx(nginx_command(folder, nginx_at, threads));
+    const child proxy(nginx_command(folder + "/proxy", proxy_at, threads, &nginx_at));
     const child local("COVEY_LABELS=instance=yes " + peer + local_at.text());
-    const child instance("COVEY_LABELS=instance=yes COVEY_ROLE=serve COVEY_BIND=" + mesh_at.text() + " " + peer);
-    const child ingress("COVEY_PEERS=2 COVEY_JOIN=" + mesh_at.text() + " " + peer + remote_at.text());
+    const child instance("COVEY_LINKS=network COVEY_LABELS=instance=yes COVEY_ROLE=serve COVEY_BIND=" + mesh_at.text() + " " + peer);
+    const child ingress("COVEY_LINKS=network COVEY_PEERS=2 COVEY_JOIN=" + mesh_at.text() + " " + peer + remote_at.text());
 
-    bench::samples baseline, here, there, memory;
+    bench::samples baseline, proxied, here, there, memory;
     for (unsigned round = 0; round < how.number("--repeat", 5); ++round) {
         baseline.add(requests_per_second(nginx_at, how));
         here.add(requests_per_second(local_at, how));
+        proxied.add(requests_per_second(proxy_at, how));
         there.add(requests_per_second(remote_at, how));
     }
     memory.add(idle_mb(local, local_at, idle));
@@ -152,10 +162,11 @@ int measure(const bench::arguments& how, const std::string& folder) {
     for (const bench::figure& each :
          {bench::compare("echo, local instance", threads, "requests/s", here, baseline, "nginx", {kind::ratio_at_least, 0.7}),
           bench::compare("echo, instance in another process", threads, "requests/s", there, baseline, "nginx", {kind::ratio_at_least, 0.4}),
+          bench::compare("echo, instance in another process", threads, "requests/s", there, proxied, "nginx proxy", {}),
           bench::compare("process with " + std::to_string(idle) + " idle connections", threads, "MB", memory, {}, "",
                          {kind::at_most, 100})}) {
         std::printf("%-38s %8.0f %-10s", report.add(each).benchmark.c_str(), each.ours, each.unit);
-        if (each.peer > 0) std::printf("  %.2f x nginx (%.0f)", each.ratio(), each.peer);
+        if (each.peer > 0) std::printf("  %.2f x %s (%.0f)", each.ratio(), each.peer_name, each.peer);
         std::printf("  %s: %s\n", each.goal_text().c_str(), each.verdict());
     }
     return report.write();

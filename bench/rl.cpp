@@ -1,4 +1,5 @@
 // PPO on CartPole against Stable-Baselines3, with the same settings and one thread each. Sampling and learning are both timed.
+// The baseline's time leaves out its environments, which are written in Python.
 //   bench_rl [--steps 16384] [--repeat 3] [--python build/tools/baselines/bin/python] [--script bench/rl_sb3.py] [--csv FILE]
 #include <support/report.hpp>
 

@@ -1,4 +1,5 @@
 // A data-parallel training step on two processes of one thread, against PyTorch's DistributedDataParallel over Gloo.
+// Gloo uses loopback TCP, so covey runs over TCP too, and then over shared memory, which is its default on one host.
 //   bench_train [--steps 300] [--repeat 3] [--python build/tools/baselines/bin/python] [--csv FILE]
 #include <support/processes.hpp>
 #include <support/report.hpp>
@@ -9,6 +10,7 @@
 #include <torch/nn/modules/linear.h>
 #include <torch/optim/sgd.h>
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstdio>
@@ -44,6 +46,12 @@ covey::task<double> milliseconds_per_step(covey::train::session& run, std::int64
     co_return std::chrono::duration<double, std::milli>(std::chrono::steady_clock::now() - start).count() / steps;
 }
 
+double milliseconds_in_covey(const char* links, std::int64_t width, int steps) {
+    setenv("COVEY_LINKS", links, 1);
+    processes mesh(1);
+    return mesh.self().run(covey::train::run({.team = {.least = 2}}, covey::fn<milliseconds_per_step>, width, steps));
+}
+
 double milliseconds_in_pytorch(const std::string& python, std::int64_t width, int steps) {
     const std::string width_text = std::to_string(width), rows_text = std::to_string(rows), steps_text = std::to_string(steps);
     std::array<int, 2> output{};
@@ -77,16 +85,18 @@ int main(int argc, char** argv) {
     }
     bench::report out("train", given);
     for (const std::int64_t width : {256, 2048}) {
-        const int steps = static_cast<int>(given.number("--steps", 300)) / (width == 256 ? 1 : 10) + 1;
-        bench::samples ours, theirs;
+        const int steps = std::max(1, static_cast<int>(given.number("--steps", 300)) / (width == 256 ? 1 : 6));
+        bench::samples tcp, memory, theirs;
         for (unsigned i = 0; i < given.number("--repeat", 3); ++i) {
             theirs.add(bench::milliseconds_in_pytorch(python, width, steps));
-            bench::processes mesh(1);
-            ours.add(mesh.self().run(covey::train::run({.team = {.least = 2}}, covey::fn<bench::milliseconds_per_step>, width, steps)));
+            tcp.add(bench::milliseconds_in_covey("network", width, steps));
+            memory.add(bench::milliseconds_in_covey("memory", width, steps));
         }
         const std::string name = "step with two hidden layers of " + std::to_string(width);
-        out.add(bench::compare(name, 2, "ms", ours, theirs, "PyTorch DDP", {bench::goal::kind::ratio_at_most, 1}));
-        std::printf("%s: %.2f ms, PyTorch %.2f ms\n", name.c_str(), ours.median(), theirs.median());
+        out.add(bench::compare(name, 2, "ms", tcp, theirs, "PyTorch DDP", {bench::goal::kind::ratio_at_most, 1}));
+        out.add(bench::compare("by memory, " + name, 2, "ms", memory, theirs, "PyTorch DDP", {}));
+        std::printf("%s: %.2f ms over TCP, %.2f ms over shared memory, PyTorch %.2f ms\n", name.c_str(), tcp.median(), memory.median(),
+                    theirs.median());
     }
     return out.write();
 }
