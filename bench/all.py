@@ -21,9 +21,12 @@ import page
 # One entry per command. Other programs run once, without arguments.
 ARGUMENTS = {
     "call": ["--outstanding 1,256", "--outstanding 1,256 --links memory"],
+    "efficiency": ["--repeat 3"],
     "group_all_reduce": ["--links network"],  # its baseline uses TCP
     "mesh_real": ["--rounds 1"],
     "mesh_sim": ["--peers 100,1000 --seeds 2"],
+    "rl": ["--steps 4096"],
+    "spread": ["", "", ""],  # it measures once
 }
 SHORT_ARGUMENTS = {
     "actor": ["--threads 1 --repeat 3"],
@@ -144,7 +147,10 @@ def main() -> int:
         parser.error("give either build directories, or one of --render, --check and --figures")
 
     if options.check:
-        return int(any(path.read_text("utf-8") != text for path, text in page.generated(page.read(page.RESULTS)).items()))
+        stored = page.read(page.RESULTS)
+        if problems := "\n".join(page.undescribed(stored)):
+            sys.exit(problems)
+        return int(any(path.read_text("utf-8") != text for path, text in page.generated(stored).items()))
     if options.render:
         render()
         return 0

@@ -1,0 +1,106 @@
+"""Describes what each benchmark is compared with, and selects the headline figures. Used by page.py."""
+
+import re
+from typing import NamedTuple
+
+
+class Setup(NamedTuple):
+    """The processes and transport of both sides, for the figures of a program that match a pattern."""
+
+    program: str
+    baseline: str  # as the program reports it
+    text: str
+    pattern: str = ""
+    shown_as: str = ""  # a clearer name for the baseline
+
+
+class Headline(NamedTuple):
+    label: str
+    program: str
+    figure: str
+    in_readme: bool = False
+
+
+ONE = "1 process each"
+TCP = "2 processes each, TCP"
+MEMORY = "2 processes each, shared memory"
+MEMORY_AND_TCP = "2 processes each, shared memory against TCP"
+TWO_PEERS = "2 processes over shared memory against 1 with 2 threads"
+
+# The first match is used. `all.py --check` fails if a stored comparison has none.
+SETUPS = [
+    Setup("actor", "CAF", ONE),
+    Setup("actor", "remote", MEMORY, shown_as="`remote`"),
+    Setup("call", "plain echo", MEMORY_AND_TCP, "^by memory", "Asio echo"),
+    Setup("call", "plain echo", TCP, shown_as="Asio echo"),
+    Setup("call", "best call rate", MEMORY, "^by memory", "pipelined calls"),
+    Setup("call", "best call rate", TCP, shown_as="pipelined calls"),
+    Setup("call", "gRPC", MEMORY_AND_TCP, "^by memory"),
+    Setup("call", "gRPC", TCP),
+    Setup("call_bulk", "Asio", TCP),
+    Setup("data", "Acero", TWO_PEERS),
+    Setup("data", "DuckDB", TWO_PEERS),
+    Setup("data", "uniform", MEMORY, shown_as="uniform keys"),
+    Setup("durable", "fsync", ONE, shown_as="append and `fsync`"),
+    Setup("echo", "asio::awaitable", "1 process each, TCP", shown_as="`asio::awaitable`"),
+    Setup("fabric", "fi_read", TCP, shown_as="`fi_read`"),
+    Setup("flow", "calls from the caller", "3 or 5 processes each, shared memory", shown_as="plain calls"),
+    Setup("fork_join", "oneTBB", ONE),
+    Setup("gpu", "CUDA", ONE),
+    Setup("gpu", "NCCL", ONE),
+    Setup("group_all_reduce", "bound", "4 processes each, TCP", shown_as="Asio ring"),
+    Setup("http", "nginx", "2 processes against 1, TCP", "another process"),
+    Setup("http", "nginx", "1 process each, TCP"),
+    Setup("http", "nginx proxy", TCP),
+    Setup("jobs", "peerd run", "1 process each, plus covey's daemons", shown_as="`peerd run`"),
+    Setup("jobs", "running app", "1 process and 1 daemon each, TCP"),
+    Setup("mesh_real", "Serf", "Equally many processes, UDP and TCP"),
+    Setup("object", "memcpy", ONE, shown_as="`memcpy`"),
+    Setup("object", "Asio", TCP),
+    Setup("parallel", "oneTBB", ONE),
+    Setup("rl", "Stable-Baselines3", ONE),
+    Setup("serve", "remote call", MEMORY, "another process", "`remote`"),
+    Setup("serve", "remote call", ONE, shown_as="`remote`"),
+    Setup("spread", "the processor time of as many single ones", "9 processes against 2, TCP", shown_as="estimate"),
+    Setup("train", "PyTorch DDP", MEMORY_AND_TCP, "^by memory"),
+    Setup("train", "PyTorch DDP", TCP),
+    Setup("tune", "Optuna", "2 processes over shared memory against 1", "on a worker"),
+    Setup("tune", "Optuna", ONE),
+    Setup("tune", "trial 1000", ONE),
+]
+
+# Further differences between the two sides, which are shown in the row: program, pattern, text.
+DIFFERENCES = [
+    ("actor", r"^ask$", "covey runs inline, CAF queues"),
+    ("call", r"default x\d+ (p\d+|rate)", "only covey spins"),
+    ("call", r"encrypted", "echo is not"),
+    ("rl", r"", "rival's environment untimed"),
+    ("tune", r"^trials ", "C++ against Python"),
+    ("tune", r"SQLite", "Optuna in memory"),
+]
+
+HEADLINES = [
+    Headline("Call round trip, busy polling", "call", "polling x1 p50", in_readme=True),
+    Headline("Same-host round trip, busy polling", "call", "by memory, polling x1 p50", in_readme=True),
+    Headline("Pipelined calls, busy polling", "call", "polling x256 rate", in_readme=True),
+    Headline("Efficiency of `map`, 1 ms sleeps on 8 processes, TCP", "efficiency", "8x2 network: map at 1 ms"),
+    Headline("Recursive fib(34)", "fork_join", "fib(34) on a peer, oneTBB one branch inline"),
+    Headline("Parallel reduction", "parallel", "reduce, 33554432"),
+    Headline("Local actor call", "actor", "ask"),
+    Headline("`get` of 1 GiB", "object", "get 1024 MiB over TCP"),
+    Headline("HTTP echo", "http", "echo, local instance", in_readme=True),
+    Headline("Aggregate", "data", "scan, filter and group by"),
+    Headline("Sort into Parquet", "data", "sort into Parquet", in_readme=True),
+    Headline("Training step", "train", "step with two hidden layers of 2048", in_readme=True),
+    Headline("Minimum found by TPE", "tune", "Hartmann-6, best value"),
+    Headline("Trial rate", "tune", "trials in one process"),
+    Headline("PPO", "rl", "PPO, 8 environments, as in the example"),
+]
+
+
+def setup_of(program: str, figure: str, baseline: str) -> Setup | None:
+    return next((s for s in SETUPS if (s.program, s.baseline) == (program, baseline) and re.search(s.pattern, figure)), None)
+
+
+def differences_of(program: str, figure: str) -> list[str]:
+    return [text for name, pattern, text in DIFFERENCES if name == program and re.search(pattern, figure)]
