@@ -6,10 +6,9 @@
 #include <cstdio>
 #include <vector>
 
-// A class that is sent between peers needs a public default constructor and serialize().
+// A class that is sent between peers needs serialize() if it has private members.
 class order {
 public:
-    order() = default;
     order(int quantity, int price) : m_quantity(quantity), m_price(price) {}
     int cost() const { return m_quantity * m_price; }
 

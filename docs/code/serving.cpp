@@ -51,9 +51,7 @@ covey::task<int> examples() {
     // [/compose]
     expect(z == -3, "a function");
 
-    // [update]
     co_await service.update(20);  // new constructor arguments
-    // [/update]
     const int updated = co_await front.call<&pipeline::run>(4);
     expect(updated == 81, "an update");
     co_return 0;

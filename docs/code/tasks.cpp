@@ -57,9 +57,7 @@ covey::task<void> limits_and_loops() {
 }
 
 int main() {
-    // [sync_wait]
     const long result = covey::sync_wait(fib(20));  // 6765
-    // [/sync_wait]
     expect(result == 6765, "fib");
     expect(covey::sync_wait(pipeline()) == 55, "channels");
     covey::sync_wait(limits_and_loops());

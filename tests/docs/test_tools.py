@@ -44,8 +44,32 @@ class DocsCheck(InTemporaryTree):
         self.write("a.cpp", "")
         self.write("README.md", "[a](b.md)\n[b](#c)\n```cpp\nint x;\n```\n<!-- snippet: a.cpp#x -->\n```cpp\n```\n")
         errors = self.check(1)
-        for expected in (":1: link to missing", ":2: no heading #c", ":3: C++ block without", ":6: cannot read", "a.md: not linked"):
+        for expected in (":1: link to missing", ":2: no heading #c", ":3: C++ block without", ":6: cannot read", "a.md: more than two"):
             self.assertIn(expected, errors)
+
+    def test_a_page_may_be_two_links_away_but_not_three(self):
+        self.write("README.md", "[manual](docs/README.md)\n")
+        self.write("docs/README.md", "[a](a.md) [tools](../tools)\n")
+        self.write("docs/a.md", "[back](../README.md) [notes](../src/README.md)\n")
+        self.write("tools/README.md", "")
+        self.write("src/README.md", "")
+        errors = self.check(1).splitlines()
+        self.assertEqual(len(errors), 1, errors)
+        self.assertIn("src/README.md: more than two links from README.md", errors[0])
+        self.write("README.md", "[manual](docs/README.md) [a](docs/a.md)\n")
+        self.check(0)
+
+    def test_a_link_in_code_leads_nowhere(self):
+        self.write("README.md", "[manual](docs/README.md)\n")
+        self.write("docs/README.md", "`[a](a.md)`\n```sh\n[a](a.md)\n```\n")
+        self.write("docs/a.md", "[itself](a.md)\n")
+        self.assertIn("docs/a.md: more than two links", self.check(1))
+
+    def test_the_index_lists_every_page_of_the_manual(self):
+        self.write("README.md", "[manual](docs/README.md) [a](docs/a.md)\n")
+        self.write("docs/README.md", "")
+        self.write("docs/a.md", "")
+        self.assertIn("docs/a.md: not listed in docs/README.md", self.check(1))
 
     def test_fixes_a_stale_snippet(self):
         self.write("a.cpp", "void f() {\n    // [x]\n    g();\n    // [/x]\n}\n")
@@ -57,30 +81,47 @@ class DocsCheck(InTemporaryTree):
 
 
 class BenchmarkPage(InTemporaryTree):
-    def update_actor(self, status):
+    def update(self, program, rows, status=0, options=()):
         shutil.copytree(TOP / "bench", self.root / "bench")
         self.write("README.md", "<!-- figures -->\n<!-- /figures -->\n")
         self.write("docs/benchmarks.md", "")
-        self.write(
-            "rows",
-            "program,benchmark,threads,unit,covey,covey_min,peer,peer_min,peer_name,goal,met,compiler\n"
-            "actor,ask,1,us,7,7,0,0,,<= 0.35 x,yes,cc\nactor,tell,1,M/s,4,4,2,2,CAF,>= 3.00 x,NO,cc\n",
-        )
-        self.write("out/bin/bench_actor", f'#!/bin/sh\ncat rows >> "$2"\nexit {status}\n').chmod(0o755)
-        self.script(status, "bench/all.py", "--update", "--only", "actor", "out")
+        header = "program,benchmark,threads,unit,covey,covey_min,peer,peer_min,peer_name,goal,met,compiler"
+        self.write("rows", "\n".join([header, *(f"{program},{row},cc" for row in rows), ""]))
+        self.write(f"out/bin/bench_{program}", f'#!/bin/sh\nfor csv; do :; done\ncat rows >> "$csv"\nexit {status}\n').chmod(0o755)
+        self.script(status, "bench/all.py", "--update", *options, "--only", program, "out")
+
+    def update_actor(self, status):
+        self.update("actor", ["ask,1,us,7,7,0,0,,<= 0.35 x,yes", "tell,1,M/s,4,4,2,2,CAF,>= 3.00 x,NO"], status)
 
     def test_a_rerun_replaces_one_program(self):
         self.update_actor(0)
         page = self.read("docs/benchmarks.md")
         self.assertIn("|ask|7 µs (baseline not measured)|", page)
-        self.assertIn("|tell|**4 M/s (2.00x)**|", page)
-        self.assertIn("`actor`: commit", page)
+        self.assertIn("|1 process each|covey|CAF|Ratio|Goal|\n|---|---|---|---|---|\n|tell|**4 M/s**|2 M/s|2.00x|≥3.00x|", page)
+        self.assertIn("- actor: `", page)
         self.assertNotIn("an idle actor", page)
         self.assertIn("bench_call", page)
-        self.assertIn("|Local actor call|7 µs| |", self.read("README.md"))
+        self.assertIn("|Local actor call|7 µs|none|", page)
         self.script(0, "bench/all.py", "--check")
         self.write("docs/benchmarks.md", page.replace("7 µs", "1 µs"))
         self.script(1, "bench/all.py", "--check")
+
+    def test_a_headline_shows_a_loss_with_its_rival_setup_and_runs(self):
+        self.update("train", ["step with two hidden layers of 2048,2,ms,30,30,20,20,PyTorch DDP,<= 1.00 x,NO"], options=["--short"])
+        page = self.read("docs/benchmarks.md")
+        self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", page)
+        self.assertIn("|width 2048; 1 run|**30 ms**|20 ms|1.50x|", page)
+        self.assertIn("- Training step: 30 ms. PyTorch DDP: 20 ms (2 processes each, TCP; 1 run).", self.read("README.md"))
+
+    def test_a_negative_baseline_and_one_without_a_goal_are_shown(self):
+        self.update("tune", ['"Hartmann-6, best value",1,,-3.1,0,-3.3,0,Optuna,,', "trials in one process,1,trials/s,5,5,10,10,Optuna,,"])
+        page = self.read("docs/benchmarks.md")
+        self.assertIn("|Hartmann-6, best value|-3.1|-3.3|worse|none|", page)
+        self.assertIn("|Trial rate|5 trials/s|Optuna: 10 trials/s|0.50x, worse|", page)
+
+    def test_a_comparison_needs_a_setup(self):
+        self.update("actor", ["tell,1,M/s,4,4,2,2,Erlang,,"])
+        self.assertIn('"tell" against Erlang has no setup', self.script(1, "bench/all.py", "--check"))
 
     def test_a_failed_run_keeps_the_stored_results(self):
         self.update_actor(1)
