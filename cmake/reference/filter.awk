@@ -14,6 +14,7 @@ function id_of(path) {
     sub(/\/?README\.md$/, "", path)
     sub(/\/$/, "", path)
     if (path == "") return "index"
+    if (path == "docs") return "contents"
     if (path == "include/covey") return "house"
     if (path == "include/covey/rl/libtorch") return "room_rl"
     if (path ~ /^include\/covey\/[a-z]+$/) return "room_" substr(path, 15)
