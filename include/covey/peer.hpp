@@ -50,8 +50,10 @@ public:
     peer& operator=(const peer&) = delete;
 
     peer_id id() const noexcept;
-    /// Where it listens.
+    /// Returns the address that others are told: `peer_config::advertise`, or else where it listens.
     endpoint address() const noexcept;
+    /// Returns where it listens.
+    endpoint bound_address() const noexcept;
     /// The program's arguments without those of the library; [0] is the program.
     std::span<const std::string> args() const noexcept;
     /// Workers that run coroutines.

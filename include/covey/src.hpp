@@ -110,6 +110,7 @@
 #include <covey/mesh/impl/member_info.ipp>
 #include <covey/mesh/impl/message.ipp>
 #include <covey/mesh/impl/prober.ipp>
+#include <covey/mesh/impl/reach_service.ipp>
 #include <covey/mesh/impl/record.ipp>
 #include <covey/mesh/impl/rejection.ipp>
 #include <covey/mesh/impl/rejections.ipp>
@@ -133,9 +134,11 @@
 #include <covey/net/impl/link_table_core.ipp>
 #include <covey/net/impl/link_table_dial.ipp>
 #include <covey/net/impl/link_table_trust.ipp>
+#include <covey/net/impl/relay.ipp>
 #include <covey/net/impl/seal.ipp>
 #include <covey/net/impl/seal_rejection.ipp>
 #include <covey/net/impl/tls.ipp>
+#include <covey/net/impl/tunnel.ipp>
 #include <covey/object/impl/borrowings.ipp>
 #include <covey/object/impl/bringing.ipp>
 #include <covey/object/impl/budget.ipp>

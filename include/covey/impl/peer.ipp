@@ -55,7 +55,9 @@ COVEY_INLINE peer::~peer() {
 }
 
 COVEY_INLINE peer_id peer::id() const noexcept { return m_state->id; }
-COVEY_INLINE endpoint peer::address() const noexcept { return m_state->bound; }
+COVEY_INLINE endpoint peer::address() const noexcept { return m_state->advertised; }
+
+COVEY_INLINE endpoint peer::bound_address() const noexcept { return m_state->bound; }
 COVEY_INLINE std::span<const std::string> peer::args() const noexcept { return m_state->config.args; }
 COVEY_INLINE unsigned peer::threads() const noexcept { return m_state->env.concurrency(); }
 COVEY_INLINE environment& peer::env() noexcept { return m_state->env; }
@@ -216,7 +218,7 @@ COVEY_INLINE task<std::vector<mesh::member_keys>> peer::change_keys(mesh::key_ch
 }
 
 COVEY_INLINE task<mesh::view> peer::view_at(endpoint of) {
-    if (of == m_state->bound) co_return *m_state->membership->members(std::chrono::seconds(1));
+    if (of == m_state->bound || of == m_state->advertised) co_return *m_state->membership->members(std::chrono::seconds(1));
     co_return co_await m_state->views->ask(*m_state->links, of);
 }
 

@@ -115,6 +115,7 @@ private:
 
 inline constexpr const char* flags_help =
     "  --covey-bind A:P          listen address (default 127.0.0.1:0); non-loopback needs a key\n"
+    "  --covey-advertise A[:P]   address that others are told, behind NAT or port mapping (default: the listen address)\n"
     "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join\n"
     "  --covey-key-file FILE     the cluster key (peerd keygen FILE)\n"
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
@@ -172,10 +173,10 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
             std::exit(0);
         }
         constexpr std::string_view with_value[] = {
-            "--covey-bind",           "--covey-join",    "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
-            "--covey-authority-file", "--covey-cluster", "--covey-name",       "--covey-threads",          "--covey-label",
-            "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership",
-            "--covey-limit"};
+            "--covey-bind",           "--covey-join",     "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
+            "--covey-authority-file", "--covey-cluster",  "--covey-name",       "--covey-threads",          "--covey-label",
+            "--covey-resource",       "--covey-gpus",     "--covey-memory-mib", "--covey-profile",          "--covey-membership",
+            "--covey-limit",          "--covey-advertise"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
         if (!known && !argument.starts_with("--covey-")) {  // only that exact prefix is reserved
             config.args.emplace_back(argument);
@@ -185,6 +186,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
+        if (flag == "--covey-advertise") config.advertise = value;
         if (flag == "--covey-join") config.join = split_list(value);
         if (flag == "--covey-key-file") config.key_file = value;
         if (flag == "--covey-certificate-file") config.certificate_file = value;
