@@ -161,6 +161,7 @@ program job::peer_program(unsigned number) const {
     p.environment = {
         "COVEY_BIND",     "COVEY_JOIN",         "COVEY_LEAVE_WHEN_IDLE",      "COVEY_PEERS",
         "COVEY_READY_FD", "COVEY_SCALING_FILE", "COVEY_CLUSTER=" + m_cluster, "COVEY_NAME=" + peer_name(m_options.argv[0], number)};
+    p.environment.emplace_back("COVEY_ADVERTISE");
     p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
     if (m_options.others != nullptr) m_options.others->add_to(p.environment);
