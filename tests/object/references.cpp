@@ -137,6 +137,9 @@ TEST_CASE("when a keeper is gone, or has not got it, the next one is told, and a
     all.told(sender, *thanks, {}, released);
     for (const peer_id each : {sender, second}) CHECK_FALSE(all.next(each));
     all.left(thing.id, released);
+    CHECK(all.lost() == std::vector{owner, third});  // they are told if they return
+    all.expire(at(0s));
+    all.expire(at(borrowings::owed_for));
     CHECK(all.empty());
 }
 
