@@ -148,7 +148,7 @@ private:
     bool look_around();
     void begin(hosted_job& job);
     void start_peers(hosted_job& job, std::uint32_t until);
-    static child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
+    child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
     /// Gives up the peers that have not been started.
     static void forget_unstarted(hosted_job& job);
     void read_ready(hosted_job& job);
