@@ -36,6 +36,7 @@
 #include <covey/actor/impl/tenure.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/build.ipp>
+#include <covey/call/impl/byte_window.ipp>
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
 #include <covey/call/impl/captured_error.ipp>
@@ -47,6 +48,7 @@
 #include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/demand_board.ipp>
 #include <covey/call/impl/exception_table.ipp>
+#include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/link_room.ipp>
@@ -67,6 +69,7 @@
 #include <covey/call/impl/service_connect.ipp>
 #include <covey/call/impl/service_crashes.ipp>
 #include <covey/call/impl/service_host.ipp>
+#include <covey/call/impl/shared_arguments.ipp>
 #include <covey/call/impl/span_log.ipp>
 #include <covey/call/impl/statistics.ipp>
 #include <covey/call/impl/streams.ipp>
@@ -144,6 +147,7 @@
 #include <covey/object/impl/content.ipp>
 #include <covey/object/impl/copies.ipp>
 #include <covey/object/impl/flow_graph.ipp>
+#include <covey/object/impl/flow_order.ipp>
 #include <covey/object/impl/flow_value.ipp>
 #include <covey/object/impl/handle.ipp>
 #include <covey/object/impl/holders.ipp>

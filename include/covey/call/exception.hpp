@@ -21,7 +21,7 @@ template <class E>
 class received final : public E, public received_exception {
 public:
     received(E&& thrown, const remote_error& from) : E(std::move(thrown)), received_exception{from, &typeid(E)} {}
-    const char* what() const noexcept override { return received_exception::origin.message().c_str(); }
+    const char* what() const noexcept override { return received_exception::received_what(); }
 };
 
 template <class E>

@@ -68,6 +68,8 @@ COVEY_INLINE call_service& service_of<call_service>(peer& self) noexcept {
 COVEY_INLINE void peer::request_stop() noexcept { m_state->stop.request_stop(); }
 COVEY_INLINE std::vector<member> peer::members() const { return m_state->select(true); }
 COVEY_INLINE std::vector<member> peer::mesh_members() const { return m_state->select(false); }
+COVEY_INLINE std::vector<member> context::members() const { return detail::calls_of(m_task).root_context().peer->members(); }
+COVEY_INLINE std::vector<member> context::mesh_members() const { return detail::calls_of(m_task).root_context().peer->mesh_members(); }
 COVEY_INLINE std::shared_ptr<const mesh::view> peer::mesh_view() const { return m_state->membership->members(); }
 COVEY_INLINE stream<membership_change> peer::changes() { return m_state->membership->changes(); }
 COVEY_INLINE stream<membership_change> peer::changes(std::uint64_t after) { return m_state->membership->changes(after); }
