@@ -37,6 +37,7 @@
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/build.ipp>
 #include <covey/call/impl/build_claim.ipp>
+#include <covey/call/impl/byte_window.ipp>
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
 #include <covey/call/impl/captured_error.ipp>
@@ -48,6 +49,7 @@
 #include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/demand_board.ipp>
 #include <covey/call/impl/exception_table.ipp>
+#include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/left_out_peers.ipp>
@@ -69,6 +71,7 @@
 #include <covey/call/impl/service_connect.ipp>
 #include <covey/call/impl/service_crashes.ipp>
 #include <covey/call/impl/service_host.ipp>
+#include <covey/call/impl/shared_arguments.ipp>
 #include <covey/call/impl/span_log.ipp>
 #include <covey/call/impl/statistics.ipp>
 #include <covey/call/impl/streams.ipp>
@@ -150,6 +153,7 @@
 #include <covey/object/impl/content.ipp>
 #include <covey/object/impl/copies.ipp>
 #include <covey/object/impl/flow_graph.ipp>
+#include <covey/object/impl/flow_order.ipp>
 #include <covey/object/impl/flow_value.ipp>
 #include <covey/object/impl/handle.ipp>
 #include <covey/object/impl/holders.ipp>
