@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/dataset.hpp>
+#include <covey/data/decimal.hpp>
 #include <covey/data/error.hpp>
 #include <covey/data/expression.hpp>
 #include <covey/data/options.hpp>

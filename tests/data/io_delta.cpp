@@ -122,12 +122,24 @@ TEST_CASE("unsupported Delta features are refused by name", "[data][io]") {
     const auto with_feature = [](const std::string& name) {
         return R"({"protocol":{"minReaderVersion":3,"readerFeatures":[")" + name + "\"]}}";
     };
-    for (const char* feature : {"deletionVectors", "columnMapping", "v2Checkpoint", "somethingNew"}) {
-        delta.commit(0, {with_feature(feature), columns});
-        CHECK_THROWS_WITH(rows_at(delta.path()), Contains(feature));
+    delta.commit(0, {with_feature("somethingNew"), columns});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("somethingNew"));
+    const std::string plain = delta.add("a.parquet", ids({1}));
+    for (const char* unused : {"timestampNtz", "columnMapping", "v2Checkpoint", "variantType", "deletionVectors"}) {
+        delta.commit(0, {with_feature(unused), columns, plain});
+        CHECK(rows_at(delta.path()) == strings{"1"});
     }
-    delta.commit(0, {with_feature("timestampNtz"), columns});
-    CHECK(rows_at(delta.path()).empty());
+
+    // A file is identified by its path and its deletion vector.
+    const std::string vector = R"(,"deletionVector":{"storageType":"u","pathOrInlineDv":"ab","offset":1}}})";
+    delta.commit(1, {plain.substr(0, plain.size() - 2) + vector, R"({"remove":{"path":"a.parquet"}})"});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("deletionVectors"));
+    delta.commit(2, {plain, R"({"remove":{"path":"a.parquet")" + vector});
+    CHECK(rows_at(delta.path()) == strings{"1"});
+    delta.commit(2, {R"({"sidecar":{"path":"b.parquet"}})"});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("v2Checkpoint"));
+    delta.commit(2, {});
+
     delta.commit(0, {R"({"protocol":{"minReaderVersion":4}})", columns});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("reader version 4"));
     delta.commit(0, {R"({"protocol":{"minReaderVersion":1e30}})", columns});

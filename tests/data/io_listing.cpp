@@ -113,7 +113,7 @@ TEST_CASE("files with different columns are unified by name", "[data][io]") {
     CHECK(scan(at(folder.path()), {.columns = {{2}}}).rows() == strings{"null", "true"});
     const std::string last = write_file(folder.file("c.parquet"), make_batch({arrow::field("s", arrow::int8())}, "[[1]]"));
     CHECK_THROWS_WITH(scan(at(folder.path())), Contains(first) && Contains(last) && Contains("\"s\""));
-    CHECK(scan({.paths = {folder.path()}, .column_types = "s=string"}).rows().back() == "null|1|null");
+    CHECK(scan({.paths = {folder.path()}, .column_types = "s=string"}).rows() == strings{"16777217|x", "0.5|true", "null|1"});
 
     folder.write("csv/a.csv", "Id,code\n1,5\n");
     folder.write("csv/b.csv", "CODE,id\nx,2.5\n");

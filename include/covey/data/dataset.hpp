@@ -11,6 +11,7 @@
 #include <concepts>
 #include <cstdint>
 #include <iterator>
+#include <limits>
 #include <string>
 #include <string_view>
 #include <typeinfo>
@@ -19,7 +20,8 @@
 
 namespace covey::data {
 
-class grouped;
+template <row_or_batch T>
+class grouped_rows;
 
 /// Describes rows and how to compute them. Nothing runs until an operation that returns a task or stream is awaited on a peer, and each
 /// such operation runs the plan again. Immutable, cheap to copy and thread-safe; not serializable.
@@ -39,8 +41,8 @@ public:
     dataset filter(const expression& condition) const { return then<T>(detail::filter_step{condition}); }
     /// Keeps the rows for which `f(row, args...)` is true.
     template <class F, class... Args>
-        requires row<T> && detail::function_of<F, T, const Args&...>
-    dataset filter(const F& f, const Args&... args) const {
+        requires row<T> && detail::function_of<F, T, const Args&...> dataset filter(const F& f, const Args&... args)
+    const {
         using adapter = detail::row_filter<T, bound<F, Args...>>;
         return then<T>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...), true), "filter");
     }
@@ -66,8 +68,8 @@ public:
     /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
     /// any length. @{
     template <class F, class... Args>
-        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
-    auto map_batches(batch_options options, const F& f, const Args&... args) const {
+        requires detail::function_of < F, detail::batch_input<T>,
+    const Args&... > auto map_batches(batch_options options, const F& f, const Args&... args) const {
         using output = detail::element<detail::result_of<F, detail::batch_input<T>, const Args&...>>;
         using adapter = detail::batch_mapper<T, output, bound<F, Args...>>;
         detail::check_function_options(options);
@@ -75,10 +77,8 @@ public:
         return then<output>(detail::function_step_of<adapter, T>(packed::from(state)), "map_batches");
     }
     template <class F, class... Args>
-        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
-    auto map_batches(const F& f, const Args&... args) const {
-        return map_batches(batch_options{}, f, args...);
-    }
+        requires detail::function_of < F, detail::batch_input<T>,
+    const Args&... > auto map_batches(const F& f, const Args&... args) const { return map_batches(batch_options{}, f, args...); }
     /// @}
 
     /// Runs a method on a pool of instances, each constructed from `args`. The class is written as for `serve::deploy`: the method takes
@@ -107,6 +107,17 @@ public:
     dataset<> with_column(std::string_view name, const expression& value) const {
         return then<batch>(detail::column_step{std::string(name), value});
     }
+    /// Removes these columns. @{
+    dataset<> drop(std::vector<std::string> columns) const { return then<batch>(detail::drop_step{std::move(columns)}); }
+    template <detail::name_like... Names>
+    dataset<> drop(const Names&... columns) const {
+        return drop(std::vector<std::string>{std::string(columns)...});
+    }
+    /// @}
+    /// Gives a column a name that no other has.
+    dataset<> rename(std::string_view from, std::string_view to) const {
+        return then<batch>(detail::rename_step{std::string(from), std::string(to)});
+    }
     /// Reads the rows as another type, matching columns to fields by name; see `to_rows`.
     template <row_or_batch U>
     dataset<U> as() const {
@@ -119,7 +130,9 @@ public:
 
     /// Groups the rows that are equal in these columns. Null is a key like any other.
     template <detail::name_like... Names>
-    grouped group_by(const Names&... columns) const;
+    grouped_rows<T> group_by(const Names&... columns) const;
+    /// Keeps one of each set of equal rows, in no particular order. Nulls are equal to each other.
+    dataset distinct() const { return then<T>(detail::aggregate_step{.is_distinct = true}); }
     /// Computes one row from all rows.
     template <std::same_as<aggregation>... Results>
     dataset<> aggregate(const Results&... results) const {
@@ -231,16 +244,38 @@ public:
         return dataset<>(detail::make_plan(detail::step::operation(detail::aggregate_step{m_keys, {results...}}), {m_input}));
     }
 
+protected:
+    /// Returns the plan that yields a batch for each group.
+    detail::plan groups() const { return detail::make_plan(detail::step::operation(detail::group_step{m_keys}), {m_input}); }
+
 private:
     detail::plan m_input;
     std::vector<std::string> m_keys;
 };
 
+/// The groups of a dataset whose rows have the type T.
+template <row_or_batch T>
+class grouped_rows : public grouped {
+public:
+    /// For the library.
+    using grouped::grouped;
+
+    /// Calls `f(rows, args...)` once for each group, as `dataset::map_batches` does for a batch. The groups are in no particular order,
+    /// and the rows of each keep theirs. A group must fit in memory.
+    template <class F, class... Args>
+        requires detail::function_of < F, detail::batch_input<T>,
+    const Args&... > auto map_groups(const F& f, const Args&... args) const {
+        batch_options whole;
+        whole.batch_size = std::numeric_limits<decltype(whole.batch_size)>::max();
+        return dataset<T>(groups()).map_batches(whole, f, args...);
+    }
+};
+
 /// @cond
 template <row_or_batch T>
 template <detail::name_like... Names>
-grouped dataset<T>::group_by(const Names&... columns) const {
-    return grouped(m_plan, {std::string(columns)...});
+grouped_rows<T> dataset<T>::group_by(const Names&... columns) const {
+    return grouped_rows<T>(m_plan, {std::string(columns)...});
 }
 /// @endcond
 

@@ -2,10 +2,14 @@
 #pragma once
 
 #include <covey/core/config.hpp>
+#include <covey/data/decimal.hpp>
 
 #include <chrono>
 #include <concepts>
 #include <cstdint>
+#include <initializer_list>
+#include <iterator>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -33,8 +37,8 @@ struct term {
 
 }  // namespace detail
 
-/// A formula that Arrow evaluates on whole columns, such as `col("price") * col("count") > 100`. Numbers, strings and wall-clock time
-/// points convert to constants. As in SQL, an operation on null gives null, and a filter drops those rows.
+/// A formula that is evaluated on whole columns, such as `col("price") * col("count") > 100`. Numbers, strings, wall-clock time points,
+/// durations and `std::nullopt` convert to constants. As in SQL, an operation on null gives null, and a filter drops those rows.
 class expression {
 public:
     /// The constant `true`.
@@ -57,6 +61,22 @@ public:
     expression(std::chrono::sys_time<Duration> time) {
         m_terms.push_back({.value = std::chrono::floor<std::chrono::microseconds>(time)});
     }
+    template <std::integral Rep, class Period>
+        requires(Period::den == 1 || 1'000'000'000 % Period::den == 0)
+    expression(std::chrono::duration<Rep, Period> length) {
+        static_assert(Period::num % std::chrono::months::period::num != 0, "covey: months and years vary in length; use add_months");
+        constexpr std::int64_t per_second = Period::den == 1               ? 1
+                                            : 1000 % Period::den == 0      ? 1000
+                                            : 1'000'000 % Period::den == 0 ? 1'000'000
+                                                                           : 1'000'000'000;
+        const char* const seconds = Period::num % 86'400 == 0 ? "s of days" : "s";
+        const char* const unit = per_second == 1 ? seconds : per_second == 1000 ? "ms" : per_second == 1'000'000 ? "us" : "ns";
+        *this = apply("duration", {std::chrono::duration<std::int64_t, std::ratio<1, per_second>>(length).count(), unit});
+    }
+    template <int Precision, int Scale>
+    expression(decimal<Precision, Scale> value)
+        : expression(expression(value.text()).cast("decimal(" + std::to_string(Precision) + "," + std::to_string(Scale) + ")")) {}
+    expression(std::nullopt_t) : expression(apply("null", {})) {}
     /// @}
     /// For the library. @{
     explicit expression(std::vector<detail::term> terms) noexcept : m_terms(std::move(terms)) {}
@@ -64,7 +84,8 @@ public:
     static expression apply(std::string_view function, const std::vector<expression>& arguments);
     /// @}
 
-    /// Comparisons, logic and arithmetic. Integer overflow and division by zero are errors, and dividing integers gives an integer. @{
+    /// Comparisons, logic and arithmetic. Integer overflow and division by zero are errors, and dividing integers gives an integer.
+    /// The right side of `&&` and `||` cannot fail in a row that the left side decides. @{
     friend expression operator==(const expression& a, const expression& b) { return apply("equal", {a, b}); }
     friend expression operator!=(const expression& a, const expression& b) { return apply("not_equal", {a, b}); }
     friend expression operator<(const expression& a, const expression& b) { return apply("less", {a, b}); }
@@ -78,7 +99,68 @@ public:
     friend expression operator-(const expression& a, const expression& b) { return apply("subtract_checked", {a, b}); }
     friend expression operator*(const expression& a, const expression& b) { return apply("multiply_checked", {a, b}); }
     friend expression operator/(const expression& a, const expression& b) { return apply("divide_checked", {a, b}); }
+    friend expression operator%(const expression& a, const expression& b) { return apply("%", {a, b}); }
+    friend expression operator-(const expression& a) { return apply("negate_checked", {a}); }
     /// @}
+
+    /// Converts to a type that is named as in `read_options::column_types`. It rounds, and a value that does not fit is an error.
+    expression cast(std::string_view type) const { return apply("cast", {*this, type}); }
+    /// Rounds to this many digits after the point, and halves away from zero.
+    expression round(int digits = 0) const { return apply("round_to", {*this, digits}); }
+    /// True or false, and never null.
+    expression is_null() const { return apply("is_null", {*this}); }
+    /// Compares with both limits, which are included.
+    expression between(const expression& low, const expression& high) const { return *this >= low && *this <= high; }
+    /// True if it equals one of these values. GCC 12 does not compile the braced form within a `co_await` expression. @{
+    template <std::convertible_to<expression>... Others>
+    expression is_in(const expression& first, const Others&... others) const {
+        return apply("in", {*this, first, expression(others)...});
+    }
+    expression is_in(std::initializer_list<expression> values) const { return is_in<std::initializer_list<expression>>(values); }
+    template <class Range>
+        requires(!detail::name_like<Range>)
+    &&std::convertible_to<decltype(*std::begin(std::declval<const Range&>())), expression> expression is_in(const Range& values) const {
+        std::vector<expression> arguments(1, *this);
+        for (const auto& each : values) arguments.emplace_back(each);
+        return apply("in", arguments);
+    }
+    /// @}
+    /// A member of a struct.
+    expression field(std::string_view name) const { return apply("field", {*this, name}); }
+
+    /// Matches the whole text. In the pattern, `%` stands for any characters and `_` for one; there is no escape.
+    expression like(std::string_view pattern) const { return apply("like", {*this, pattern}); }
+    /// True if a part of the text matches a regular expression in RE2's syntax.
+    expression matches(std::string_view pattern) const { return apply("match_substring_regex", {*this, pattern}); }
+    /// Looks for literal text. @{
+    expression starts_with(std::string_view part) const { return apply("starts_with", {*this, part}); }
+    expression ends_with(std::string_view part) const { return apply("ends_with", {*this, part}); }
+    expression contains(std::string_view part) const { return apply("match_substring", {*this, part}); }
+    /// @}
+    /// The number of Unicode code points.
+    expression length() const { return apply("length", {*this}); }
+    /// The text in one letter case, without surrounding white space, or with every `part` replaced. @{
+    expression lower() const { return apply("utf8_lower", {*this}); }
+    expression upper() const { return apply("utf8_upper", {*this}); }
+    expression trim() const { return apply("utf8_trim_whitespace", {*this}); }
+    expression replace(std::string_view part, std::string_view with) const { return apply("replace", {*this, part, with}); }
+    /// @}
+    /// At most `count` code points. As in SQL, the first has the position 1.
+    expression substring(std::int64_t position, std::int64_t count = INT64_MAX) const {
+        return apply("substring", {*this, position, count});
+    }
+
+    /// A part of a date or timestamp, in the column's time zone. @{
+    expression year() const { return apply("year", {*this}); }
+    expression month() const { return apply("month", {*this}); }
+    expression day() const { return apply("day", {*this}); }
+    /// @}
+    /// The same day of a later or earlier month, or else the last day of that month.
+    expression add_months(const expression& count) const { return apply("add_months", {*this, count}); }
+    /// The start of the "year", "quarter", "month", "week" (a Monday), "day", "hour", "minute" or "second".
+    expression truncate_to(std::string_view unit) const { return apply("truncate_to", {*this, unit}); }
+    /// Reads text as a timestamp, with a format of `strptime` such as "%d/%m/%Y". Other text is an error.
+    expression parse_time(std::string_view format) const { return apply("parse_time", {*this, format}); }
 
     /// Returns the names of the columns that it reads.
     std::vector<std::string> columns() const;
@@ -103,6 +185,28 @@ template <std::convertible_to<expression>... Args>
 expression call(std::string_view function, const Args&... arguments) {
     return expression::apply(function, {expression(arguments)...});
 }
+
+/// Gives `then` where the condition is true, and `otherwise` where it is false or null. A branch cannot fail in the other's rows.
+inline expression if_else(const expression& condition, const expression& then, const expression& otherwise) {
+    return expression::apply("if", {condition, then, otherwise});
+}
+
+/// The first value that is not null.
+template <std::convertible_to<expression>... Args>
+expression coalesce(const expression& first, const Args&... others) {
+    return data::call("coalesce", first, others...);
+}
+
+/// The texts one after the other, or null if one of them is.
+template <std::convertible_to<expression>... Args>
+expression concat(const expression& first, const Args&... others) {
+    return data::call("concat", first, others...);
+}
+
+namespace detail {
+/// Returns the operands of the outermost `&&`s, from left to right.
+std::vector<expression> conjuncts_of(const expression& condition);
+}  // namespace detail
 
 /// One result column of `aggregate`. Nulls are ignored; a group without values gives null, or a count of 0.
 class aggregation {

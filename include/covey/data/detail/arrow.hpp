@@ -45,7 +45,7 @@ type_ptr plain_type(const type_ptr& type);
 schema_ptr plain_schema(const arrow::Schema& schema);
 /// Converts a batch to its plain schema.
 batch plain_batch(const batch& rows);
-/// Casts a column as far as Arrow considers that safe. Otherwise throws data_error, which names the column.
+/// Casts a column unless digits would be lost, as `convert` does. Otherwise throws data_error, which names the column.
 array_ptr cast_column(const array_ptr& values, const type_ptr& type, std::string_view name);
 /// The same, and also throws if that would change any value.
 array_ptr cast_exactly(const array_ptr& values, const type_ptr& type, const std::string& name);

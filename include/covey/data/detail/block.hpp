@@ -21,6 +21,7 @@ struct ordering {
     kind what = kind::none;
     std::vector<sort_key> keys{};
     std::uint64_t seed = 0;
+    bool hashes_all = false;  ///< all columns are keys
 };
 
 /// A hash or random shuffle has at most this many partitions, apart from those that skew adds.
@@ -52,6 +53,7 @@ struct slice {
     std::int64_t size = 0;
     std::int64_t skipped_rows = 0;  ///< in the first page
     std::int64_t rows = 0;
+    std::vector<byte_object> pieces{};  ///< those of the block's that have these bytes. The offset is then within the first
 };
 
 struct block {
@@ -59,6 +61,8 @@ struct block {
     bool is_spilled = false;
     std::vector<page_end> pages{};  ///< at least one
     block_index index{};
+    /// Empty, or the bytes as several objects, of which `data` is the first. Only the last may have another size.
+    std::vector<byte_object> pieces{};
 
     std::int64_t rows() const noexcept { return pages.back().rows; }
     std::int64_t bytes() const noexcept { return pages.back().bytes; }

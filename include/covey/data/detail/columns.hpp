@@ -29,16 +29,18 @@ enum class column_kind : std::uint8_t {
     date,
     timestamp,
     duration,
+    decimal,
 };
 
 /// The type of a column. A row type is a structure.
 struct column_type {
     column_kind kind = column_kind::structure;
-    std::uint8_t digits = 0;  ///< of a timestamp or duration: 0, 3, 6 or 9 after the second
+    std::uint8_t digits = 0;  ///< of a timestamp or duration: 0, 3, 6 or 9 after the second. Of a decimal: its scale
     bool is_nullable = false;
     bool is_scalar_row = false;  ///< a structure that wraps a row without fields in one column
     std::string name{};
     std::vector<column_type> children{};
+    std::uint8_t precision = 0;  ///< of a decimal
 };
 
 /// A column that is being built. Booleans and validity take a byte per value.

@@ -125,6 +125,7 @@ struct bound_branch {
     std::size_t partitions = 0;
     mutable unique_function<partition_input(std::size_t)> input_of{};
     std::vector<std::shared_ptr<block_set>> shuffled{};  ///< the inputs that only this branch reads
+    std::vector<std::uint32_t> omitted_steps{};          ///< the ids of early filters that do not apply
 };
 
 /// Takes the output of a partition whose sink streams it or writes a file.

@@ -43,6 +43,8 @@ array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
 std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes);
 std::unique_ptr<batch_operator> make_joiner(const join_step& how, size_limits sizes);
 std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_top_keeper(const top_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_group_splitter(const group_step& how);
 std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes);
 
 }  // namespace covey::data::detail

@@ -35,7 +35,11 @@ std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_
 /// Returns true if partial results of these aggregates can be merged.
 bool is_decomposable(const std::vector<aggregation>& results);
 
-/// As inspect_files, with one of our expressions.
+/// Returns true if statistics could show that no row with these columns passes the filter.
+bool can_prune(const expression& filter, const schema_ptr& schema);
+
+/// As inspect_files, with one of our expressions. Other than partition columns are pruned only if the row type or the listing gives their
+/// final types, on which the meaning of a constant depends.
 inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter);
 
 }  // namespace covey::data::detail

@@ -1,6 +1,7 @@
 // Converts between users' row types and columns.
 #pragma once
 
+#include <covey/data/decimal.hpp>
 #include <covey/data/detail/columns.hpp>
 #include <covey/wire/fields.hpp>
 
@@ -22,9 +23,10 @@ namespace covey::data::detail {
 /// not null.
 template <class T>
 struct codec {
-    static_assert(sizeof(T) == 0,
-                  "covey: this type cannot be a column. Use numbers, bool, enums, std::string, std::chrono times, std::optional, "
-                  "std::vector, std::array or structs of these");
+    static_assert(
+        sizeof(T) == 0,
+        "covey: this type cannot be a column. Use numbers, bool, enums, data::decimal, std::string, std::chrono times, std::optional, "
+        "std::vector, std::array or structs of these");
 };
 
 template <class T>
@@ -60,8 +62,8 @@ struct fixed_width {
 };
 
 template <class T>
-    requires(std::is_arithmetic_v<T> && sizeof(T) <= 8) || std::is_enum_v<T>
-struct codec<T> {
+    requires(std::is_arithmetic_v<T> && sizeof(T) <= 8)
+|| std::is_enum_v<T> struct codec<T> {
     using number = typename std::conditional_t<std::is_enum_v<T>, std::underlying_type<T>, std::type_identity<T>>::type;
 
     static column_type type() {
@@ -122,6 +124,25 @@ struct codec<std::chrono::sys_time<Duration>> {
         value = value_type(since_epoch);
     }
 };
+
+template <int Precision, int Scale>
+struct codec<decimal<Precision, Scale>> {
+    using words = std::array<std::int64_t, 2>;  // the low one first
+
+    static column_type type() { return {.kind = column_kind::decimal, .digits = Scale, .precision = Precision}; }
+    static std::size_t append(column_buffer& to, decimal<Precision, Scale> value) {
+        return fixed_width<words>::put(to, {value.units(), value.units() < 0 ? -1 : 0});
+    }
+    static void load(const column_view& from, std::int64_t row, decimal<Precision, Scale>& value) {
+        value = decimal<Precision, Scale>::from_units(fixed_width<words>::get(from, row)[0]);
+    }
+};
+
+/// Its fields are columns.
+template <class T>
+inline constexpr bool is_record = wire::has_fields<T>;
+template <int Precision, int Scale>
+inline constexpr bool is_record<decimal<Precision, Scale>> = false;
 
 template <class T>
 concept byte_vector = std::same_as<T, std::vector<std::byte>> || std::same_as<T, std::vector<std::uint8_t>>;
@@ -194,7 +215,8 @@ struct codec<std::optional<T>> {
     }
 };
 
-template <wire::has_fields T>
+template <class T>
+    requires is_record<T>
 struct codec<T> {
     static column_type type() {
         column_type all;
@@ -221,7 +243,7 @@ template <class T>
 const column_type& row_type() {
     static const column_type type = [] {
         column_type all = codec<T>::type();
-        if (wire::has_fields<T>) return all;
+        if (is_record<T>) return all;
         all.name = "value";
         return column_type{.is_scalar_row = true, .children = {std::move(all)}};
     }();
@@ -234,7 +256,7 @@ public:
     explicit row_reader(const batch& rows) : m_view(rows, row_type<T>()) {}
 
     /// Reuses the memory of `value`.
-    void load(std::int64_t row, T& value) const { load_value(wire::has_fields<T> ? m_view.root() : m_view.root().children[0], row, value); }
+    void load(std::int64_t row, T& value) const { load_value(is_record<T> ? m_view.root() : m_view.root().children[0], row, value); }
 
 private:
     batch_view m_view;
@@ -243,10 +265,10 @@ private:
 template <class T>
 class row_writer {
 public:
-    void append(const T& value) { m_bytes += append_value(wire::has_fields<T> ? m_rows : m_rows.children[0], value); }
+    void append(const T& value) { m_bytes += append_value(is_record<T> ? m_rows : m_rows.children[0], value); }
     std::int64_t bytes() const noexcept { return static_cast<std::int64_t>(m_bytes); }
     batch finish() && {
-        if (!wire::has_fields<T>) m_rows.length = m_rows.children[0].length;
+        if (!is_record<T>) m_rows.length = m_rows.children[0].length;
         return make_batch(std::move(m_rows), row_type<T>());
     }
 

@@ -82,8 +82,18 @@ listing list_files(const source& from);
 
 /// Cuts files into splits of about `split_bytes` each, where the format allows it. If there is a `filter`, which is not bound and may
 /// name columns that a file lacks, splits whose statistics or partition values show that no row passes it are left out.
-/// Files that their partition values exclude add no schema, unless no other file has one.
+/// Files that their partition values exclude still add their schema, unless the row type or the table declares it.
 inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes, const arrow::compute::Expression* filter);
+
+/// Inspection sees only the start of a JSON Lines file. These find the types in the rest, so that several peers can share the work.
+/// `json_chunks` returns nothing if the start is all there is, and `infer_json_chunk` returns a saved schema. @{
+std::vector<split> json_chunks(const input_file& file);
+std::string infer_json_chunk(const source& from, const split& chunk);
+/// Merges the saved schemas of a file's chunks, in order.
+std::string merge_json_chunks(const std::vector<std::string>& schemas);
+/// Makes a split use the result of that.
+void set_json_columns(split& part, const std::string& schema);
+/// @}
 
 /// Returns the plain schema of the source: that of the row type, or else the union of the files' columns, the partition columns and the
 /// path column. `schemas` is the concatenation of all inspections' `schemas`.

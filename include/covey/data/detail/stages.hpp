@@ -37,10 +37,18 @@ struct segment {
     std::vector<step> steps{};
 };
 
+/// A condition from above a join that is tried on one of its inputs.
+struct early_filter {
+    expression condition{};
+    std::vector<std::size_t> left_stages{};  ///< if one of these has a column that it names, it does not mean this input's
+    std::uint32_t step_id = 0;
+};
+
 struct branch {
     std::variant<scan_plan, range_node, memory_node, stored_node, exchange> input{};
     std::uint32_t input_id = 0;
     std::vector<segment> segments = std::vector<segment>(1);  ///< all but the first have a pool
+    std::vector<early_filter> early_filters{};
 };
 
 /// A union has several branches, whose partitions follow each other.

@@ -47,6 +47,8 @@ struct function_step {
 
 struct filter_step {
     expression condition{};
+    /// A later step applies the condition too. This one does nothing unless the rows have columns of exactly its names, and it cannot fail.
+    bool is_early = false;
 };
 
 struct column_step {
@@ -57,6 +59,15 @@ struct column_step {
 struct select_step {
     std::vector<std::string> columns{};
     bool is_lenient = false;  ///< keeps those that exist, in the batch's order
+};
+
+struct drop_step {
+    std::vector<std::string> columns{};
+};
+
+struct rename_step {
+    std::string from{};
+    std::string to{};
 };
 
 struct conform_step {
@@ -70,6 +81,7 @@ struct aggregate_step {
     std::vector<std::string> keys{};
     std::vector<aggregation> results{};
     phase part = phase::complete;
+    bool is_distinct = false;  ///< all columns are keys
 };
 
 /// Sorts all input, and keeps the rows from `first` up to but not including `last`. Both are positions in the input, or negative for
@@ -78,6 +90,17 @@ struct sort_step {
     std::vector<sort_key> keys{};
     std::int64_t first = -1;
     std::int64_t last = -1;
+};
+
+/// Drops rows that cannot be among the first `rows` of a sort. Equal rows keep their order.
+struct top_step {
+    std::vector<sort_key> keys{};
+    std::int64_t rows = 0;
+};
+
+/// Collects all input, and yields one batch for each group.
+struct group_step {
+    std::vector<std::string> keys{};
 };
 
 struct permute_step {
@@ -100,7 +123,7 @@ struct join_step {
 
 struct step {
     using operation = std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step,
-                                   permute_step, join_step>;
+                                   permute_step, join_step, drop_step, rename_step, top_step, group_step>;
 
     operation what{};
     std::uint32_t id = 0;  ///< its index in run_statistics::operators

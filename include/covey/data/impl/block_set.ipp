@@ -78,7 +78,10 @@ COVEY_INLINE void block_set::release() {
     std::vector<byte_object> released;
     released.reserve(m_layout.size());
     const std::lock_guard lock(m_mutex);
-    for (block& each : m_current) released.push_back(std::exchange(each.data, {}));
+    for (block& each : m_current) {
+        released.push_back(std::exchange(each.data, {}));
+        std::ranges::move(std::exchange(each.pieces, {}), std::back_inserter(released));
+    }
 }
 
 COVEY_INLINE task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from) {

@@ -26,6 +26,21 @@ inline bool is_on_this_host(const task_context& here, peer_id other) {
     return found != nullptr && found->address().address == view->members.front().address().address;
 }
 
+inline task<std::vector<std::uint8_t>> copy_slice(const slice* part) {
+    auto offset = static_cast<std::size_t>(part->offset);
+    const auto size = static_cast<std::size_t>(part->size);
+    if (part->pieces.empty()) co_return co_await read_range(part->data, offset, size);
+    std::vector<std::uint8_t> bytes;
+    bytes.reserve(size);
+    for (const byte_object& piece : part->pieces) {
+        const std::vector<std::uint8_t> some =
+            co_await read_range(piece, offset, std::min(piece.size_bytes() - offset, size - bytes.size()));
+        bytes.insert(bytes.end(), some.begin(), some.end());
+        offset = 0;
+    }
+    co_return bytes;
+}
+
 COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema, bool is_whole) {
     const auto offset = static_cast<std::size_t>(part.offset);
     const auto size = static_cast<std::size_t>(part.size);
@@ -35,7 +50,7 @@ COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema,
         const auto view = std::make_shared<const decltype(fetched)>(std::move(fetched));
         co_return decode_slice(part, schema, (*view)->subspan(offset, size), view);
     }
-    std::vector<std::uint8_t> copied = co_await read_range(part.data, offset, size);
+    std::vector<std::uint8_t> copied = co_await copy_slice(&part);
     const auto bytes = std::make_shared<const std::vector<std::uint8_t>>(std::move(copied));
     std::vector<batch> batches = decode_slice(part, schema, *bytes, bytes);
     std::int64_t wanted_bytes = 0;
@@ -45,10 +60,38 @@ COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema,
     co_return std::vector<batch>(1, value_of(arrow::ConcatenateRecordBatches(batches)));
 }
 
-COVEY_INLINE task<block> store_block(std::vector<batch> batches, ordering order, std::uint64_t seed, std::int64_t page_bytes) {
-    encoded_block encoded = encode_block(std::move(batches), order, seed, page_bytes);
+COVEY_INLINE task<block> store_encoded(encoded_block encoded) {
     block stored{.pages = std::move(encoded.pages), .index = std::move(encoded.index)};
     stored.data = co_await put(std::move(encoded.memory));
+    co_return stored;
+}
+
+COVEY_INLINE task<block> store_block(std::vector<batch> batches, ordering order, std::uint64_t seed, std::int64_t page_bytes) {
+    co_return co_await store_encoded(encode_block(std::move(batches), order, seed, page_bytes));
+}
+
+COVEY_INLINE task<block> spill_encoded(encoded_block encoded, bool is_shuffled) {
+    // The object store reads a spilled object back a MiB at a time, which is far more than one partition needs of a small block.
+    constexpr std::size_t disk_read_bytes = 1 << 20;
+    constexpr std::size_t spilled_bytes_min = 64 << 10;
+    constexpr std::size_t pieces_max = 64;
+    const std::size_t size = encoded.memory.size();
+    const std::size_t piece_bytes = std::max<std::size_t>(size / pieces_max / spilled_bytes_min, 1) * spilled_bytes_min;
+    if (!is_shuffled || piece_bytes >= disk_read_bytes || size < 2 * piece_bytes) {
+        block whole = co_await store_encoded(std::move(encoded));
+        whole.is_spilled = co_await spill(whole.data);
+        co_return whole;
+    }
+    block stored{.is_spilled = true, .pages = std::move(encoded.pages), .index = std::move(encoded.index)};
+    for (std::size_t at = 0; at < size;) {
+        buffer<std::uint8_t> memory = allocate<std::uint8_t>(size - at < 2 * piece_bytes ? size - at : piece_bytes);
+        std::copy_n(encoded.memory.data() + at, memory.size(), memory.data());
+        at += memory.size();
+        byte_object piece = co_await put(std::move(memory));
+        co_await spill(piece);
+        stored.pieces.push_back(std::move(piece));
+    }
+    stored.data = stored.pieces.front();
     co_return stored;
 }
 

@@ -29,13 +29,29 @@ inline std::string text_of(const term::value_type& value) {
 /// Returns null unless the function is written between its arguments.
 inline const char* symbol_of(std::string_view function) {
     constexpr std::pair<std::string_view, const char*> symbols[] = {
-        {"equal", "=="},           {"not_equal", "!="},    {"less", "<"},       {"less_equal", "<="}, {"greater", ">"},
-        {"greater_equal", ">="},   {"and_kleene", "&&"},   {"or_kleene", "||"}, {"add_checked", "+"}, {"subtract_checked", "-"},
-        {"multiply_checked", "*"}, {"divide_checked", "/"}};
+        {"equal", "=="},           {"not_equal", "!="},     {"less", "<"},       {"less_equal", "<="}, {"greater", ">"},
+        {"greater_equal", ">="},   {"and_kleene", "&&"},    {"or_kleene", "||"}, {"add_checked", "+"}, {"subtract_checked", "-"},
+        {"multiply_checked", "*"}, {"divide_checked", "/"}, {"%", "%"}};
     for (const auto& [name, symbol] : symbols) {
         if (name == function) return symbol;
     }
     return nullptr;
+}
+
+COVEY_INLINE std::vector<expression> conjuncts_of(const expression& condition) {
+    const std::vector<term>& terms = condition.terms();
+    std::vector<expression> found;
+    for (auto end = terms.end(); end != terms.begin();) {
+        auto begin = std::prev(end);
+        const bool is_and = begin->what == term::kind::call && begin->arity == 2 && std::get<std::string>(begin->value) == "and_kleene";
+        if (!is_and) {
+            for (std::size_t missing = begin->arity; missing != 0; missing = missing - 1 + begin->arity) --begin;
+            found.emplace_back(std::vector<term>(begin, end));
+        }
+        end = begin;
+    }
+    std::reverse(found.begin(), found.end());
+    return found;
 }
 
 }  // namespace detail

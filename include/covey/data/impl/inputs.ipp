@@ -6,7 +6,11 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/sched/blocking.hpp>
 
+#include <arrow/util/string.h>
+
 #include <algorithm>
+#include <map>
+#include <set>
 #include <utility>
 
 // Finds the partitions of each stage from its input.
@@ -19,6 +23,20 @@ inline std::uint64_t hash_options(const source& from) {
     return fnv1a(as_text(bytes.view()));
 }
 
+/// Returns true if the partitions or their values depend on how expressions are typed, keys are hashed or blocks are encoded.
+inline bool depends_on_engine(const physical_plan& what) {
+    const auto computes = [](const step& each) {
+        return std::holds_alternative<filter_step>(each.what) || std::holds_alternative<column_step>(each.what);
+    };
+    for (const branch& each : what.stages[0].branches) {
+        if (std::holds_alternative<stored_node>(each.input)) return true;
+        for (const segment& part : each.segments) {
+            if (std::ranges::any_of(part.steps, computes)) return true;
+        }
+    }
+    return what.stages.size() > 1;
+}
+
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
         std::uint64_t& hash = run->fingerprint;
@@ -26,6 +44,8 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         const sink::kind result = run->what.stages.back().output.what;
         const bool is_kept = result == sink::kind::file || result == sink::kind::store;
         const auto add = [&hash](auto value) { hash = hash_combine(hash, static_cast<std::uint64_t>(value)); };
+        constexpr int engine_version = 2;  // raise it when those change, so that a write cannot resume with other partitions
+        if (depends_on_engine(run->what)) add(engine_version);
         for (const stage_plan& each_stage : run->what.stages) {
             for (const branch& each : each_stage.branches) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
@@ -62,50 +82,120 @@ inline std::size_t even_partitions(const run_layout& layout, std::int64_t rows, 
 
 // ---- files
 
-inline task<std::vector<inspection>> inspect_listing(execution* run, const scan_plan* scan, const source* from) {
-    constexpr std::int64_t files_per_call_max = 256;
-    const listing& all = run->listings.at(scan);
-    const run_layout& layout = run->layout;
+inline std::int64_t split_bytes_for(const run_layout& layout, const listing& all) noexcept {
     std::int64_t bytes = 0;
     for (const input_file& file : all.files) bytes += file.size;
-    const std::int64_t split_bytes = std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
-    const std::int64_t files = std::ssize(all.files);
-    std::vector<inspection> found(even_partitions(layout, files, divide_up(files, files_per_call_max)));
+    return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
+}
+
+inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all) {
+    constexpr std::int64_t files_per_call_max = 256;
+    const std::int64_t split_bytes = split_bytes_for(run->layout, run->listings.at(scan));
+    const std::int64_t files = std::ssize(all->files);
+    std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
 
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto inspect = [&](std::size_t i) -> task<void> {
-        const auto first = all.files.begin();
-        const listing some{all.format,
+        const auto first = all->files.begin();
+        const listing some{all->format,
                            {first + even_border(files, i, found.size()), first + even_border(files, i + 1, found.size())},
-                           all.schema,
-                           all.partition_schema};
+                           all->schema,
+                           all->partition_schema};
         found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, scan->filter);
     };
     co_await for_each_index(0, found.size(), static_cast<std::size_t>(2 * run->workers), inspect);
-    co_return found;
+    inspection whole;
+    std::set<std::string> seen;  // so that the list does not depend on how the files were divided
+    for (inspection& each : found) {
+        for (auto& entry : each.schemas) {
+            if (seen.insert(entry.second).second) whole.schemas.push_back(std::move(entry));
+        }
+        std::ranges::move(each.splits, std::back_inserter(whole.splits));
+        std::ranges::move(each.skipped, std::back_inserter(whole.skipped));
+    }
+    co_return whole;
+}
+
+/// Adds the columns and types that JSON Lines files have after their start.
+inline task<void> infer_whole_json(execution* run, const source* from, const listing* all, inspection* found) {
+    std::vector<std::vector<split>> chunks(all->files.size());
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
+    const auto cut = [&](std::size_t i) -> task<void> {
+        auto open = [&] { return json_chunks(all->files[i]); };
+        chunks[i] = co_await blocking(open);
+    };
+    co_await for_each_index(0, chunks.size(), static_cast<std::size_t>(2 * run->workers), cut);
+
+    std::vector<std::vector<std::string>> schemas(chunks.size());
+    std::vector<std::pair<const split*, std::string*>> work;
+    for (std::size_t i = 0; i < chunks.size(); ++i) {
+        schemas[i].resize(chunks[i].size());
+        for (std::size_t k = 0; k < chunks[i].size(); ++k) work.emplace_back(&chunks[i][k], &schemas[i][k]);
+    }
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
+    const auto infer = [&](std::size_t i) -> task<void> { *work[i].second = co_await remote(fn<infer_json_chunk>, *from, *work[i].first); };
+    co_await for_each_index(0, work.size(), static_cast<std::size_t>(2 * run->workers), infer);
+
+    auto merge = [&] {
+        std::map<std::string, std::string> by_path;
+        for (std::size_t i = 0; i < chunks.size(); ++i) {
+            std::string merged = merge_json_chunks(schemas[i]);
+            if (merged.empty()) continue;
+            found->schemas.emplace_back(all->files[i].path, merged);
+            by_path.emplace(all->files[i].path, std::move(merged));
+        }
+        for (split& each : found->splits) {
+            if (const auto at = by_path.find(each.file.path); at != by_path.end()) set_json_columns(each, at->second);
+        }
+    };
+    co_await blocking(merge);
+}
+
+/// Returns the files that have splits, with the source's schema.
+inline listing remaining_files(const listing& all, const std::vector<split>& splits, std::string schema) {
+    listing some{all.format, {}, std::move(schema), all.partition_schema};
+    for (std::size_t i = 0; i < splits.size(); ++i) {
+        const bool goes_on = i != 0 && splits[i].file.path == splits[i - 1].file.path && splits[i].begin > splits[i - 1].begin;
+        if (!goes_on) some.files.push_back(splits[i].file);
+    }
+    return some;
 }
 
 inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
-    scan_input shared{scan->from, run->listings.at(scan).format};
+    const listing& all = run->listings.at(scan);
+    scan_input shared{scan->from, all.format};
     shared.from.paths.clear();
-    const std::vector<inspection> found = co_await inspect_listing(run, scan, &shared.from);
-    std::vector<std::pair<std::string, std::string>> schemas;
-    std::vector<split> splits;
-    partition_result skipped_files;
-    for (const inspection& each : found) {
-        schemas.insert(schemas.end(), each.schemas.begin(), each.schemas.end());
-        splits.insert(splits.end(), each.splits.begin(), each.splits.end());
-        skipped_files.skipped.insert(skipped_files.skipped.end(), each.skipped.begin(), each.skipped.end());
-    }
-    run->record(service_host::of(co_await get_context()).calls().env(), skipped_files);
+    const bool is_schema_known = !all.schema.empty() || !scan->from.row_schema.empty();
+    inspection found = co_await inspect_listing(run, scan, &shared.from, &all);
+    if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
 
-    auto unify = [&] { return source_schema(scan->from, run->listings.at(scan), schemas); };
+    bool prunes_again = false;
+    auto unify = [&] {
+        schema_ptr unified = source_schema(scan->from, all, found.schemas);
+        prunes_again = all.format == file_format::parquet && !is_schema_known && scan->filter && can_prune(*scan->filter, unified);
+        return unified;
+    };
     const schema_ptr schema = co_await blocking(unify);
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
+    std::set<std::string> wanted;
+    for (const std::string& name : scan->columns.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
     for (int i = 0; i < schema->num_fields(); ++i) {
-        if (scan->columns.wants_all || mentions(scan->columns.wanted, schema->field(i)->name())) shared.columns.push_back(i);
+        if (scan->columns.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema->field(i)->name())))
+            shared.columns.push_back(i);
     }
+
+    if (prunes_again) {  // now that the columns have their final types
+        const listing remaining = remaining_files(all, found.splits, shared.schema);
+        source plain = shared.from;
+        plain.path_column.clear();  // the schema has it already
+        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining);
+        found.splits = std::move(pruned.splits);
+        std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
+    }
+    std::vector<split> splits = std::move(found.splits);
+    const partition_result skipped_files{.skipped = std::move(found.skipped)};
+    run->record(service_host::of(co_await get_context()).calls().env(), skipped_files);
 
     constexpr std::int64_t cost_of_opening = 4 << 10;
     std::vector<std::int64_t> sizes;
@@ -145,8 +235,9 @@ inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int6
         if (rows_max > 0) rows_max -= total_rows(partitions.back());
     }
     if (partitions.empty()) partitions.emplace_back();
-    return {.partitions = partitions.size(),
-            .input_of = [set, partitions](std::size_t i) { return partition_input{.stored = {{set, partitions[i]}}}; }};
+    return {.partitions = partitions.size(), .input_of = [set, partitions](std::size_t i) {
+                return partition_input{.stored = {{set, partitions[i]}}};
+            }};
 }
 
 inline task<std::shared_ptr<block_set>> store_memory(const memory_node* rows, size_limits sizes) {
@@ -238,6 +329,19 @@ inline task<bound_branch> bind_branch(execution* run, const branch* what, const 
     co_return co_await blocking(divide);
 }
 
+inline std::vector<std::uint32_t> omitted_steps(const branch& what, const std::vector<std::shared_ptr<block_set>>& sets) {
+    std::vector<std::uint32_t> ids;
+    for (const early_filter& each : what.early_filters) {
+        const auto has_column = [&](std::size_t stage) {
+            const schema_ptr schema = load_schema(sets[stage]->schema());
+            return schema == nullptr || std::ranges::any_of(each.condition.columns(),
+                                                            [&](const std::string& name) { return mentions(schema->field_names(), name); });
+        };
+        if (std::ranges::any_of(each.left_stages, has_column)) ids.push_back(each.step_id);
+    }
+    return ids;
+}
+
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await run->pools.start();
@@ -247,6 +351,7 @@ COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<exe
         for (const branch& each : run->what.stages[sets.size()].branches) {
             bound_branch bound = co_await bind_branch(run.get(), &each, &sets);
             bound.what = &each;
+            bound.omitted_steps = omitted_steps(each, sets);
             if (const auto* const from = std::get_if<exchange>(&each.input)) {
                 for (const std::size_t number : from->stages) bound.shuffled.push_back(sets[number]);
             }

@@ -30,7 +30,7 @@ inline void validate(const step::operation& what) {
     if (const auto* const aggregate = std::get_if<aggregate_step>(&what)) {
         std::vector<std::string> names = aggregate->keys;
         for (const aggregation& each : aggregate->results) names.push_back(each.name());
-        require(!names.empty(), "aggregate needs at least one key or result");
+        require(!names.empty() || aggregate->is_distinct, "aggregate needs at least one key or result");
         require_distinct(names);
     }
 }
@@ -107,8 +107,10 @@ inline std::string listed(const std::vector<std::string>& names) {
 }
 
 inline column_demand also(column_demand demand, const std::vector<std::string>& names) {
+    std::set<std::string> known;
+    for (const std::string& name : demand.wanted) known.insert(arrow::internal::AsciiToLower(name));
     for (const std::string& name : names) {
-        if (!mentions(demand.wanted, name)) demand.wanted.push_back(name);
+        if (known.insert(arrow::internal::AsciiToLower(name)).second) demand.wanted.push_back(name);
         demand.required.push_back(name);
     }
     return demand;
@@ -135,10 +137,17 @@ private:
         const node* at;
         column_demand columns;
         filters pruning;
+        std::vector<early_filter> early;  // only for a join whose result is the input of another
     };
 
-    branches lower(const plan& what, column_demand columns, filters pruning) {
-        const request asked{what.get(), std::move(columns), std::move(pruning)};
+    /// For a name that means something else in the node's input.
+    static void forget(request& asked, const std::string& column) {
+        std::erase_if(asked.columns.required, [&column](const std::string& name) { return mentions({column}, name); });
+        std::erase_if(asked.pruning, [&column](const expression& each) { return mentions(each.columns(), column); });
+    }
+
+    branches lower(const plan& what, column_demand columns, filters pruning, std::vector<early_filter> early = {}) {
+        const request asked{what.get(), std::move(columns), std::move(pruning), std::move(early)};
         return std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
     }
     branches lower(const step::operation& what, const request& asked) {
@@ -161,8 +170,8 @@ private:
         return all;
     }
     /// Lowers an input, and drops the columns that nobody reads.
-    branches narrow(const plan& what, const column_demand& columns, filters pruning = {}) {
-        branches all = lower(what, columns, std::move(pruning));
+    branches narrow(const plan& what, const column_demand& columns, filters pruning = {}, std::vector<early_filter> early = {}) {
+        branches all = lower(what, columns, std::move(pruning), std::move(early));
         if (columns.wants_all || std::holds_alternative<source>(what->what)) return all;
         return append(std::move(all), select_step{columns.wanted, true},
                       "keep " + (columns.wanted.empty() ? "no columns" : listed(columns.wanted)));
@@ -217,13 +226,25 @@ private:
                       "filter " + how.condition.text());
     }
     branches lower(const column_step& how, request asked) {
-        std::erase_if(asked.columns.required, [&how](const std::string& name) { return mentions({how.name}, name); });
-        std::erase_if(asked.pruning, [&how](const expression& each) { return mentions(each.columns(), how.name); });
+        forget(asked, how.name);
         return append(lower(asked.at->inputs[0], also(asked.columns, how.value.columns()), asked.pruning), how,
                       how.name + " = " + how.value.text());
     }
-    branches lower(const select_step& how, const request& asked) {
+    branches lower(const select_step& how, request asked) {
+        const auto is_selected = [&how](const std::string& name) { return std::ranges::find(how.columns, name) != how.columns.end(); };
+        std::erase_if(asked.pruning, [&](const expression& each) { return !std::ranges::all_of(each.columns(), is_selected); });
         return append(lower(asked.at->inputs[0], only(how.columns), asked.pruning), how, "select " + listed(how.columns));
+    }
+    branches lower(const drop_step& how, request asked) {
+        for (const std::string& name : how.columns) forget(asked, name);
+        return append(lower(asked.at->inputs[0], also(asked.columns, how.columns), asked.pruning), how, "drop " + listed(how.columns));
+    }
+    branches lower(const rename_step& how, request asked) {
+        forget(asked, how.from);
+        forget(asked, how.to);
+        if (!mentions(asked.columns.wanted, how.to)) asked.columns.wanted.push_back(how.to);  // so that a clash is always noticed
+        return append(lower(asked.at->inputs[0], also(asked.columns, {how.from}), asked.pruning), how,
+                      "rename " + how.from + " to " + how.to);
     }
     branches lower(const conform_step& how, const request& asked) {
         return append(lower(asked.at->inputs[0], columns_of(how.type), {}), how, "convert to the row type");
@@ -238,7 +259,23 @@ private:
         return all;
     }
 
+    branches lower_distinct(aggregate_step how, const request& asked) {
+        how.part = aggregate_step::phase::partial;
+        branches all = append(lower(asked.at->inputs[0], {}, {}), how, "partial distinct");
+        how.part = aggregate_step::phase::merge;
+        return append(read_stages({store(std::move(all), {.what = ordering::kind::hash, .hashes_all = true}, "shuffle by all columns")}),
+                      how, "distinct");
+    }
+    branches lower(const group_step& how, const request& asked) {
+        const std::size_t stage =
+            store(narrow(asked.at->inputs[0], also(asked.columns, how.keys)), hash_order(how.keys), "shuffle by " + listed(how.keys));
+        return append(read_stages({stage}), how, "group by " + listed(how.keys));
+    }
+    branches lower(const top_step& how, const request& asked) {
+        return append(narrow(asked.at->inputs[0], asked.columns), how, "keep the first " + std::to_string(how.rows) + " in sort order");
+    }
     branches lower(aggregate_step how, const request& asked) {
+        if (how.is_distinct) return lower_distinct(std::move(how), asked);
         std::vector<std::string> inputs = how.keys;
         std::vector<std::string> results;
         for (const aggregation& each : how.results) {
@@ -275,23 +312,47 @@ private:
         const std::size_t stage = store(lower(asked.at->inputs[0], {}, {}), {ordering::kind::random, {}, how.seed}, "shuffle at random");
         return append(read_stages({stage}), how, "permute with seed " + std::to_string(how.seed));
     }
+    /// Lowers one side of a join. Which side has a condition's columns is known only when the plan runs.
+    branches join_input(const plan& what, const column_demand& columns, const std::vector<early_filter>& early) {
+        branches all = narrow(what, columns, {}, early);
+        for (early_filter each : early) {
+            all = append(std::move(all), filter_step{each.condition, true},
+                         "filter early, if this side has the columns: " + each.condition.text());
+            each.step_id = all[0].segments.back().steps.back().id;
+            for (branch& one : all) one.early_filters.push_back(each);
+        }
+        return all;
+    }
     branches lower(const join_step& how, request asked) {
         constexpr std::string_view suffix = "_right";
         constexpr std::array kinds{"inner", "left", "right", "full", "semi", "anti"};
         asked.columns.required.clear();
         for (std::size_t i = 0; i < asked.columns.wanted.size(); ++i) {
             const std::string name = asked.columns.wanted[i];
-            if (name.ends_with(suffix)) asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
+            if (arrow::internal::AsciiToLower(name).ends_with(suffix))
+                asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
-        const std::size_t left = store(narrow(asked.at->inputs[0], also(asked.columns, how.left_keys)), hash_order(how.left_keys),
-                                       "shuffle by " + listed(how.left_keys));
+        for (const expression& each : asked.pruning) {
+            for (expression& condition : conjuncts_of(each)) asked.early.push_back({std::move(condition)});
+        }
+        // Dropping rows early must not turn a match into a row of nulls.
+        const std::vector<early_filter> none;
+        const bool pads_left = how.kind == join_kind::right || how.kind == join_kind::full;
+        const bool pads_right = how.kind == join_kind::left || how.kind == join_kind::full;
+        const std::size_t left = store(join_input(asked.at->inputs[0], also(asked.columns, how.left_keys), pads_left ? none : asked.early),
+                                       hash_order(how.left_keys), "shuffle by " + listed(how.left_keys));
+        std::erase_if(asked.early, [&](const early_filter& each) {
+            return std::ranges::any_of(each.condition.columns(),
+                                       [&](const std::string& name) { return name.ends_with(suffix) || mentions(how.right_keys, name); });
+        });
+        for (early_filter& each : asked.early) each.left_stages.push_back(left);
         branches others;
         if (how.kind == join_kind::semi || how.kind == join_kind::anti) {
             const column_demand keys = only(how.right_keys);
             const aggregate_step distinct{keys.wanted, {}, aggregate_step::phase::partial};
             others = append(lower(asked.at->inputs[1], keys, {}), distinct, "drop repeated keys");
         } else {
-            others = narrow(asked.at->inputs[1], also(asked.columns, how.right_keys));
+            others = join_input(asked.at->inputs[1], also(asked.columns, how.right_keys), pads_right ? none : asked.early);
         }
         const std::size_t right = store(std::move(others), hash_order(how.right_keys), "shuffle by " + listed(how.right_keys));
         return append(read_stages({left, right}), how,
@@ -302,7 +363,12 @@ private:
         return read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "store")}, how.partitions);
     }
     branches lower(const limit_node& how, const request& asked) {
-        return read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
+        plan input = asked.at->inputs[0];
+        const auto* const before = std::get_if<step::operation>(&input->what);
+        if (const auto* const sort = std::get_if<sort_step>(before)) {
+            input = make_plan(*before, {make_plan(step::operation(top_step{sort->keys, how.rows}), input->inputs)});
+        }
+        return read_stages({store(narrow(input, asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
     }
     branches lower(const union_node&, const request& asked) {
         branches all = narrow(asked.at->inputs[0], asked.columns, asked.pruning);

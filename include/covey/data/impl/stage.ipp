@@ -49,8 +49,14 @@ struct interrupted : std::runtime_error {
 class partition_attempt {
 public:
     /// `delivered` counts the rows that the consumer has from this and earlier attempts.
-    partition_attempt(stage* of, const branch* what, std::size_t index, partition_consumer* to, std::int64_t* delivered)
-        : m_stage(*of), m_branch(*what), m_index(index), m_consumer(to), m_delivered(*delivered), m_links(what->segments.size()) {}
+    partition_attempt(stage* of, const bound_branch* bound, std::size_t index, partition_consumer* to, std::int64_t* delivered)
+        : m_stage(*of),
+          m_branch(*bound->what),
+          m_omitted_steps(bound->omitted_steps),
+          m_index(index),
+          m_consumer(to),
+          m_delivered(*delivered),
+          m_links(m_branch.segments.size()) {}
 
     /// Tasks run on the `candidates`, or anywhere if there are none.
     task<partition_result> run(const partition_input* input, std::vector<slice_group> groups, std::vector<peer_id> candidates) {
@@ -91,13 +97,16 @@ private:
             spec.input_id = m_branch.input_id;
             if (m_input->first_step) spec.steps[0].what = *m_input->first_step;
         }
+        std::erase_if(spec.steps,
+                      [this](const step& each) { return std::ranges::find(m_omitted_steps, each.id) != m_omitted_steps.end(); });
         if (is_last(i)) spec.output = m_stage.output();
         if (spec.output.what == sink::kind::file) spec.output.path = m_staged = m_consumer->new_path(m_index);
 
         std::vector<byte_object> near;
         for (const slice_group& group : feed->groups) {
             for (const slice& each : group.slices) {
-                if (near.size() < near_max && 2 * static_cast<std::size_t>(each.size) > each.data.size_bytes()) near.push_back(each.data);
+                if (near.size() < near_max && each.pieces.empty() && 2 * static_cast<std::size_t>(each.size) > each.data.size_bytes())
+                    near.push_back(each.data);
             }
         }
         // A retry is a new attempt, with a file of its own.
@@ -197,6 +206,7 @@ private:
 
     stage& m_stage;
     const branch& m_branch;
+    const std::vector<std::uint32_t>& m_omitted_steps;
     std::size_t m_index;
     partition_consumer* m_consumer;
     std::int64_t& m_delivered;
@@ -259,7 +269,7 @@ COVEY_INLINE task<partition_result> stage::run_partition(std::size_t index, part
         std::string cause;
         lost_owner = {};
         try {
-            partition_attempt one(this, bound->what, index, to, &delivered);
+            partition_attempt one(this, &*bound, index, to, &delivered);
             co_return co_await one.run(&input, groups, std::move(candidates));
         } catch (const interrupted& e) {
             cause = e.what();

@@ -110,7 +110,10 @@ public:
         std::vector<task<std::vector<batch>>> fetches;
         for (std::int64_t bytes = 0; can_fetch() && bytes < m_spec.sizes.block && fetches.size() < fetches_max; m_slices.pop_front()) {
             const std::optional<slice>& next = m_slices.front().second;
-            if (next) bytes += next->size + (next->is_spilled ? disk_buffer_bytes : 0);
+            if (next)
+                bytes += next->size + (!next->pieces.empty() ? std::ssize(next->pieces) * static_cast<std::int64_t>(next->data.size_bytes())
+                                       : next->is_spilled    ? disk_buffer_bytes
+                                                             : 0);
             fetches.push_back(fetch_one(m_slices.front().first, std::move(m_slices.front().second)));
         }
         const std::vector<std::vector<batch>> all = co_await when_all(std::move(fetches));
@@ -275,16 +278,18 @@ private:
         if (m_buffered.empty()) co_return;
         const stopwatch timing(m_counts.back());
         const sink& to = m_spec.output;
-        const std::int64_t shuffle_page_bytes = std::max(128 << 10, m_schema->num_fields() << 12);
+        const std::int64_t shuffle_page_bytes = std::max(std::clamp<std::int64_t>(m_spec.sizes.partition() / 256, 16 << 10, 128 << 10),
+                                                         std::int64_t{m_schema->num_fields()} << 12);
         const std::int64_t page_bytes =
             std::min(m_spec.sizes.batch_bytes(), to.order.what == ordering::kind::none ? m_buffered_bytes : shuffle_page_bytes);
         const std::uint64_t seed = hash_combine(hash_combine(to.order.seed, m_spec.partition), static_cast<std::uint64_t>(m_rows));
         std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
-        block stored = co_await store_block(std::move(batches), to.order, seed, page_bytes);
-        if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
-            stored.is_spilled = co_await spill(stored.data);
-        }
+        encoded_block encoded = encode_block(std::move(batches), to.order, seed, page_bytes);
+        const bool spills = to.what == sink::kind::store && !service->admit(to.set, encoded.pages.back().bytes, to.resident_max);
+        task<block> storing =
+            spills ? spill_encoded(std::move(encoded), to.order.what != ordering::kind::none) : store_encoded(std::move(encoded));
+        block stored = co_await std::move(storing);
         output->blocks.push_back(std::move(stored));
     }
 

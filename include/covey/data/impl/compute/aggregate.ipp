@@ -1,17 +1,11 @@
 #pragma once
 
-#include <covey/data/detail/kernels.hpp>
+#include <covey/data/impl/compute/accumulators.ipp>
 
 #include <arrow/array/util.h>
-#include <arrow/compute/api_aggregate.h>
 #include <arrow/compute/api_scalar.h>
-#include <arrow/compute/cast.h>
-#include <arrow/compute/function.h>
-#include <arrow/compute/kernel.h>
-#include <arrow/compute/registry.h>
 #include <arrow/compute/row/grouper.h>
 #include <arrow/scalar.h>
-#include <arrow/type_traits.h>
 
 #include <algorithm>
 #include <utility>
@@ -24,53 +18,6 @@ COVEY_INLINE bool is_decomposable(const std::vector<aggregation>& results) {
         return each.function() == count_distinct || each.function() == stddev || each.function() == variance;
     });
 }
-
-/// One of Arrow's grouped aggregate kernels, with its state.
-class accumulator {
-public:
-    /// `column` is negative for a function without input. `type` is what the column is cast to.
-    accumulator(const std::string& function, int column, type_ptr type, const std::string& name)
-        : m_column(column),
-          m_counts_distinct(function == "hash_count_distinct"),
-          m_type(std::move(type)),
-          m_context(arrow::compute::default_exec_context()) {
-        const std::string doing = "cannot compute " + name;
-        std::vector<arrow::TypeHolder> types{arrow::uint32()};
-        if (column >= 0) types.insert(types.begin(), m_type);
-        const auto found = value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function));
-        m_kernel = static_cast<const arrow::compute::HashAggregateKernel*>(value_of(found->DispatchExact(types), doing));
-        static const arrow::compute::VarianceOptions of_sample(1);
-        const bool is_spread = function == "hash_stddev" || function == "hash_variance";
-        m_state = value_of(m_kernel->init(&m_context, {m_kernel, types, is_spread ? &of_sample : found->default_options()}), doing);
-        m_context.SetState(m_state.get());
-    }
-
-    void resize(std::int64_t groups) { check(m_kernel->resize(&m_context, groups)); }
-    void consume(const arrow::RecordBatch& rows, const arrow::Datum& group_ids) {
-        std::vector<arrow::Datum> inputs{group_ids};
-        if (m_column >= 0) {
-            const arrow::Datum values = m_counts_distinct ? canonical_key(rows.column(m_column)) : rows.column(m_column);
-            const bool fits = values.type()->Equals(*m_type);
-            inputs.insert(inputs.begin(),
-                          fits ? values : value_of(arrow::compute::Cast(values, arrow::compute::CastOptions::Unsafe(m_type))));
-        }
-        const arrow::compute::ExecBatch all(std::move(inputs), rows.num_rows());
-        check(m_kernel->consume(&m_context, arrow::compute::ExecSpan(all)));
-    }
-    array_ptr finalize() {
-        arrow::Datum values;
-        check(m_kernel->finalize(&m_context, &values));
-        return values.make_array();
-    }
-
-private:
-    int m_column;
-    bool m_counts_distinct;
-    type_ptr m_type;
-    const arrow::compute::HashAggregateKernel* m_kernel = nullptr;
-    arrow::compute::KernelContext m_context;
-    std::unique_ptr<arrow::compute::KernelState> m_state;
-};
 
 /// States are the keys followed by a column for each accumulator. A mean has two: the sum and the count.
 class aggregator final : public batch_operator {
@@ -91,9 +38,9 @@ public:
         for (arrow::Datum& key : key_columns.values) key = canonical_key(key.make_array());
         const arrow::Datum ids = m_grouper != nullptr ? value_of(m_grouper->Consume(arrow::compute::ExecSpan(key_columns)))
                                                       : value_of(arrow::MakeArrayFromScalar(arrow::UInt32Scalar(0), rows->num_rows()));
-        for (const auto& each : m_accumulators) {
-            each->resize(groups());
-            each->consume(*rows, ids);
+        for (std::size_t i = 0; i < m_accumulators.size(); ++i) {
+            m_accumulators[i]->resize(groups());
+            m_accumulators[i]->consume(m_inputs[i] < 0 ? nullptr : rows->column(m_inputs[i]), ids);
         }
         constexpr std::int64_t table_bytes = 32;
         constexpr std::int64_t state_bytes = 24;
@@ -102,7 +49,8 @@ public:
     }
 
     void finish() override {
-        if (m_schema == nullptr && m_how.keys.empty() && m_how.part != phase::partial) m_output = results_of_nothing();
+        if (m_schema == nullptr && !m_how.is_distinct && m_how.keys.empty() && m_how.part != phase::partial)
+            m_output = results_of_nothing();
         if (m_schema == nullptr) return;
         arrow::ArrayVector columns;
         std::vector<std::string> names = m_how.keys;
@@ -130,6 +78,7 @@ public:
         m_schema = nullptr;
         m_grouper = nullptr;
         m_accumulators.clear();
+        m_inputs.clear();
     }
 
     batch pull() override {
@@ -161,6 +110,7 @@ private:
     void start(const schema_ptr& schema) {
         m_schema = schema;
         m_keys.clear();
+        if (m_how.is_distinct) m_how.keys = schema->field_names();
         std::vector<arrow::TypeHolder> types;
         for (const std::string& key : m_how.keys) {
             m_keys.push_back(m_how.part == phase::merge ? static_cast<int>(m_keys.size()) : column_index(*schema, key));
@@ -174,24 +124,29 @@ private:
     void add_accumulators(const aggregation& result) {
         using kind = aggregation::kind;
         const bool merges = m_how.part == phase::merge;
-        const auto add = [&](const char* function, const char* merge_function, bool as_double = false) {
+        const auto next_input = [&] {
             int column = static_cast<int>(m_keys.size() + m_accumulators.size());
             if (!merges) column = result.function() == kind::count_rows ? -1 : column_index(*m_schema, result.column());
-            type_ptr type = column >= 0 ? m_schema->field(column)->type() : nullptr;
-            if (as_double && (arrow::is_numeric(type->id()) || arrow::is_decimal(type->id()) || type->id() == arrow::Type::BOOL))
-                type = arrow::float64();
-            m_accumulators.push_back(std::make_unique<accumulator>(merges ? merge_function : function, column, type, result.name()));
+            m_inputs.push_back(column);
+            return column >= 0 ? m_schema->field(column)->type() : nullptr;
         };
+        const auto add = [&](const char* function, const type_ptr& type) {
+            m_accumulators.push_back(std::make_unique<arrow_accumulator>(function, type, result.name()));
+        };
+        const type_ptr type = next_input();
+        const bool is_real = type != nullptr && (is_number(*type) || type->id() == arrow::Type::BOOL || type->id() == arrow::Type::NA);
         switch (result.function()) {
-            case kind::count_rows: return add("hash_count_all", "hash_sum");
-            case kind::count: return add("hash_count", "hash_sum");
-            case kind::sum: return add("hash_sum", "hash_sum");
-            case kind::min: return add("hash_min", "hash_min");
-            case kind::max: return add("hash_max", "hash_max");
-            case kind::count_distinct: return add("hash_count_distinct", "");
-            case kind::stddev: return add("hash_stddev", "", true);
-            case kind::variance: return add("hash_variance", "", true);
-            case kind::mean: add("hash_sum", "hash_sum", true); return add("hash_count", "hash_sum");
+            case kind::count_rows: return add(merges ? "hash_sum" : "hash_count_all", type);
+            case kind::count: return add(merges ? "hash_sum" : "hash_count", type);
+            case kind::count_distinct: return add("hash_count_distinct", type);
+            case kind::stddev: return add("hash_stddev", is_real ? arrow::float64() : type);
+            case kind::variance: return add("hash_variance", is_real ? arrow::float64() : type);
+            case kind::min:
+            case kind::max: return m_accumulators.push_back(make_extreme(type, result));
+            case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));
+            case kind::mean:
+                m_accumulators.push_back(make_sum(type, result, m_how.part));
+                return add(merges ? "hash_sum" : "hash_count", next_input());
         }
     }
 
@@ -201,6 +156,7 @@ private:
     std::vector<int> m_keys;
     std::unique_ptr<arrow::compute::Grouper> m_grouper;  // null without keys
     std::vector<std::unique_ptr<accumulator>> m_accumulators;
+    std::vector<int> m_inputs;  // the column of each accumulator, or -1
     batch m_output;
     std::int64_t m_offset = 0;
     std::int64_t m_step = 1;

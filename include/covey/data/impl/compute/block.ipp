@@ -4,6 +4,7 @@
 #include <covey/core/random.hpp>
 #include <covey/data/detail/block.hpp>
 #include <covey/data/detail/kernels.hpp>
+#include <covey/data/detail/types.hpp>
 
 #include <arrow/array/array_binary.h>
 #include <arrow/array/concatenate.h>
@@ -16,6 +17,7 @@
 #include <arrow/type_traits.h>
 
 #include <algorithm>
+#include <bit>
 #include <cmath>
 #include <cstring>
 #include <limits>
@@ -55,6 +57,23 @@ inline std::uint64_t hash_bytes(std::string_view bytes) noexcept {
     return hash;
 }
 
+/// An integer of 64 bits stands for itself.
+inline std::uint64_t hash_wide(int128 value) noexcept {
+    const auto high = static_cast<std::uint64_t>(value >> 64);
+    return static_cast<std::uint64_t>(value) ^ (high == 0 || high == ~std::uint64_t{0} ? 0 : mix64(high));
+}
+
+inline std::uint64_t hash_decimal(int128 units, int scale) noexcept {
+    for (; scale > 0 && units % 10 == 0; --scale) units /= 10;
+    for (; scale < 0 && !__builtin_mul_overflow(units, 10, &units);) ++scale;
+    return hash_wide(units);
+}
+
+inline std::uint64_t hash_float(double value) noexcept {
+    const bool is_integer = std::abs(value) < 0x1p63 && static_cast<double>(static_cast<std::int64_t>(value)) == value;
+    return is_integer ? static_cast<std::uint64_t>(static_cast<std::int64_t>(value)) : std::bit_cast<std::uint64_t>(value);
+}
+
 inline void hash_column(const arrow::Array& column, std::vector<std::uint64_t>& hashes) {
     const auto mix = [&](auto value_at) {
         const bool has_nulls = column.null_count() != 0;
@@ -71,6 +90,17 @@ inline void hash_column(const arrow::Array& column, std::vector<std::uint64_t>& 
     const bool is_unsigned = arrow::is_unsigned_integer(id);
     if (id == arrow::Type::NA) return mix([](std::int64_t) { return 0; });
     if (id == arrow::Type::BOOL) return mix([&](std::int64_t i) { return static_cast<const arrow::BooleanArray&>(column).Value(i); });
+    if (id == arrow::Type::FLOAT)
+        return mix([values = column.data()->GetValues<float>(1)](std::int64_t i) { return hash_float(values[i]); });
+    if (id == arrow::Type::DOUBLE)
+        return mix([values = column.data()->GetValues<double>(1)](std::int64_t i) { return hash_float(values[i]); });
+    if (arrow::is_decimal(id) && id != arrow::Type::DECIMAL256) {
+        return mix(
+            [values = exact_values(column), scale = scale_of(*column.type())](std::int64_t i) { return hash_decimal(values[i], scale); });
+    }
+    if (const std::int64_t tick = nanoseconds_per_tick(*column.type()); tick != 0) {
+        return mix([values = exact_values(column), tick](std::int64_t i) { return hash_wide(values[i] * tick); });
+    }
     if (arrow::is_binary_like(id)) return mix_views(static_cast<const arrow::BinaryArray&>(column));
     if (arrow::is_large_binary_like(id)) return mix_views(static_cast<const arrow::LargeBinaryArray&>(column));
     if (arrow::is_fixed_size_binary(id)) return mix_views(static_cast<const arrow::FixedSizeBinaryArray&>(column));
@@ -102,6 +132,7 @@ inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering&
         for (std::uint64_t& each : hashes) each = random.next();
     }
     for (const sort_key& key : order.keys) hash_column(*canonical_key(rows.column(column_index(*rows.schema(), key.column))), hashes);
+    for (int i = 0; order.hashes_all && i < rows.num_columns(); ++i) hash_column(*canonical_key(rows.column(i)), hashes);
 
     std::vector<std::uint32_t>& ends = index.bucket_ends;
     ends.resize(bucket_count);
@@ -214,7 +245,13 @@ COVEY_INLINE slice block::slice_of(std::int64_t begin, std::int64_t end) const {
     const auto first = std::partition_point(pages.begin(), pages.end(), [begin](const page_end& each) { return each.rows <= begin; });
     const auto last = std::partition_point(first, pages.end(), [end](const page_end& each) { return each.rows < end; });
     const page_end before = first == pages.begin() ? page_end{} : *std::prev(first);
-    return {data, is_spilled, before.bytes, last->bytes - before.bytes, begin - before.rows, end - begin};
+    slice part{data, is_spilled, before.bytes, last->bytes - before.bytes, begin - before.rows, end - begin};
+    if (pieces.empty()) return part;
+    const auto piece_bytes = static_cast<std::int64_t>(pieces.front().size_bytes());
+    const auto piece_at = [&](std::int64_t offset) { return std::min(offset / piece_bytes, std::ssize(pieces) - 1); };
+    part.pieces.assign(pieces.begin() + piece_at(before.bytes), pieces.begin() + piece_at(last->bytes - 1) + 1);
+    part.offset -= piece_at(before.bytes) * piece_bytes;
+    return part;
 }
 
 class kept_buffer final : public arrow::Buffer {

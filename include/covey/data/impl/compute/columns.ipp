@@ -31,6 +31,7 @@ inline type_ptr arrow_type(const column_type& type) {
         case column_kind::date: return arrow::date32();
         case column_kind::timestamp: return arrow::timestamp(unit);
         case column_kind::duration: return arrow::duration(unit);
+        case column_kind::decimal: return arrow::decimal128(type.precision, type.digits);
         default: break;
     }
     static const std::array simple{arrow::boolean(), arrow::int8(),   arrow::int16(),  arrow::int32(),  arrow::int64(),
@@ -117,6 +118,8 @@ inline std::shared_ptr<arrow::ArrayData> make_array(column_buffer& from, const c
     }
     if (type.kind == column_kind::boolean) {
         buffers.push_back(pack_bits(from.values));
+    } else if (type.kind == column_kind::decimal) {  // a string's bytes may not be aligned for it
+        buffers.push_back(value_of(arrow::Buffer(from.values).CopySlice(0, std::ssize(from.values))));
     } else if (type.kind != column_kind::list && type.kind != column_kind::structure) {
         buffers.push_back(arrow::Buffer::FromString(std::move(from.values)));
     }
@@ -125,6 +128,10 @@ inline std::shared_ptr<arrow::ArrayData> make_array(column_buffer& from, const c
     auto data = arrow::ArrayData::Make(arrow_type(type), from.length, std::move(buffers), std::move(children));
     if (type.kind == column_kind::string && !arrow::StringArray(data).ValidateUTF8().ok()) {
         throw data_error("the std::string field \"" + type.name + "\" is not valid UTF-8; use a std::vector<std::uint8_t> for bytes");
+    }
+    if (type.kind == column_kind::decimal && !arrow::MakeArray(data)->ValidateFull().ok()) {
+        throw data_error("the field \"" + type.name + "\" has a value that does not fit " + data->type->ToString() +
+                         "; give it more digits");
     }
     return data;
 }

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/data/detail/kernels.hpp>
+#include <covey/data/detail/types.hpp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/row/grouper.h>
@@ -10,6 +11,7 @@
 #include <algorithm>
 #include <limits>
 #include <numeric>
+#include <set>
 #include <utility>
 
 namespace covey::data::detail {
@@ -20,9 +22,11 @@ inline type_ptr common_key_type(const arrow::Field& left, const arrow::Field& ri
     const arrow::Type::type b = right.type()->id();
     if (left.type()->Equals(*right.type()) || b == arrow::Type::NA) return left.type();
     if (a == arrow::Type::NA) return right.type();
-    if (arrow::is_integer(a) && arrow::is_integer(b)) return arrow::int64();
-    if (arrow::is_string(a) && arrow::is_string(b)) return arrow::utf8();
-    throw data_error("cannot join " + left.ToString() + " with " + right.ToString() + "; give both keys the same type");
+    const auto is_one = [a, b](arrow::Type::type id) { return a == id || b == id; };
+    const bool would_round = (arrow::is_decimal(a) && arrow::is_floating(b)) || (arrow::is_floating(a) && arrow::is_decimal(b));
+    type_ptr common = common_type(left.type(), right.type());
+    if (common != nullptr && !would_round && !is_one(arrow::Type::DECIMAL256) && !is_one(arrow::Type::HALF_FLOAT)) return common;
+    throw data_error("cannot join " + left.ToString() + " with " + right.ToString() + "; give both keys the same type with cast");
 }
 
 /// A hash join on Arrow's Grouper. Unlike Acero's, it accepts nested columns, and its output is produced only as it is pulled.
@@ -185,6 +189,7 @@ private:
         return combine(probe, take_rows(m_build, make_indices(std::move(rows))), true);
     }
 
+    /// A key comes from the side whose rows are all kept, and has the common type only in a full join.
     batch combine(const batch& probe, const batch& built, bool has_build_keys) const {
         const arrow::RecordBatch& left = m_how.builds_left ? *built : *probe;
         const arrow::RecordBatch& right = m_how.builds_left ? *probe : *built;
@@ -192,14 +197,17 @@ private:
         arrow::FieldVector fields = left.schema()->fields();
         for (std::size_t i = 0; i < m_left.keys.size(); ++i) {
             const auto at = static_cast<std::size_t>(m_left.keys[i]);
-            columns[at] = has_build_keys ? key_of(*built, build_side(), i) : key_of(*probe, probe_side(), i);
+            const bool is_from_left = m_how.kind == join_kind::full ? has_build_keys == m_how.builds_left : m_how.kind != join_kind::right;
+            const array_ptr key = is_from_left ? left.column(m_left.keys[i]) : right.column(m_right.keys[i]);
+            columns[at] = m_how.kind == join_kind::full ? cast_column(key, m_key_types[i].GetSharedPtr(), fields[at]->name()) : key;
             fields[at] = fields[at]->WithType(columns[at]->type());
         }
+        std::set<std::string> taken;
+        for (const auto& field : fields) taken.insert(field->name());
         for (int i = 0; i < right.num_columns(); ++i) {
             if (std::find(m_right.keys.begin(), m_right.keys.end(), i) != m_right.keys.end()) continue;
             std::string name = right.column_name(i);
-            const auto is_taken = [&name](const auto& field) { return field->name() == name; };
-            while (std::any_of(fields.begin(), fields.end(), is_taken)) name += "_right";
+            while (!taken.insert(name).second) name += "_right";
             fields.push_back(right.schema()->field(i)->WithName(name));
             columns.push_back(right.column(i));
         }

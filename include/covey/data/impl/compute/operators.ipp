@@ -1,121 +1,72 @@
 #pragma once
 
+#include <covey/data/detail/formula.hpp>
 #include <covey/data/detail/kernels.hpp>
 
-#include <arrow/array/util.h>
-#include <arrow/compute/cast.h>
 #include <arrow/compute/expression.h>
-#include <arrow/scalar.h>
-#include <arrow/type_traits.h>
 #include <arrow/util/string.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 namespace covey::data::detail {
 
 // ---- expressions
 
-inline arrow::compute::Expression arrow_literal(const term::value_type& value) {
-    const auto convert = []<class T>(const T& each) {
-        if constexpr (std::same_as<T, term::time_value>) {
-            return arrow::compute::literal(
-                std::make_shared<arrow::TimestampScalar>(each.time_since_epoch().count(), arrow::TimeUnit::MICRO));
-        } else {
-            return arrow::compute::literal(each);
-        }
-    };
-    return std::visit(convert, value);
-}
-
-/// Converts a constant to the type of the date, time or uint64 column that it is combined with, if that is exact.
-inline void match_column(arrow::compute::Expression& constant, const arrow::compute::Expression& column, const arrow::Schema& schema) {
-    if (constant.literal() == nullptr || column.field_ref() == nullptr) return;
-    const std::shared_ptr<arrow::Field> field = schema.GetFieldByName(*column.field_ref()->name());
-    const arrow::Type::type given = constant.literal()->type()->id();
-    if (field != nullptr && field->type()->id() == arrow::Type::UINT64 && given == arrow::Type::INT64) {
-        constant = arrow::compute::literal(arrow::compute::Cast(*constant.literal(), field->type()).ValueOr(*constant.literal()));
-    }
-    if (field == nullptr || !arrow::is_temporal(field->type()->id()) || (given != arrow::Type::STRING && given != arrow::Type::TIMESTAMP))
-        return;
-
-    arrow::Datum value = *constant.literal();
-    if (given == arrow::Type::STRING) {
-        const arrow::Result<arrow::Datum> direct = arrow::compute::Cast(value, field->type());
-        value =
-            direct.ok() ? *direct : value_of(arrow::compute::Cast(value, arrow::timestamp(arrow::TimeUnit::MICRO)), "not a date or time");
-    }
-    if (field->type()->id() == arrow::Type::TIMESTAMP && value.type()->id() == arrow::Type::TIMESTAMP) {
-        const auto unit = static_cast<const arrow::TimestampType&>(*value.type()).unit();
-        value = value_of(
-            arrow::compute::Cast(value, arrow::timestamp(unit, static_cast<const arrow::TimestampType&>(*field->type()).timezone())));
-    }
-    const arrow::Result<arrow::Datum> narrowed = arrow::compute::Cast(value, field->type());
-    const arrow::Result<arrow::Datum> widened = narrowed.ok() ? arrow::compute::Cast(*narrowed, value.type()) : narrowed;
-    constant = arrow::compute::literal(widened.ok() && widened->Equals(value) ? *narrowed : value);
-}
-
-/// Columns that the schema lacks keep their names.
-inline arrow::compute::Expression to_arrow(const expression& formula, const arrow::Schema& schema) {
-    std::vector<arrow::compute::Expression> stack;
-    for (const term& each : formula.terms()) {
-        if (each.what == term::kind::literal) {
-            stack.push_back(arrow_literal(each.value));
-            continue;
-        }
-        const auto& name = std::get<std::string>(each.value);
-        if (each.what == term::kind::column) {
-            const int index = find_column(schema, name);
-            stack.push_back(arrow::compute::field_ref(index < 0 ? name : schema.field(index)->name()));
-            continue;
-        }
-        std::vector<arrow::compute::Expression> arguments(stack.end() - each.arity, stack.end());
-        stack.resize(stack.size() - each.arity);
-        if (arguments.size() == 2) {
-            match_column(arguments[0], arguments[1], schema);
-            match_column(arguments[1], arguments[0], schema);
-        }
-        stack.push_back(arrow::compute::call(name, std::move(arguments)));
-    }
-    return stack.back();
-}
-
 class evaluator {
 public:
-    explicit evaluator(expression formula) : m_formula(std::move(formula)), m_context("cannot evaluate " + m_formula.text()) {}
+    explicit evaluator(expression given) : m_given(std::move(given)) {}
 
     array_ptr operator()(const batch& rows) {
-        if (m_schema == nullptr || !m_schema->Equals(*rows->schema())) {
-            for (const std::string& name : m_formula.columns()) column_index(*rows->schema(), name);
-            m_bound = value_of(to_arrow(m_formula, *rows->schema()).Bind(*rows->schema()), m_context);
-            m_schema = rows->schema();
+        try {
+            if (m_schema == nullptr || !m_schema->Equals(*rows->schema())) {
+                m_bound = bind_expression(m_given, *rows->schema());
+                m_schema = rows->schema();
+            }
+            return evaluate(m_bound, *rows);
+        } catch (const data_error& error) {
+            fail(error.what());
         }
-        const arrow::Datum values = value_of(arrow::compute::ExecuteScalarExpression(m_bound, arrow::compute::ExecBatch(*rows)), m_context);
-        return values.is_scalar() ? value_of(arrow::MakeArrayFromScalar(*values.scalar(), rows->num_rows())) : values.make_array();
     }
 
-    const std::string& context() const noexcept { return m_context; }
+    /// Returns true if it is a condition on columns of exactly its names that no row can make fail.
+    bool is_harmless(const arrow::Schema& schema) const {
+        if (!std::ranges::all_of(m_given.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; }))
+            return false;
+        try {
+            const formula bound = bind_expression(m_given, schema);
+            return !bound.can_fail && bound.type->id() == arrow::Type::BOOL;
+        } catch (const data_error&) {
+            return false;
+        }
+    }
+
+    [[noreturn]] void fail(const std::string& cause) const {
+        constexpr std::size_t length_max = 1000;
+        throw data_error("cannot evaluate " + m_given.text().substr(0, length_max) + ": " + cause);
+    }
 
 private:
-    expression m_formula;
-    std::string m_context;
+    expression m_given;
     schema_ptr m_schema;
-    arrow::compute::Expression m_bound;
+    formula m_bound;
 };
+
+/// Returns the columns whose types do not depend on the files' contents.
+inline schema_ptr known_columns(const source& from, const listing& files) {
+    if (!from.row_schema.empty() || !files.schema.empty()) return source_schema(from, files, {});
+    return files.partition_schema.empty() ? arrow::schema(arrow::FieldVector{}) : load_schema(files.partition_schema);
+}
 
 COVEY_INLINE inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes,
                                             const std::optional<expression>& filter) {
-    if (!filter) return inspect_files(from, files, split_bytes, nullptr);
-    initialize_arrow();
-    schema_ptr schema = arrow::schema(arrow::FieldVector{});
-    if (files.format == file_format::parquet && !files.files.empty()) {
-        const inspection first =
-            inspect_files(from, {files.format, {files.files[0]}, files.schema, files.partition_schema}, split_bytes, nullptr);
-        if (!first.schemas.empty()) schema = load_schema(first.schemas[0].second);
-    }
-    const arrow::compute::Expression converted = to_arrow(*filter, *schema);
-    return inspect_files(from, files, split_bytes, &converted);
+    std::optional<arrow::compute::Expression> condition;
+    if (filter) condition = pruning_condition(*filter, *known_columns(from, files));
+    return inspect_files(from, files, split_bytes, condition ? &*condition : nullptr);
 }
+
+COVEY_INLINE bool can_prune(const expression& filter, const schema_ptr& schema) { return pruning_condition(filter, *schema).has_value(); }
 
 // ---- operators that map one batch to another
 
@@ -139,17 +90,34 @@ std::unique_ptr<batch_operator> transforming(Transform transform) {
 inline batch select_columns(const batch& rows, const select_step& how) {
     std::vector<int> indices;
     if (how.is_lenient) {
+        std::set<std::string> wanted;
+        for (const std::string& name : how.columns) wanted.insert(arrow::internal::AsciiToLower(name));
         for (int i = 0; i < rows->num_columns(); ++i) {
-            const auto matches = [&](const std::string& name) {
-                return arrow::internal::AsciiEqualsCaseInsensitive(name, rows->column_name(i));
-            };
-            if (std::any_of(how.columns.begin(), how.columns.end(), matches)) indices.push_back(i);
+            if (wanted.contains(arrow::internal::AsciiToLower(rows->column_name(i)))) indices.push_back(i);
         }
     } else {
         for (const std::string& name : how.columns) indices.push_back(column_index(*rows->schema(), name));
     }
     const batch selected = value_of(rows->SelectColumns(indices));
     return how.is_lenient ? selected : value_of(selected->RenameColumns(how.columns));
+}
+
+inline batch drop_columns(const batch& rows, const drop_step& how) {
+    std::set<int> dropped;
+    for (const std::string& name : how.columns) dropped.insert(column_index(*rows->schema(), name));
+    std::vector<int> kept;
+    for (int i = 0; i < rows->num_columns(); ++i) {
+        if (!dropped.contains(i)) kept.push_back(i);
+    }
+    return value_of(rows->SelectColumns(kept));
+}
+
+inline batch rename_column(const batch& rows, const rename_step& how) {
+    const int index = column_index(*rows->schema(), how.from);
+    const int taken = rows->schema()->GetFieldIndex(how.to);
+    if (taken >= 0 && taken != index)
+        throw data_error("cannot rename \"" + how.from + "\": there is a column \"" + how.to + "\"; drop it first");
+    return value_of(rows->SetColumn(index, rows->schema()->field(index)->WithName(how.to), rows->column(index)));
 }
 
 /// Its first batches are small and then grow, so that a limit or a consumer need not wait for many calls of a slow function.
@@ -195,16 +163,21 @@ struct operator_factory {
 
     result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
     result operator()(const filter_step& how) const {
-        return transforming([condition = evaluator(how.condition)](const batch& rows) mutable {
-            const array_ptr keep = condition(rows);
-            if (keep->type_id() != arrow::Type::BOOL) throw data_error(condition.context() + ": a filter must be true or false");
-            if (rows->num_columns() == 0) return rows->Slice(0, static_cast<const arrow::BooleanArray&>(*keep).true_count());
-            return value_of(arrow::compute::Filter(rows, keep)).record_batch();
-        });
+        return transforming(
+            [condition = evaluator(how.condition), is_early = how.is_early, applies = std::optional<bool>()](const batch& rows) mutable {
+                if (!applies) applies = !is_early || condition.is_harmless(*rows->schema());
+                if (!*applies) return rows;
+                const array_ptr keep = condition(rows);
+                if (keep->type_id() == arrow::Type::NA) return rows->Slice(0, 0);
+                if (keep->type_id() != arrow::Type::BOOL) condition.fail("a filter must be true or false");
+                const std::int64_t kept = static_cast<const arrow::BooleanArray&>(*keep).true_count();
+                if (kept == rows->num_rows() || rows->num_columns() == 0) return slice_rows(rows, 0, kept);
+                return value_of(arrow::compute::Filter(rows, keep)).record_batch();
+            });
     }
     result operator()(const column_step& how) const {
-        return transforming([name = how.name, formula = evaluator(how.value)](const batch& rows) mutable {
-            const array_ptr values = formula(rows);
+        return transforming([name = how.name, compute_column = evaluator(how.value)](const batch& rows) mutable {
+            const array_ptr values = compute_column(rows);
             const int index = find_column(*rows->schema(), name);
             const auto field = arrow::field(name, values->type());
             return plain_batch(
@@ -214,6 +187,14 @@ struct operator_factory {
     result operator()(const select_step& how) const {
         return transforming([how](const batch& rows) { return select_columns(rows, how); });
     }
+    result operator()(const drop_step& how) const {
+        return transforming([how](const batch& rows) { return drop_columns(rows, how); });
+    }
+    result operator()(const rename_step& how) const {
+        return transforming([how](const batch& rows) { return rename_column(rows, how); });
+    }
+    result operator()(const top_step& how) const { return make_top_keeper(how, sizes); }
+    result operator()(const group_step& how) const { return make_group_splitter(how); }
     result operator()(const conform_step& how) const {
         return transforming([how](const batch& rows) { return conform(rows, how.type); });
     }

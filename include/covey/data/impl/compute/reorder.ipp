@@ -1,9 +1,13 @@
 #pragma once
 
 #include <covey/core/random.hpp>
+#include <covey/data/detail/block.hpp>
 #include <covey/data/detail/kernels.hpp>
 
+#include <arrow/array/util.h>
 #include <arrow/compute/ordering.h>
+#include <arrow/compute/row/grouper.h>
+#include <arrow/scalar.h>
 
 #include <algorithm>
 #include <numeric>
@@ -63,6 +67,93 @@ COVEY_INLINE std::unique_ptr<batch_operator> make_sorter(const sort_step& how, s
     };
     return std::make_unique<reorderer<decltype(order)>>(std::move(order), sizes);
 }
+
+class top_keeper final : public batch_operator {
+public:
+    top_keeper(top_step how, size_limits sizes) : m_how(std::move(how)), m_sizes(sizes) {}
+
+    void push(batch rows) override {
+        constexpr std::int64_t unsorted_rows_min = 1024;
+        if (m_bound != nullptr && rows->num_rows() != 0) {
+            const char* const function = m_how.keys[0].is_descending ? "greater_equal" : "less_equal";
+            const arrow::Result<arrow::Datum> may_enter = arrow::compute::CallFunction(function, {first_key(*rows), m_bound});
+            if (may_enter.ok()) rows = value_of(arrow::compute::Filter(rows, *may_enter)).record_batch();
+        }
+        if (rows->num_rows() == 0 && !m_parts.empty()) return;
+        m_rows += rows->num_rows();
+        m_bytes += std::max(bytes_of(*rows), rows->num_rows() * row_bytes_min);
+        m_parts.push_back(std::move(rows));
+        if (m_rows / 2 < std::max(m_how.rows, unsorted_rows_min) && m_bytes < m_sizes.block) return;
+        reduce();
+        if (2 * m_bytes >= m_sizes.block) finish();  // the limit is too large to hold its rows
+    }
+    void finish() override {
+        if (m_parts.empty()) return;
+        reduce();
+        m_output = std::exchange(m_parts, {}).front();
+        m_rows = m_bytes = 0;
+    }
+    batch pull() override { return std::exchange(m_output, nullptr); }
+
+private:
+    array_ptr first_key(const arrow::RecordBatch& rows) const { return rows.column(column_index(*rows.schema(), m_how.keys[0].column)); }
+
+    void reduce() {
+        batch all = concatenate(m_parts);
+        if (m_rows > m_how.rows) {
+            all = take_rows(all, sort_indices(all, m_how.keys)->Slice(0, m_how.rows));
+            // Null and NaN come last, and comparing with them would keep no row.
+            const std::shared_ptr<arrow::Scalar> last = m_how.rows == 0 ? nullptr : value_of(first_key(*all)->GetScalar(m_how.rows - 1));
+            if (last != nullptr && last->is_valid && last->Equals(*value_of(first_key(*all)->GetScalar(m_how.rows - 1)))) m_bound = last;
+        }
+        m_rows = all->num_rows();
+        m_bytes = std::max(bytes_of(*all), m_rows * row_bytes_min);
+        m_parts.assign(1, all);
+    }
+
+    top_step m_how;
+    size_limits m_sizes;
+    std::vector<batch> m_parts;
+    std::int64_t m_rows = 0;
+    std::int64_t m_bytes = 0;
+    std::shared_ptr<arrow::Scalar> m_bound;  // the first key of the last row that is needed
+    batch m_output;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_top_keeper(const top_step& how, size_limits sizes) {
+    return std::make_unique<top_keeper>(how, sizes);
+}
+
+class group_splitter final : public batch_operator {
+public:
+    explicit group_splitter(group_step how) : m_how(std::move(how)) {}
+
+    void push(batch rows) override { m_parts.push_back(std::move(rows)); }
+    void finish() override {
+        if (m_parts.empty()) return;
+        m_rows = concatenate(std::exchange(m_parts, {}));
+        if (m_rows->num_rows() == 0 || m_how.keys.empty()) return;
+        arrow::compute::ExecBatch keys({}, m_rows->num_rows());
+        for (const std::string& name : m_how.keys)
+            keys.values.emplace_back(canonical_key(m_rows->column(column_index(*m_rows->schema(), name))));
+        const auto grouper = value_of(arrow::compute::Grouper::Make(keys.GetTypes()), "cannot group by these columns");
+        const arrow::UInt32Array ids(value_of(grouper->Consume(arrow::compute::ExecSpan(keys))).array());
+        m_groups = value_of(arrow::compute::Grouper::MakeGroupings(ids, grouper->num_groups()));
+    }
+    batch pull() override {
+        if (m_groups == nullptr) return std::exchange(m_rows, nullptr);
+        return m_next < m_groups->length() ? take_rows(m_rows, m_groups->value_slice(m_next++)) : nullptr;
+    }
+
+private:
+    group_step m_how;
+    std::vector<batch> m_parts;
+    batch m_rows;
+    std::shared_ptr<arrow::ListArray> m_groups;  // the indices of each one's rows
+    std::int64_t m_next = 0;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_group_splitter(const group_step& how) { return std::make_unique<group_splitter>(how); }
 
 COVEY_INLINE std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes) {
     auto order = [how](const batch& rows) {

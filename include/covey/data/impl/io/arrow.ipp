@@ -1,6 +1,6 @@
 #pragma once
 
-#include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/types.hpp>
 
 #include <arrow/buffer.h>
 #include <arrow/compute/cast.h>
@@ -29,6 +29,7 @@ COVEY_INLINE void initialize_arrow() {
 }
 
 COVEY_INLINE int find_column(const arrow::Schema& schema, std::string_view name) {
+    if (const int exact = schema.GetFieldIndex(name); exact >= 0) return exact;
     int similar = -1;
     int similar_count = 0;
     for (int i = 0; i < schema.num_fields(); ++i) {
@@ -95,11 +96,12 @@ COVEY_INLINE batch plain_batch(const batch& rows) {
 
 COVEY_INLINE array_ptr cast_column(const array_ptr& values, const type_ptr& type, std::string_view name) {
     if (values->type()->Equals(*type)) return values;
-    initialize_arrow();
-    arrow::Result<array_ptr> cast = arrow::compute::Cast(*values, type, arrow::compute::CastOptions::Safe());
-    if (cast.ok()) return *std::move(cast);
-    throw data_error("column \"" + std::string(name) + "\" has the type " + values->type()->ToString() + " and cannot be read as " +
-                     type->ToString() + ": " + cast.status().message());
+    try {
+        return convert(values, type, lost_digits::refuse);
+    } catch (const data_error& error) {
+        throw data_error("column \"" + std::string(name) + "\" has the type " + values->type()->ToString() + " and cannot be read as " +
+                         type->ToString() + ": " + error.what());
+    }
 }
 
 COVEY_INLINE std::int64_t bytes_of(const arrow::RecordBatch& rows) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/format.hpp>
+#include <covey/data/detail/types.hpp>
 
 #include <arrow/util/string.h>
 
@@ -66,12 +67,7 @@ inline arrow::FieldVector parse_column_types(std::string_view text) {
         }
         const std::string name = arrow::internal::TrimString(std::string(text.substr(0, equals)));
         const std::string_view type_name = text.substr(equals + 1, end - equals - 1);
-        type_ptr type = parse_type(type_name);
-        if (type == nullptr) {
-            throw data_error("column_types: column \"" + name + "\" has the unknown type \"" + std::string(type_name) +
-                             "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, date, time, "
-                             "timestamp, timestamp[ms] or timestamp[ms,tz=UTC]");
-        }
+        type_ptr type = type_named(type_name, "column_types: column \"" + name + "\"");
         for (const auto& field : fields) {
             if (field->name() == name) throw data_error("column_types: column \"" + name + "\" is named twice; remove one");
         }
@@ -84,6 +80,35 @@ inline arrow::FieldVector parse_column_types(std::string_view text) {
 }  // namespace covey::data::detail::io
 
 namespace covey::data::detail {
+
+COVEY_INLINE type_ptr type_named(std::string_view name, const std::string& subject) {
+    if (type_ptr type = io::parse_type(name)) return type;
+    throw data_error(subject + " has the unknown type \"" + std::string(name) +
+                     "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, date, time, "
+                     "timestamp, timestamp[ms] or timestamp[ms,tz=UTC]");
+}
+
+COVEY_INLINE type_ptr merged_type(const type_ptr& left, const type_ptr& right) {
+    if (left->Equals(*right)) return left;
+    if (is_number(*left) && is_number(*right)) return common_type(left, right);
+    if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) {
+        arrow::FieldVector fields = left->fields();
+        for (const auto& field : right->fields()) {
+            const int index = static_cast<const arrow::StructType&>(*left).GetFieldIndex(field->name());
+            const type_ptr type = index < 0 ? field->type() : merged_type(left->field(index)->type(), field->type());
+            if (type == nullptr) return nullptr;
+            (index < 0 ? fields.emplace_back() : fields[static_cast<std::size_t>(index)]) = arrow::field(field->name(), type);
+        }
+        for (auto& field : fields) field = field->WithNullable(true);
+        return arrow::struct_(fields);
+    }
+    if (left->id() == arrow::Type::LIST && right->id() == arrow::Type::LIST) {
+        const type_ptr element = merged_type(left->field(0)->type(), right->field(0)->type());
+        return element == nullptr ? nullptr : arrow::list(element);
+    }
+    const auto merged = arrow::field("", left)->MergeWith(arrow::field("", right), arrow::Field::MergeOptions::Permissive());
+    return merged.ok() ? (*merged)->type() : nullptr;
+}
 
 COVEY_INLINE schema_ptr declared_types(const source& from) {
     const schema_ptr row = from.row_schema.empty() ? arrow::schema(arrow::FieldVector{}) : plain_schema(*load_schema(from.row_schema));

@@ -81,7 +81,8 @@ public:
 
     void apply_checkpoint(const input_file& file) {
         // Removals in a checkpoint are tombstones, and statistics are large, so neither is read.
-        static constexpr std::array<std::string_view, 10> wanted{"add.path.",
+        static constexpr std::array<std::string_view, 11> wanted{"add.path.",
+                                                                 "sidecar.path.",
                                                                  "add.size.",
                                                                  "add.modificationTime.",
                                                                  "add.partitionValues.",
@@ -120,7 +121,7 @@ public:
             const nlohmann::json columns = nlohmann::json::parse(m_metadata.at("schemaString").get<std::string>());
             listing result{.format = file_format::parquet, .schema = save_schema(arrow::schema(delta_type(columns, m_table)->fields()))};
             for (const auto& [path, live] : m_files) {
-                if (live.has_deletion_vector) refuse_delta(m_table, "the table feature deletionVectors");
+                if (!live.deletion_vector.empty()) refuse_delta(m_table, "the table feature deletionVectors");
                 input_file& file = result.files.emplace_back(input_file{.path = path,
                                                                         .size = live.size,
                                                                         .modified = live.modified,
@@ -142,8 +143,15 @@ private:
         std::int64_t size = 0;
         std::int64_t modified = 0;
         nlohmann::json partition_values;
-        bool has_deletion_vector = false;
+        std::string deletion_vector;  // its id, or empty
     };
+
+    static std::string deletion_vector_id(const nlohmann::json& action) {
+        const nlohmann::json& vector = json_member(action, "deletionVector");
+        if (vector.is_null()) return {};
+        return json_member(vector, "storageType").dump() + json_member(vector, "pathOrInlineDv").dump() +
+               json_member(vector, "offset").dump();
+    }
 
     void apply(std::string_view text, const input_file& file, const char* unit, std::int64_t number) {
         const auto reject = [&](const std::string& why) {
@@ -151,16 +159,21 @@ private:
         };
         try {
             const nlohmann::json action = nlohmann::json::parse(text);
+            if (!json_member(action, "sidecar").is_null()) refuse_delta(m_table, "the sidecar files of the table feature v2Checkpoint");
             if (const auto& protocol = json_member(action, "protocol"); !protocol.is_null()) m_protocol = protocol;
             if (const auto& metadata = json_member(action, "metaData"); !metadata.is_null()) m_metadata = metadata;
-            if (const auto& remove = json_member(action, "remove"); !remove.is_null()) m_files.erase(resolve(remove));
+            if (const auto& remove = json_member(action, "remove"); !remove.is_null()) {
+                // A commit that changes a file's deletion vector adds and removes the same path, in any order.
+                const auto live = m_files.find(resolve(remove));
+                if (live != m_files.end() && live->second.deletion_vector == deletion_vector_id(remove)) m_files.erase(live);
+            }
             if (const auto& add = json_member(action, "add"); !add.is_null()) {
                 const nlohmann::json& time = json_member(add, "modificationTime");
                 const auto milliseconds = static_cast<std::int64_t>(time.is_null() ? 0 : std::clamp(time.get<double>(), 0.0, 9e12));
                 const nlohmann::json& size = add.at("size");
                 if (!size.is_number_unsigned() || size.get<std::uint64_t>() > INT64_MAX) reject("a file's size is not a count");
                 m_files[resolve(add)] = {size.get<std::int64_t>(), milliseconds * 1'000'000, json_member(add, "partitionValues"),
-                                         !json_member(add, "deletionVector").is_null()};
+                                         deletion_vector_id(add)};
             }
         } catch (const nlohmann::json::exception& error) {
             reject(error.what());
@@ -184,7 +197,10 @@ private:
     void check_protocol() const {
         const nlohmann::json& version = m_protocol.at("minReaderVersion");
         if (version.get<double>() > 3) refuse_delta(m_table, "reader version " + version.dump());
-        static const std::set<std::string> supported{"timestampNtz", "typeWidening", "typeWidening-preview", "vacuumProtocolCheck"};
+        // Those that covey cannot read are refused where the snapshot uses them.
+        static const std::set<std::string> supported{
+            "timestampNtz", "typeWidening", "typeWidening-preview", "vacuumProtocolCheck", "deletionVectors",         "columnMapping",
+            "v2Checkpoint", "variantType",  "variantType-preview",  "variantShredding",    "variantShredding-preview"};
         std::string refused;
         for (const nlohmann::json& feature : json_member(m_protocol, "readerFeatures")) {
             if (!supported.contains(feature.get<std::string>()))

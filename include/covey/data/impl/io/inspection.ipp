@@ -78,16 +78,7 @@ private:
     std::vector<arrow_expression> m_conjuncts;
 };
 
-/// Returns a type that holds the values of both types, or null.
-inline type_ptr common_type(const type_ptr& left, const type_ptr& right) {
-    if (left->Equals(*right)) return left;
-    const auto merged = arrow::field("", left)->MergeWith(arrow::field("", right), arrow::Field::MergeOptions::Permissive());
-    if (!merged.ok()) return nullptr;
-    const bool has_integer = arrow::is_integer(left->id()) || arrow::is_integer(right->id());
-    return has_integer && arrow::is_floating((*merged)->type()->id()) ? arrow::float64() : (*merged)->type();
-}
-
-/// The union of the columns of files, by name.
+/// The union of the columns of files, by name, and then by name in any letter case if the types go together.
 class column_union {
 public:
     /// The types of the columns in `fixed` do not depend on the files.
@@ -100,9 +91,11 @@ public:
                 if (const int index = find_column(*fixed, field->name()); index >= 0) field = field->WithType(fixed->field(index)->type());
             }
             int index = earlier.GetFieldIndex(field->name());
-            if (index < 0 && m_is_csv) {
+            if (index < 0) {
                 index = find_column(earlier, field->name());
-                if (index >= 0 && own.GetFieldIndex(earlier.field(index)->name()) >= 0) index = -1;
+                const bool is_another = index >= 0 && (own.GetFieldIndex(earlier.field(index)->name()) >= 0 ||
+                                                       (!m_is_csv && merged_type(earlier.field(index)->type(), field->type()) == nullptr));
+                if (is_another) index = -1;
             }
             if (index >= 0) {
                 merge(static_cast<std::size_t>(index), file, field->type());
@@ -118,7 +111,7 @@ public:
 private:
     void merge(std::size_t index, const std::string& file, const type_ptr& type) {
         std::shared_ptr<arrow::Field>& field = m_fields[index];
-        type_ptr common = common_type(field->type(), type);
+        type_ptr common = merged_type(field->type(), type);
         if (common == nullptr && m_is_csv) common = arrow::utf8();  // as if the files were one
         if (common == nullptr) {
             fail(file, "column " + in_quotes(field->name()) + " has the type " + type->ToString() + " here and " +
@@ -151,26 +144,19 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
         std::string saved = save_schema(schema);
         if (schema != nullptr && seen.insert(saved).second) result.schemas.emplace_back(file.path, std::move(saved));
     };
-    std::vector<const input_file*> excluded;
+    const io::file_inspector without_splits(from, files, std::numeric_limits<std::int64_t>::max() / 2, nullptr);
+    const bool is_schema_known = !files.schema.empty() || !from.row_schema.empty();
     for (const input_file& file : files.files) {
+        bool is_excluded = false;
         try {
-            if (!pruner.keeps(file)) {
-                excluded.push_back(&file);
-                continue;
-            }
-            file_layout layout = inspector.inspect(file);
+            is_excluded = !pruner.keeps(file);
+            if (is_excluded && is_schema_known) continue;
+            file_layout layout = (is_excluded ? without_splits : inspector).inspect(file);
             add_schema(file, layout.schema);
-            std::ranges::move(layout.splits, std::back_inserter(result.splits));
+            if (!is_excluded) std::ranges::move(layout.splits, std::back_inserter(result.splits));
         } catch (const std::exception& error) {
-            io::report(from.on_bad_input == bad_input::skip ? &result.skipped : nullptr, io::blame_contents(file, error));
-        }
-    }
-    for (const input_file* file : excluded) {
-        if (!result.schemas.empty() || !files.schema.empty() || !from.row_schema.empty()) break;
-        try {
-            add_schema(*file, inspector.inspect(*file).schema);
-        } catch (const std::exception& error) {
-            io::blame_contents(*file, error);  // none of its rows is wanted, so only a failure of the storage matters
+            bad_record record = io::blame_contents(file, error);  // throws if the storage has failed
+            if (!is_excluded) io::report(from.on_bad_input == bad_input::skip ? &result.skipped : nullptr, std::move(record));
         }
     }
     return result;

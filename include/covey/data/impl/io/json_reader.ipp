@@ -42,12 +42,13 @@ inline void correct_null_lists(arrow::ArrayData& values) {
 class json_reader final : public line_format_reader {
 public:
     /// Without a row type, every column of the source is parsed, so that a field that is not among them is noticed.
-    json_reader(const split& part, const file_request& request, const arrow::Schema& all_columns, bool has_row_type)
-        : line_format_reader(part, request) {
+    json_reader(const split& part, const file_request& request, const arrow::Schema& all_columns, const source& from)
+        : line_format_reader(part, request), m_quoter(from) {
+        const bool has_row_type = !from.row_schema.empty();
         const schema_ptr sampled = load_schema(part.details.substr(1));
         arrow::FieldVector fields;
         for (const auto& field : has_row_type ? request.columns->fields() : all_columns.fields()) {
-            const int index = has_row_type ? find_column(*sampled, field->name()) : sampled->GetFieldIndex(field->name());
+            const int index = find_column(*sampled, field->name());
             const auto own = index < 0 ? field : sampled->field(index);
             const bool is_taken = own->name() != field->name() && all_columns.GetFieldIndex(own->name()) >= 0;
             if (!is_taken) fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : own->type())));
@@ -59,7 +60,8 @@ public:
 
 private:
     batch decode(const std::vector<text_line>& lines) override {
-        const std::vector<text_line> records = json_records(lines);
+        std::vector<text_line> records = json_records(lines);
+        m_quoter.apply(records);
         arrow::RecordBatchVector parsed;
         auto run = records.begin();
         for (auto record = run; record != records.end(); ++record) {
@@ -120,7 +122,7 @@ private:
         if (message.find("unexpected field") != std::string::npos) {
             const std::string name =
                 unknown_field(arrow::StructType(found->fields()), arrow::StructType(m_options.explicit_schema->fields()));
-            return "the field " + in_quotes(name) + " is not in the first MiB of the file, from which the columns are inferred; " +
+            return "the field " + in_quotes(name) + " is not among the inferred columns; " +
                    (name.find('.') == std::string::npos ? "declare it in column_types, as in " + in_quotes(name + "=string") + ", or "
                                                         : "") +
                    "read with a row type";
@@ -137,6 +139,7 @@ private:
         return "the line cannot be read (" + message + "); correct or remove it";
     }
 
+    json_quoter m_quoter;
     arrow::json::ParseOptions m_options;
 };
 

@@ -1,11 +1,14 @@
-// Inferring the columns of JSON Lines from the start of a file.
+// Inferring the columns of JSON Lines.
 #pragma once
 
+#include <covey/data/detail/types.hpp>
 #include <covey/data/impl/io/text_reader.ipp>
 
 #include <arrow/json/parser.h>
+#include <nlohmann/json.hpp>
 
 #include <charconv>
+#include <deque>
 #include <span>
 
 namespace covey::data::detail::io {
@@ -48,7 +51,9 @@ inline bool is_one_object(std::string_view line) {
 /// Returns the records as one text for Arrow's parser.
 inline std::shared_ptr<arrow::Buffer> json_text(std::span<const text_line> records) {
     std::string text;
-    text.reserve(static_cast<std::size_t>(records.back().text.end() - records.front().text.begin()) + 1);
+    std::size_t bytes = 0;
+    for (const text_line& record : records) bytes += record.text.size() + 1;
+    text.reserve(bytes);
     for (const text_line& record : records) text.append(record.text) += '\n';
     return arrow::Buffer::FromString(std::move(text));
 }
@@ -103,23 +108,98 @@ inline schema_ptr json_columns(std::span<const text_line> records) {
     return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed)->fields());
 }
 
-/// Adds the columns of the records to `columns`. Records that are malformed, or disagree with earlier ones, are left to the reader.
+/// Adds columns to `columns`. A type that disagrees with an earlier one is left to the reader.
+inline void merge_json_columns(const arrow::Schema& found, schema_ptr& columns) {
+    arrow::FieldVector fields = columns->fields();
+    for (const auto& field : found.fields()) {
+        const int index = columns->GetFieldIndex(field->name());
+        if (index < 0) {
+            fields.push_back(field);
+        } else if (const type_ptr merged = merged_type(columns->field(index)->type(), field->type())) {
+            fields[static_cast<std::size_t>(index)] = field->WithType(merged);
+        }
+    }
+    columns = arrow::schema(std::move(fields));
+}
+
+/// Adds the columns of the records to `columns`. Records that are malformed are left to the reader.
 inline void infer_json(std::span<const text_line> records, schema_ptr& columns) {
     if (const schema_ptr found = json_columns(records)) {
-        arrow::FieldVector fields = columns->fields();
-        for (const auto& field : found->fields()) {
-            const int index = columns->GetFieldIndex(field->name());
-            if (index < 0) {
-                fields.push_back(field);
-            } else if (auto merged = columns->field(index)->MergeWith(field, arrow::Field::MergeOptions::Permissive()); merged.ok()) {
-                fields[static_cast<std::size_t>(index)] = *std::move(merged);
-            }
-        }
-        columns = arrow::schema(std::move(fields));
+        merge_json_columns(*found, columns);
     } else if (records.size() > 1) {
         infer_json(records.first(records.size() / 2), columns);
         infer_json(records.subspan(records.size() / 2), columns);
     }
+}
+
+/// Turns the values of the columns that the user has declared as text into JSON strings, whatever they are.
+class json_quoter {
+public:
+    explicit json_quoter(const source& from) {
+        arrow::FieldVector fields = declared_types(from)->fields();
+        std::erase_if(fields, [](const auto& field) { return !arrow::is_string(field->type()->id()); });
+        m_columns = arrow::schema(std::move(fields));
+    }
+
+    /// The changed records are valid until the next call.
+    void apply(std::vector<text_line>& records) {
+        m_changed.clear();
+        if (m_columns->num_fields() == 0) return;
+        for (text_line& record : records) {
+            std::string text = quoted(record.text);
+            if (!text.empty()) record.text = m_changed.emplace_back(std::move(text));
+        }
+    }
+
+private:
+    /// Returns an empty string if nothing changes.
+    std::string quoted(std::string_view line) const {
+        std::string text;
+        std::size_t copied = 0;
+        std::size_t value = 0;  // where the value of the current member begins, once its colon is seen
+        std::string_view name;
+        int depth = 0;
+        for (std::size_t i = 0; i < line.size(); ++i) {
+            const char c = line[i];
+            if (c == '"') {
+                const std::size_t first = ++i;
+                for (; i < line.size() && line[i] != '"'; ++i) i += line[i] == '\\' ? 1U : 0U;
+                if (value == 0) name = line.substr(first, i - first);
+            } else if (depth == 1 && c == ':' && value == 0) {
+                value = std::min(line.find_first_not_of(" \t\r", i + 1), line.size());
+            } else if (depth == 1 && (c == ',' || c == '}') && value != 0) {
+                const std::string_view given = line.substr(value, line.find_last_not_of(" \t\r", i - 1) + 1 - value);
+                if (!given.starts_with('"') && given != "null" && find_column(*m_columns, name) >= 0 && nlohmann::json::accept(given)) {
+                    text.append(line, copied, value - copied) += nlohmann::json(given).dump();
+                    copied = value + given.size();
+                }
+                value = 0;
+            }
+            depth += c == '{' || c == '[' ? 1 : c == '}' || c == ']' ? -1 : 0;
+        }
+        if (copied != 0) text.append(line, copied);
+        return text;
+    }
+
+    schema_ptr m_columns;
+    std::deque<std::string> m_changed;
+};
+
+/// Returns the columns of the records in the first `bytes` of a split, not counting those before the first column.
+inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
+    line_reader reader(part);
+    json_quoter quoter(from);
+    schema_ptr columns = arrow::schema(arrow::FieldVector{});
+    while (bytes > 0) {
+        const std::vector<text_line> lines = reader.next(std::min(bytes, json_sample_bytes));
+        if (lines.empty()) break;
+        std::vector<text_line> records = json_records(lines);
+        std::erase_if(records, [](const text_line& line) { return !is_one_object(line.text) || !arrow::util::ValidateUTF8(line.text); });
+        quoter.apply(records);
+        infer_json(records, columns);
+        if (columns->num_fields() > 0) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
+    }
+    return columns;
 }
 
 /// The details of each split are the line terminator and the saved schema of the sample.
@@ -128,16 +208,7 @@ inline file_layout inspect_json(const source& from, const input_file& file, std:
     if (layout.splits.empty()) return layout;
     split whole = layout.splits.front();
     whole.end = layout.splits.back().end;
-    line_reader reader(whole);
-    schema_ptr sampled = arrow::schema(arrow::FieldVector{});
-    for (std::int64_t left = json_sample_bytes; left > 0;) {
-        const std::vector<text_line> lines = reader.next(left);
-        if (lines.empty()) break;
-        std::vector<text_line> records = json_records(lines);
-        std::erase_if(records, [](const text_line& line) { return !is_one_object(line.text) || !arrow::util::ValidateUTF8(line.text); });
-        infer_json(records, sampled);
-        if (sampled->num_fields() > 0) left -= lines.back().text.end() - lines.front().text.begin() + 1;
-    }
+    const schema_ptr sampled = infer_json_split(from, whole, json_sample_bytes);
     const std::string saved = save_schema(sampled);
     for (split& part : layout.splits) part.details += saved;
     // A declared column may first appear after the sample.
@@ -152,3 +223,42 @@ inline file_layout inspect_json(const source& from, const input_file& file, std:
 }
 
 }  // namespace covey::data::detail::io
+
+namespace covey::data::detail {
+
+COVEY_INLINE std::vector<split> json_chunks(const input_file& file) {
+    constexpr std::int64_t chunk_bytes = 8 << 20;  // fixed, so that the types cannot depend on the number of workers
+    if (file.size <= io::json_sample_bytes / 2 && !is_compressed(file)) return {};  // UTF-16 may grow by half
+    try {
+        return io::split_lines(file, chunk_bytes);
+    } catch (const std::exception& error) {
+        io::blame_contents(file, error);  // inspection reports bad contents
+        return {};
+    }
+}
+
+COVEY_INLINE std::string infer_json_chunk(const source& from, const split& chunk) {
+    initialize_arrow();
+    try {
+        return save_schema(io::infer_json_split(from, chunk, std::numeric_limits<std::int64_t>::max()));
+    } catch (const std::exception& error) {
+        io::blame_contents(chunk.file, error);  // the reader reports bad contents, with their position
+        return {};
+    }
+}
+
+COVEY_INLINE std::string merge_json_chunks(const std::vector<std::string>& schemas) {
+    schema_ptr columns;
+    for (const std::string& saved : schemas) {
+        if (columns == nullptr) {
+            columns = load_schema(saved);
+        } else if (!saved.empty()) {
+            io::merge_json_columns(*load_schema(saved), columns);
+        }
+    }
+    return save_schema(columns);
+}
+
+COVEY_INLINE void set_json_columns(split& part, const std::string& schema) { part.details.replace(1, std::string::npos, schema); }
+
+}  // namespace covey::data::detail

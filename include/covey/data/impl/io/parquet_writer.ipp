@@ -3,6 +3,7 @@
 
 #include <covey/data/impl/io/location.ipp>
 
+#include <arrow/array/util.h>
 #include <arrow/compute/api_vector.h>
 #include <parquet/arrow/writer.h>
 #include <parquet/exception.h>
@@ -28,16 +29,51 @@ inline bool suits_dictionary(const array_ptr& values) {
     return distinct.ok() && (*distinct)->length() * (is_text ? 2 : 4) <= sample->length();
 }
 
+/// Parquet has no struct without fields, which is what JSON's `{}` is. It is stored as an empty map.
+inline std::shared_ptr<arrow::ArrayData> without_empty_structs(const std::shared_ptr<arrow::ArrayData>& values) {
+    const arrow::Type::type id = values->type->id();
+    if (id != arrow::Type::STRUCT && id != arrow::Type::LIST) return values;
+    const std::shared_ptr<arrow::ArrayData> copy = values->Copy();
+    arrow::FieldVector fields = values->type->fields();
+    if (fields.empty()) {
+        copy->type = arrow::map(arrow::utf8(), arrow::utf8());
+        copy->buffers.push_back(
+            arrow::Buffer::FromVector(std::vector<std::int32_t>(static_cast<std::size_t>(copy->offset + copy->length + 1))));
+        copy->child_data = {value_of(arrow::MakeEmptyArray(copy->type->field(0)->type()))->data()};
+        return copy;
+    }
+    for (std::size_t i = 0; i < fields.size(); ++i) {
+        copy->child_data[i] = without_empty_structs(copy->child_data[i]);
+        fields[i] = fields[i]->WithType(copy->child_data[i]->type);
+    }
+    copy->type = id == arrow::Type::STRUCT ? arrow::struct_(fields) : arrow::list(fields[0]);
+    return copy;
+}
+
+inline batch storable(const batch& rows) {
+    arrow::ArrayDataVector columns = rows->column_data();
+    arrow::FieldVector fields = rows->schema()->fields();
+    for (std::size_t i = 0; i < columns.size(); ++i) {
+        columns[i] = without_empty_structs(columns[i]);
+        fields[i] = fields[i]->WithType(columns[i]->type);
+    }
+    return arrow::RecordBatch::Make(arrow::schema(std::move(fields), rows->schema()->metadata()), rows->num_rows(), std::move(columns));
+}
+
 /// Ends a row group at 2^20 rows, or when its rows took `buffer_bytes` in memory.
 class parquet_writer final : public batch_writer {
 public:
     parquet_writer(stream_ptr to, schema_ptr schema, arrow::Compression::type codec, std::int64_t buffer_bytes)
         : m_to(std::move(to)), m_schema(std::move(schema)), m_codec(codec), m_group_bytes_max(std::max<std::int64_t>(buffer_bytes, 4096)) {
         if (m_schema->num_fields() == 0) throw data_error("Parquet cannot store rows without columns; select at least one column");
+        const schema_ptr stored = storable(value_of(arrow::RecordBatch::MakeEmpty(m_schema)))->schema();
+        m_has_empty_struct = !stored->Equals(*m_schema);
+        if (m_has_empty_struct) m_schema = stored;
     }
 
-    void write(const batch& rows) override {
-        if (rows->num_rows() == 0) return;
+    void write(const batch& given) override {
+        if (given->num_rows() == 0) return;
+        const batch rows = m_has_empty_struct ? storable(given) : given;
         if (m_writer == nullptr) open(rows->columns());
         const std::int64_t row_bytes = std::max<std::int64_t>(bytes_of(*rows) / rows->num_rows(), 1);
         for (std::int64_t done = 0; done < rows->num_rows();) {
@@ -76,6 +112,7 @@ private:
 
     stream_ptr m_to;
     schema_ptr m_schema;
+    bool m_has_empty_struct = false;
     arrow::Compression::type m_codec;
     std::int64_t m_group_bytes_max;
     std::int64_t m_group_bytes = 0;

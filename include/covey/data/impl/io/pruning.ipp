@@ -107,8 +107,9 @@ public:
             const bool from_path = std::ranges::any_of(file.partition_values, [&name](const auto& entry) {
                 return arrow::internal::AsciiEqualsCaseInsensitive(entry.first, name);
             });
-            if (!column.is_leaf() || !keeps_order || from_path || !has_usable_statistics(type->id())) continue;
-            fields.push_back(arrow::field(name, type));
+            const bool is_another = index >= 0 && fixed.field(index)->name() != name && has_column(manifest, fixed.field(index)->name());
+            if (is_another || !column.is_leaf() || !keeps_order || from_path || !has_usable_statistics(type->id())) continue;
+            fields.push_back(arrow::field(index < 0 ? name : fixed.field(index)->name(), final_type));
             m_leaves.push_back(column.column_index);
         }
         m_schema = arrow::schema(std::move(fields));
@@ -144,6 +145,10 @@ public:
 
 private:
     static constexpr std::size_t guarantees_max = 16;
+
+    static bool has_column(const parquet::arrow::SchemaManifest& manifest, const std::string& name) {
+        return std::ranges::any_of(manifest.schema_fields, [&name](const auto& each) { return each.field->name() == name; });
+    }
 
     static bool has_usable_statistics(arrow::Type::type id) {
         return arrow::is_integer(id) || arrow::is_base_binary_like(id) || arrow::is_decimal(id) || id == arrow::Type::BOOL ||

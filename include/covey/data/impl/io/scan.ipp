@@ -43,7 +43,7 @@ inline void check_cast(const array_ptr& before, const array_ptr& after, const st
     } else if ((arrow::is_floating(from) && arrow::is_floating(to) && after->type()->bit_width() < before->type()->bit_width()) ||
                (arrow::is_numeric(from) && to == arrow::Type::BOOL) ||
                (from == arrow::Type::TIMESTAMP && arrow::is_temporal(to) && to != from) ||
-               (arrow::is_floating(from) && arrow::is_decimal(to))) {
+               (arrow::is_floating(from) && arrow::is_decimal(to) && to != arrow::Type::DECIMAL128)) {
         const arrow::Result<array_ptr> back = arrow::compute::Cast(*after, before->type());
         if (back.ok() && (*back)->Equals(*before, arrow::EqualOptions().nans_equal(true))) return;
         throw data_error("column " + in_quotes(column) + " has the type " + before->type()->ToString() + ", and reading it as " +
@@ -74,9 +74,7 @@ public:
             switch (format) {
                 case file_format::parquet: m_reader = std::make_unique<parquet_reader>(part, wanted); break;
                 case file_format::csv: m_reader = open_csv(from, part, wanted); break;
-                case file_format::json_lines:
-                    m_reader = std::make_unique<json_reader>(part, wanted, *m_all_columns, !from.row_schema.empty());
-                    break;
+                case file_format::json_lines: m_reader = std::make_unique<json_reader>(part, wanted, *m_all_columns, from); break;
                 case file_format::ipc: m_reader = std::make_unique<ipc_reader>(part, wanted); break;
                 case file_format::text: m_reader = std::make_unique<text_reader>(part, wanted); break;
                 case file_format::binary: m_reader = std::make_unique<binary_reader>(part, wanted); break;
@@ -117,13 +115,14 @@ private:
         const schema_ptr from_path = path_columns(from, m_file);
         arrow::FieldVector fields;
         arrow::FieldVector wanted;
+        std::set<int> seen;
         for (const int index : request.columns) {
             const auto& field = fields.emplace_back(m_all_columns->field(index));
             column& plan = m_columns.emplace_back();
             const auto member = row == nullptr ? nullptr : row->GetFieldByName(field->name());
             plan.is_required = member != nullptr && !member->nullable();
             if (const int key = match(*from_path, field->name()); key < 0) {
-                if (std::ranges::find(wanted, field) == wanted.end()) wanted.push_back(field);
+                if (seen.insert(index).second) wanted.push_back(field);
             } else if (key < std::ssize(m_file.partition_values)) {
                 plan.constant = partition_scalar(m_file, m_file.partition_values[static_cast<std::size_t>(key)], field->type());
                 if (plan.is_required && !plan.constant->is_valid) fail_null(field->name());

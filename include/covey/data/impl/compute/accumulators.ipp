@@ -1,0 +1,239 @@
+// The state of one aggregate function for all groups.
+#pragma once
+
+#include <covey/data/detail/kernels.hpp>
+#include <covey/data/detail/types.hpp>
+
+#include <arrow/compute/api_aggregate.h>
+#include <arrow/compute/function.h>
+#include <arrow/compute/kernel.h>
+#include <arrow/compute/registry.h>
+
+#include <cmath>
+#include <utility>
+
+namespace covey::data::detail {
+
+class accumulator {
+public:
+    virtual ~accumulator() = default;
+    virtual void resize(std::int64_t groups) = 0;
+    /// `values` is null for a function without input.
+    virtual void consume(const array_ptr& values, const arrow::Datum& group_ids) = 0;
+    virtual array_ptr finalize() = 0;
+};
+
+/// One of Arrow's grouped aggregate kernels.
+class arrow_accumulator final : public accumulator {
+public:
+    /// `type` is what the column is converted to, or null for a function without input.
+    arrow_accumulator(const std::string& function, type_ptr type, const std::string& name)
+        : m_counts_distinct(function == "hash_count_distinct"), m_type(std::move(type)), m_context(arrow::compute::default_exec_context()) {
+        const std::string doing = "cannot compute " + name;
+        std::vector<arrow::TypeHolder> types{arrow::uint32()};
+        if (m_type != nullptr) types.insert(types.begin(), m_type);
+        const auto found = value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function));
+        m_kernel = static_cast<const arrow::compute::HashAggregateKernel*>(value_of(found->DispatchExact(types), doing));
+        static const arrow::compute::VarianceOptions of_sample(1);
+        const bool is_spread = function == "hash_stddev" || function == "hash_variance";
+        m_state = value_of(m_kernel->init(&m_context, {m_kernel, types, is_spread ? &of_sample : found->default_options()}), doing);
+        m_context.SetState(m_state.get());
+    }
+
+    void resize(std::int64_t groups) override { check(m_kernel->resize(&m_context, groups)); }
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        std::vector<arrow::Datum> inputs{group_ids};
+        if (values != nullptr) {
+            inputs.insert(inputs.begin(), m_counts_distinct ? canonical_key(values) : convert(values, m_type, lost_digits::round));
+        }
+        const arrow::compute::ExecBatch all(std::move(inputs), group_ids.length());
+        check(m_kernel->consume(&m_context, arrow::compute::ExecSpan(all)));
+    }
+    array_ptr finalize() override {
+        arrow::Datum values;
+        check(m_kernel->finalize(&m_context, &values));
+        return values.make_array();
+    }
+
+private:
+    bool m_counts_distinct;
+    type_ptr m_type;
+    const arrow::compute::HashAggregateKernel* m_kernel = nullptr;
+    arrow::compute::KernelContext m_context;
+    std::unique_ptr<arrow::compute::KernelState> m_state;
+};
+
+/// Keeps a `State` for each group. A group without values gives null.
+template <class State>
+class state_accumulator : public accumulator {
+public:
+    void resize(std::int64_t groups) final {
+        m_states.resize(static_cast<std::size_t>(groups));
+        m_has_value.resize(m_states.size());
+    }
+
+protected:
+    /// Calls `add(state, row, is_first)` for each value that is not null.
+    template <class Add>
+    void for_each_value(const arrow::Array& values, const arrow::Datum& group_ids, Add add) {
+        const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
+        const bool has_nulls = values.null_count() != 0;
+        for (std::int64_t row = 0, length = values.length(); row < length; ++row) {
+            if (has_nulls && values.IsNull(row)) continue;
+            add(m_states[groups[row]], row, std::exchange(m_has_value[groups[row]], 1) == 0);
+        }
+    }
+
+    template <class Stored, class Get>
+    array_ptr results(const type_ptr& type, Get get) const {
+        const std::int64_t groups = std::ssize(m_states);
+        const std::shared_ptr<arrow::Buffer> validity = value_of(arrow::AllocateEmptyBitmap(groups));
+        for (std::size_t i = 0; i < m_states.size(); ++i) {
+            arrow::bit_util::SetBitTo(validity->mutable_data(), static_cast<std::int64_t>(i), m_has_value[i] != 0);
+        }
+        const auto nulls = std::make_shared<arrow::BooleanArray>(groups, validity, validity);
+        return compute_rows<Stored>(type, {nulls}, [&](std::int64_t group) { return get(m_states[static_cast<std::size_t>(group)]); });
+    }
+
+private:
+    std::vector<State> m_states;
+    std::vector<std::uint8_t> m_has_value;
+};
+
+/// Adds integers or decimals in 128 bits, so that only the final sum has to fit its type.
+class exact_sum final : public state_accumulator<int128> {
+    // A partial sum is a decimal, whose precision tells the type of the result.
+    static constexpr int signed_precision = 36;
+    static constexpr int unsigned_precision = 37;
+
+public:
+    exact_sum(const arrow::DataType& input, aggregation what, aggregate_step::phase part) : m_what(std::move(what)), m_part(part) {
+        const bool is_unsigned = arrow::is_unsigned_integer(input.id()) || input.id() == arrow::Type::BOOL;
+        int precision = arrow::is_decimal(input.id()) ? decimal_digits_max : is_unsigned ? unsigned_precision : signed_precision;
+        if (part == aggregate_step::phase::merge) precision = precision_of(input);
+        m_state_type = arrow::decimal128(precision, scale_of(input));
+    }
+
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        const array_ptr numbers = is_exact_number(*values->type()) ? values : convert(values, arrow::uint8(), lost_digits::refuse);
+        const exact_values given(*numbers);
+        for_each_value(*numbers, group_ids, [&](int128& sum, std::int64_t row, bool) {
+            if (__builtin_add_overflow(sum, given[row], &sum)) fail(*m_state_type);
+        });
+    }
+
+    array_ptr finalize() override {
+        const bool is_final = m_part != aggregate_step::phase::partial;
+        const bool is_mean = m_what.function() == aggregation::kind::mean;
+        if (is_final && !is_mean && precision_of(*m_state_type) == signed_precision) return integers<std::int64_t>(arrow::int64());
+        if (is_final && !is_mean && precision_of(*m_state_type) == unsigned_precision) return integers<std::uint64_t>(arrow::uint64());
+        const int128 limit = power_of_ten(decimal_digits_max);
+        const array_ptr sums = results<int128>(m_state_type, [&](int128 sum) {
+            if (is_final && !is_mean && (sum >= limit || sum <= -limit)) fail(*m_state_type);
+            return sum;
+        });
+        return is_final && is_mean ? convert(sums, arrow::float64(), lost_digits::round) : sums;
+    }
+
+private:
+    template <class Integer>
+    array_ptr integers(const type_ptr& type) const {
+        return results<Integer>(type, [&](int128 sum) {
+            if (sum != static_cast<Integer>(sum)) fail(*type);
+            return static_cast<Integer>(sum);
+        });
+    }
+
+    [[noreturn]] void fail(const arrow::DataType& type) const {
+        throw data_error("cannot compute " + m_what.name() + ": overflow of " + type.ToString() + "; cast the column to " +
+                         (arrow::is_integer(type.id()) ? "decimal(38,0) or " : "") + "double");
+    }
+
+    aggregation m_what;
+    aggregate_step::phase m_part;
+    type_ptr m_state_type;
+};
+
+struct compensated_sum {
+    double sum = 0;
+    double error = 0;  ///< what rounding has lost
+
+    void add(double value) noexcept {
+        const double next = sum + value;
+        const double added = next - sum;
+        error += (sum - (next - added)) + (value - added);
+        sum = next;
+    }
+    double total() const noexcept { return std::isfinite(sum) ? sum + error : sum; }
+};
+
+/// Adds with twice the digits of a double, so that how the rows are divided into tasks hardly ever shows in the result.
+class float_sum final : public state_accumulator<compensated_sum> {
+public:
+    static type_ptr state_type() { return arrow::fixed_size_binary(sizeof(compensated_sum)); }
+
+    explicit float_sum(aggregate_step::phase part) noexcept : m_part(part) {}
+
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        if (m_part == aggregate_step::phase::merge) {
+            const auto* const partial = values->data()->GetValues<compensated_sum>(1);
+            return for_each_value(*values, group_ids, [partial](compensated_sum& state, std::int64_t row, bool) {
+                state.add(partial[row].sum);
+                state.error += partial[row].error;
+            });
+        }
+        const array_ptr numbers = convert(values, arrow::float64(), lost_digits::round);
+        const double* const given = numbers->data()->GetValues<double>(1);
+        for_each_value(*numbers, group_ids, [given](compensated_sum& state, std::int64_t row, bool) { state.add(given[row]); });
+    }
+
+    array_ptr finalize() override {
+        if (m_part == aggregate_step::phase::partial) return results<compensated_sum>(state_type(), std::identity());
+        return results<double>(arrow::float64(), [](const compensated_sum& state) { return state.total(); });
+    }
+
+private:
+    aggregate_step::phase m_part;
+};
+
+/// As in a sort, NaN is above all numbers. -0 is below 0, so that the order of the rows does not matter.
+class float_extreme final : public state_accumulator<double> {
+public:
+    float_extreme(type_ptr type, bool is_max) noexcept : m_type(std::move(type)), m_is_max(is_max) {}
+
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        const array_ptr numbers = convert(values, arrow::float64(), lost_digits::refuse);
+        const double* const given = numbers->data()->GetValues<double>(1);
+        for_each_value(*numbers, group_ids, [&](double& state, std::int64_t row, bool is_first) {
+            if (is_first || (m_is_max ? is_below(state, given[row]) : is_below(given[row], state))) state = given[row];
+        });
+    }
+
+    array_ptr finalize() override { return convert(results<double>(arrow::float64(), std::identity()), m_type, lost_digits::round); }
+
+private:
+    static bool is_below(double a, double b) noexcept { return a < b || std::isnan(b) || (a == b && std::signbit(a)); }
+
+    type_ptr m_type;
+    bool m_is_max;
+};
+
+/// For the sum or the mean. `input` is the type of the column, or of the partial sums that are merged.
+inline std::unique_ptr<accumulator> make_sum(const type_ptr& input, const aggregation& what, aggregate_step::phase part) {
+    const arrow::Type::type id = input->id();
+    const bool has_floats = part == aggregate_step::phase::merge ? input->Equals(*float_sum::state_type()) : arrow::is_floating(id);
+    if (has_floats || (id == arrow::Type::DECIMAL256 && what.function() == aggregation::kind::mean))
+        return std::make_unique<float_sum>(part);
+    if (id == arrow::Type::DECIMAL256) return std::make_unique<arrow_accumulator>("hash_sum", input, what.name());
+    if (is_exact_number(*input) || id == arrow::Type::BOOL || id == arrow::Type::NA) return std::make_unique<exact_sum>(*input, what, part);
+    throw data_error("cannot compute " + what.name() + ": the column has the type " + input->ToString() + "; cast it to a number");
+}
+
+/// For the min or the max.
+inline std::unique_ptr<accumulator> make_extreme(const type_ptr& input, const aggregation& what) {
+    const bool is_max = what.function() == aggregation::kind::max;
+    if (input->id() == arrow::Type::FLOAT || input->id() == arrow::Type::DOUBLE) return std::make_unique<float_extreme>(input, is_max);
+    return std::make_unique<arrow_accumulator>(is_max ? "hash_max" : "hash_min", input, what.name());
+}
+
+}  // namespace covey::data::detail

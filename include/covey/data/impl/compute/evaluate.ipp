@@ -1,0 +1,132 @@
+// Computes bound expressions, and translates them for pruning.
+#pragma once
+
+#include <covey/data/detail/formula.hpp>
+#include <covey/data/detail/kernels.hpp>
+
+#include <arrow/array/util.h>
+#include <arrow/compute/api_scalar.h>
+#include <arrow/compute/expression.h>
+#include <arrow/compute/function.h>
+#include <arrow/compute/registry.h>
+
+namespace covey::data::detail {
+
+/// Some rows of a batch.
+struct row_selection {
+    const arrow::RecordBatch* rows = nullptr;
+    std::int64_t length = 0;
+    array_ptr indices{};  ///< null: all rows
+};
+
+inline array_ptr as_array(const arrow::Datum& values, std::int64_t length) {
+    return values.is_scalar() ? value_of(arrow::MakeArrayFromScalar(*values.scalar(), length)) : values.make_array();
+}
+
+inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> arguments, std::int64_t length) {
+    if (call.kernel) {
+        arrow::ArrayVector arrays;
+        for (const arrow::Datum& each : arguments) arrays.push_back(as_array(each, length));
+        return call.kernel(arrays);
+    }
+    // With constants alone, Arrow would compute one row even if there is none.
+    if (!arguments.empty() && std::ranges::all_of(arguments, &arrow::Datum::is_scalar)) arguments[0] = as_array(arguments[0], length);
+    return value_of(
+        arrow::compute::CallFunction(call.function, arrow::compute::ExecBatch(std::move(arguments), length), call.options.get()));
+}
+
+inline arrow::Datum compute(const formula& bound, const row_selection& from);
+
+/// The result is arbitrary in the rows that are not wanted, and those cannot make it fail.
+template <class Wanted>
+arrow::Datum compute_where(const formula& bound, const row_selection& from, Wanted is_wanted) {
+    if (!bound.can_fail) return compute(bound, from);
+    std::vector<std::uint32_t> wanted;
+    std::vector<std::uint32_t> ranks(static_cast<std::size_t>(from.length));
+    for (std::uint32_t row = 0; row < ranks.size(); ++row) {
+        if (!is_wanted(row)) continue;
+        ranks[row] = static_cast<std::uint32_t>(wanted.size());
+        wanted.push_back(row);
+    }
+    if (wanted.size() == ranks.size()) return compute(bound, from);
+    if (wanted.empty()) return value_of(arrow::MakeArrayOfNull(bound.type, from.length));
+    row_selection some{from.rows, std::ssize(wanted), make_indices(std::move(wanted))};
+    if (from.indices != nullptr) some.indices = value_of(arrow::compute::Take(*from.indices, *some.indices));
+    return value_of(arrow::compute::Take(*as_array(compute(bound, some), some.length), *make_indices(std::move(ranks))));
+}
+
+inline arrow::Datum compute_guarded(const formula& call, const row_selection& from) {
+    const array_ptr guard = as_array(compute(call.arguments[0], from), from.length);
+    const auto is = [&guard](std::int64_t row, bool value) { return static_cast<const arrow::BooleanArray&>(*guard)[row] == value; };
+    std::vector<arrow::Datum> arguments{guard};
+    for (std::size_t i = 1; i < call.arguments.size(); ++i) {
+        if (call.function == "coalesce") {
+            arguments.push_back(compute_where(call.arguments[i], from, [&](std::int64_t row) { return guard->IsNull(row); }));
+        } else if (call.function == "if_else") {
+            arguments.push_back(compute_where(call.arguments[i], from, [&](std::int64_t row) { return is(row, i == 1); }));
+        } else {
+            const bool decisive = call.function == "or_kleene";
+            arguments.push_back(compute_where(call.arguments[i], from, [&](std::int64_t row) { return !is(row, decisive); }));
+        }
+    }
+    return apply_call(call, std::move(arguments), from.length);
+}
+
+inline arrow::Datum compute(const formula& bound, const row_selection& from) {
+    if (bound.what == formula::kind::constant) return bound.value;
+    if (bound.what == formula::kind::guarded) return compute_guarded(bound, from);
+    if (bound.what == formula::kind::column) {
+        const array_ptr values = from.rows->column(bound.column);
+        return from.indices == nullptr ? values : value_of(arrow::compute::Take(*values, *from.indices));
+    }
+    std::vector<arrow::Datum> arguments;
+    arguments.reserve(bound.arguments.size());
+    for (const formula& each : bound.arguments) arguments.push_back(compute(each, from));
+    return apply_call(bound, std::move(arguments), from.length);
+}
+
+COVEY_INLINE array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows) {
+    if (rows.num_rows() == 0) return value_of(arrow::MakeEmptyArray(bound.type));
+    return as_array(compute(bound, {&rows, rows.num_rows()}), rows.num_rows());
+}
+
+// ---- pruning
+
+inline bool has_exact_kernel(const std::string& function, const std::vector<formula>& arguments) {
+    std::vector<arrow::TypeHolder> types;
+    types.reserve(arguments.size());
+    for (const formula& each : arguments) types.emplace_back(each.type);
+    return value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function))->DispatchExact(types).ok();
+}
+
+/// Returns nothing if Arrow lacks one of the functions, or would convert an argument by its own rules.
+inline std::optional<arrow::compute::Expression> to_arrow(const formula& bound, const arrow::Schema& schema) {
+    if (bound.what == formula::kind::constant) return arrow::compute::literal(bound.value);
+    if (bound.what == formula::kind::column) return arrow::compute::field_ref(schema.field(bound.column)->name());
+    if (bound.function.empty() || bound.arguments.empty()) return std::nullopt;
+    if (bound.function != "cast" && !has_exact_kernel(bound.function, bound.arguments)) return std::nullopt;
+    std::vector<arrow::compute::Expression> arguments;
+    for (const formula& each : bound.arguments) {
+        std::optional<arrow::compute::Expression> argument = to_arrow(each, schema);
+        if (!argument) return std::nullopt;
+        arguments.push_back(*std::move(argument));
+    }
+    return arrow::compute::call(bound.function, std::move(arguments), bound.options);
+}
+
+COVEY_INLINE std::optional<arrow::compute::Expression> pruning_condition(const expression& filter, const arrow::Schema& schema) {
+    std::vector<arrow::compute::Expression> conditions;
+    for (const expression& each : conjuncts_of(filter)) {
+        try {
+            const formula bound = bind_expression(each, schema);
+            std::optional<arrow::compute::Expression> condition = to_arrow(bound, schema);
+            if (condition && bound.type->id() == arrow::Type::BOOL) conditions.push_back(*std::move(condition));
+        } catch (const data_error&) {
+            continue;  // if it is a mistake, the filter reports it
+        }
+    }
+    if (conditions.empty()) return std::nullopt;
+    return arrow::compute::and_(conditions);
+}
+
+}  // namespace covey::data::detail

@@ -1,0 +1,268 @@
+#pragma once
+
+#include <covey/data/detail/types.hpp>
+
+#include <arrow/array/util.h>
+#include <arrow/compute/api_scalar.h>
+#include <arrow/compute/cast.h>
+#include <arrow/util/decimal.h>
+#include <arrow/util/value_parsing.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <cmath>
+#include <limits>
+
+namespace covey::data::detail {
+
+// ---- rules
+
+COVEY_INLINE int precision_of(const arrow::DataType& type) noexcept {
+    if (arrow::is_decimal(type.id())) return static_cast<const arrow::DecimalType&>(type).precision();
+    const int width = type.byte_width();
+    return width == 1 ? 3 : width == 2 ? 5 : width == 4 ? 10 : type.id() == arrow::Type::INT64 ? 19 : 20;
+}
+
+COVEY_INLINE int scale_of(const arrow::DataType& type) noexcept {
+    return arrow::is_decimal(type.id()) ? static_cast<const arrow::DecimalType&>(type).scale() : 0;
+}
+
+/// A date counts as seconds.
+inline arrow::TimeUnit::type unit_of(const arrow::DataType& type) noexcept {
+    if (type.id() == arrow::Type::TIMESTAMP) return static_cast<const arrow::TimestampType&>(type).unit();
+    if (type.id() == arrow::Type::DURATION) return static_cast<const arrow::DurationType&>(type).unit();
+    if (arrow::is_time(type.id())) return static_cast<const arrow::TimeType&>(type).unit();
+    return type.id() == arrow::Type::DATE64 ? arrow::TimeUnit::MILLI : arrow::TimeUnit::SECOND;
+}
+
+inline std::string zone_of(const arrow::DataType& type) {
+    return type.id() == arrow::Type::TIMESTAMP ? static_cast<const arrow::TimestampType&>(type).timezone() : std::string();
+}
+
+COVEY_INLINE std::int64_t nanoseconds_per_tick(const arrow::DataType& type) noexcept {
+    constexpr std::array<std::int64_t, 4> by_unit{1'000'000'000, 1'000'000, 1000, 1};
+    if (type.id() == arrow::Type::DATE32) return 86'400 * by_unit[0];
+    const bool has_ticks = is_instant(type) || arrow::is_time(type.id()) || type.id() == arrow::Type::DURATION;
+    return has_ticks ? by_unit[static_cast<std::size_t>(unit_of(type))] : 0;
+}
+
+COVEY_INLINE int128 power_of_ten(int exponent) {
+    if (exponent < 0 || exponent > decimal_digits_max) throw data_error("a decimal would need more than 38 digits; cast it to double");
+    int128 power = 1;
+    for (int i = 0; i < exponent; ++i) power *= 10;
+    return power;
+}
+
+inline type_ptr common_number_type(const type_ptr& left, const type_ptr& right) {
+    if (arrow::is_floating(left->id()) || arrow::is_floating(right->id())) {
+        const auto is_narrow = [](const type_ptr& type) { return arrow::is_floating(type->id()) && type->byte_width() <= 4; };
+        return is_narrow(left) && is_narrow(right) ? arrow::float32() : arrow::float64();
+    }
+    if (arrow::is_integer(left->id()) && arrow::is_integer(right->id())) {
+        const type_ptr& wider = left->byte_width() > right->byte_width() ? left : right;
+        if (arrow::is_signed_integer(left->id()) == arrow::is_signed_integer(right->id())) return wider;
+        if (arrow::is_signed_integer(wider->id()) && left->byte_width() != right->byte_width()) return wider;
+        const int width = wider->byte_width();
+        if (width < 8) return width == 1 ? arrow::int16() : width == 2 ? arrow::int32() : arrow::int64();
+    }
+    const int scale = std::max(scale_of(*left), scale_of(*right));
+    const int precision = scale + std::max(precision_of(*left) - scale_of(*left), precision_of(*right) - scale_of(*right));
+    if (left->id() == arrow::Type::DECIMAL256 || right->id() == arrow::Type::DECIMAL256) {
+        return arrow::decimal256(std::min(precision, 2 * decimal_digits_max), scale);
+    }
+    return arrow::decimal128(std::min(precision, decimal_digits_max), scale);
+}
+
+COVEY_INLINE type_ptr common_type(const type_ptr& left, const type_ptr& right) {
+    const arrow::Type::type a = left->id();
+    const arrow::Type::type b = right->id();
+    if (left->Equals(*right) || b == arrow::Type::NA) return left;
+    if (a == arrow::Type::NA) return right;
+    if (is_number(*left) && is_number(*right)) return common_number_type(left, right);
+    if (arrow::is_string(a) && arrow::is_string(b)) return arrow::large_utf8();
+    const auto has_bytes = [](arrow::Type::type id) { return arrow::is_base_binary_like(id) || id == arrow::Type::FIXED_SIZE_BINARY; };
+    if (has_bytes(a) && has_bytes(b)) {
+        return arrow::is_large_binary_like(a) || arrow::is_large_binary_like(b) ? arrow::large_binary() : arrow::binary();
+    }
+    if (arrow::is_date(a) && arrow::is_date(b)) return arrow::date64();
+    if (is_instant(*left) && is_instant(*right)) {
+        const std::string first = zone_of(*left);
+        const std::string second = zone_of(*right);
+        const std::string zone = first.empty() ? second : second.empty() || first == second ? first : "UTC";
+        return arrow::timestamp(std::max(unit_of(*left), unit_of(*right)), zone);
+    }
+    const bool has_one_kind = (arrow::is_time(a) && arrow::is_time(b)) || (a == arrow::Type::DURATION && a == b);
+    if (has_one_kind) return unit_of(*left) > unit_of(*right) ? left : right;
+    return nullptr;
+}
+
+// ---- conversions
+
+[[noreturn]] inline void throw_unfit(const arrow::Array& values, std::int64_t row, const arrow::DataType& type) {
+    throw data_error("the value " + value_of(values.GetScalar(row))->ToString() + " does not fit " + type.ToString());
+}
+
+/// Changes the scale of decimals. Halves are rounded away from zero.
+class rescaler {
+public:
+    rescaler(int from_scale, const arrow::DataType& to, lost_digits policy)
+        : m_grows(scale_of(to) >= from_scale),
+          m_factor(power_of_ten(std::abs(scale_of(to) - from_scale))),
+          m_limit(power_of_ten(precision_of(to))),
+          m_policy(policy) {}
+
+    /// Returns false if the value does not fit.
+    bool apply(int128& units) const noexcept {
+        if (m_grows) {
+            if (__builtin_mul_overflow(units, m_factor, &units)) return false;
+        } else {
+            const int128 rest = units < 0 ? -(units % m_factor) : units % m_factor;
+            if (rest != 0 && m_policy == lost_digits::refuse) return false;
+            units = units / m_factor + (rest < m_factor / 2 ? 0 : units < 0 ? -1 : 1);
+        }
+        return units < m_limit && units > -m_limit;
+    }
+
+private:
+    bool m_grows;
+    int128 m_factor;
+    int128 m_limit;
+    lost_digits m_policy;
+};
+
+inline array_ptr exact_to_decimal(const array_ptr& values, const type_ptr& type, lost_digits policy) {
+    const exact_values given(*values);
+    const rescaler change(scale_of(*values->type()), *type, policy);
+    return compute_rows<int128>(type, {values}, [&](std::int64_t row) {
+        int128 units = given[row];
+        if (!change.apply(units)) throw_unfit(*values, row, *type);
+        return units;
+    });
+}
+
+template <class Float>
+std::optional<decimal_value> shortest_digits(Float value) {
+    std::array<char, 48> text{};
+    const auto written = std::to_chars(text.data(), text.data() + text.size(), std::abs(value), std::chars_format::fixed);
+    if (!std::isfinite(value) || written.ec != std::errc()) return std::nullopt;
+    decimal_value found;
+    int digits = 0;
+    bool is_fraction = false;
+    for (const char* at = text.data(); at != written.ptr; ++at) {
+        if (*at == '.') {
+            is_fraction = true;
+            continue;
+        }
+        if ((found.units != 0 || *at != '0' || is_fraction) && ++digits > decimal_digits_max) return std::nullopt;
+        found.units = found.units * 10 + (*at - '0');
+        found.scale += is_fraction ? 1 : 0;
+    }
+    found.precision = std::max(digits, 1);
+    if (value < 0) found.units = -found.units;
+    return found;
+}
+
+COVEY_INLINE std::optional<decimal_value> shortest_decimal(double value) { return shortest_digits(value); }
+
+/// A floating-point value stands for its shortest digits, so 19.99 has two after the point.
+template <class Float>
+array_ptr float_to_decimal(const array_ptr& values, const type_ptr& type, lost_digits policy) {
+    const Float* const given = values->data()->GetValues<Float>(1);
+    return compute_rows<int128>(type, {values}, [&](std::int64_t row) {
+        std::optional<decimal_value> digits = shortest_digits(given[row]);
+        if (!digits && std::abs(given[row]) < 1 && policy == lost_digits::round) {
+            digits = {static_cast<int128>(std::round(given[row] * std::pow(10.0, scale_of(*type)))), 1, scale_of(*type)};
+        }
+        if (!digits || !rescaler(digits->scale, *type, policy).apply(digits->units)) throw_unfit(*values, row, *type);
+        return digits->units;
+    });
+}
+
+/// Arrow's cast multiplies by a rounded power of ten, and so misses the nearest value.
+template <class ArrowFloat>
+array_ptr decimal_to_float(const array_ptr& values, const type_ptr& type) {
+    using number = typename ArrowFloat::c_type;
+    constexpr std::int64_t exact_max = std::int64_t{1} << std::numeric_limits<number>::digits;
+    constexpr int exact_power_max = sizeof(number) == 4 ? 10 : 22;
+    const int scale = scale_of(*values->type());
+    const bool is_wide = values->type_id() == arrow::Type::DECIMAL256;
+    const bool can_divide = !is_wide && scale >= 0 && scale <= exact_power_max;
+    const auto divisor = static_cast<number>(power_of_ten(can_divide ? scale : 0));
+    const exact_values given(*values);
+    return compute_rows<number>(type, {values}, [&](std::int64_t row) {
+        const int128 units = is_wide ? 0 : given[row];
+        if (can_divide && units <= exact_max && units >= -exact_max) return static_cast<number>(static_cast<std::int64_t>(units)) / divisor;
+        const std::string text =
+            is_wide ? static_cast<const arrow::Decimal256Array&>(*values).FormatValue(row)
+                    : arrow::Decimal128(static_cast<std::int64_t>(units >> 64), static_cast<std::uint64_t>(units)).ToString(scale);
+        number nearest = 0;
+        if (!arrow::internal::ParseValue<ArrowFloat>(text.data(), text.size(), &nearest) || std::isinf(nearest)) {
+            throw_unfit(*values, row, *type);
+        }
+        return nearest;
+    });
+}
+
+inline array_ptr double_to_float(const array_ptr& values) {
+    const double* const given = values->data()->GetValues<double>(1);
+    return compute_rows<float>(arrow::float32(), {values}, [&](std::int64_t row) {
+        const auto rounded = static_cast<float>(given[row]);
+        if (std::isinf(rounded) && !std::isinf(given[row])) throw_unfit(*values, row, *arrow::float32());
+        return rounded;
+    });
+}
+
+inline bool has_decimal(const arrow::DataType& type) {
+    return arrow::is_decimal(type.id()) || std::ranges::any_of(type.fields(), [](const auto& each) { return has_decimal(*each->type()); });
+}
+
+/// Converts the members of lists and structs that are or become decimals, and leaves the rest to Arrow.
+inline array_ptr convert_members(const array_ptr& values, const arrow::DataType& type, lost_digits policy) {
+    const arrow::Type::type id = values->type_id();
+    const bool are_structs = id == arrow::Type::STRUCT && type.id() == id;
+    if (!are_structs && !(arrow::is_list(id) && arrow::is_list(type.id()))) return values;
+    const std::shared_ptr<arrow::ArrayData> copy = values->data()->Copy();
+    arrow::FieldVector fields = values->type()->fields();
+    for (std::size_t i = 0; i < fields.size(); ++i) {
+        const auto wanted = are_structs ? static_cast<const arrow::StructType&>(type).GetFieldByName(fields[i]->name()) : type.field(0);
+        if (wanted == nullptr || (!has_decimal(*fields[i]->type()) && !has_decimal(*wanted->type()))) continue;
+        copy->child_data[i] = convert(arrow::MakeArray(copy->child_data[i]), wanted->type(), policy)->data();
+        fields[i] = fields[i]->WithType(wanted->type());
+    }
+    copy->type = are_structs               ? arrow::struct_(fields)
+                 : id == arrow::Type::LIST ? arrow::list(fields[0])
+                 : id == arrow::Type::LARGE_LIST
+                     ? arrow::large_list(fields[0])
+                     : arrow::fixed_size_list(fields[0], static_cast<const arrow::FixedSizeListType&>(*copy->type).list_size());
+    return arrow::MakeArray(copy);
+}
+
+COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lost_digits policy) {
+    const arrow::Type::type from = values->type_id();
+    const arrow::Type::type to = type->id();
+    if (values->type()->Equals(*type)) return values;
+    if (from == arrow::Type::NA) return value_of(arrow::MakeArrayOfNull(type, values->length()));
+    if (to == arrow::Type::DECIMAL128) {
+        if (is_exact_number(*values->type())) return exact_to_decimal(values, type, policy);
+        if (from == arrow::Type::FLOAT) return float_to_decimal<float>(values, type, policy);
+        if (from == arrow::Type::DOUBLE) return float_to_decimal<double>(values, type, policy);
+    }
+    if (arrow::is_decimal(from) && to == arrow::Type::FLOAT) return decimal_to_float<arrow::FloatType>(values, type);
+    if (arrow::is_decimal(from) && to == arrow::Type::DOUBLE) return decimal_to_float<arrow::DoubleType>(values, type);
+
+    initialize_arrow();
+    array_ptr prepared = convert_members(values, *type, policy);
+    auto options = arrow::compute::CastOptions::Safe();
+    if (policy == lost_digits::round) {
+        if (from == arrow::Type::DOUBLE && to == arrow::Type::FLOAT) return double_to_float(values);
+        if (arrow::is_integer(to) && arrow::is_decimal(from))
+            prepared = exact_to_decimal(values, arrow::decimal128(decimal_digits_max, 0), policy);
+        if (arrow::is_integer(to) && arrow::is_floating(from)) prepared = value_of(arrow::compute::Round(values)).make_array();
+        options.allow_float_truncate = arrow::is_integer(from);
+        options.allow_time_truncate = true;
+    }
+    return value_of(arrow::compute::Cast(*prepared, type, options));
+}
+
+}  // namespace covey::data::detail

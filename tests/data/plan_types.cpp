@@ -1,0 +1,185 @@
+// The type rules where DuckDB cannot judge, and results that must not depend on how the input is divided or pruned.
+#include <data/io_support.hpp>
+#include <data/support.hpp>
+
+#include <chrono>
+#include <cmath>
+
+namespace covey_test_data_types {
+
+using namespace covey_test_data;
+using arrow::field;
+using Catch::Contains;
+using covey_test::io::make_batch;
+using covey_test::io::write_file;
+using data::col;
+
+/// Returns the columns and rows of a plan, such as "a: int64 = 1; 2", or its error.
+std::string outcome(group& peers, const data::dataset<>& plan, const data::run_options& options = {}) {
+    try {
+        const covey_test::io::contents found{.batches = {peers[0].run(plan.collect(options))}};
+        std::string rows;
+        for (const std::string& each : found.rows()) rows += (rows.empty() ? "" : "; ") + each;
+        return data::detail::describe(*found.batches[0]->schema()) + " = " + rows;
+    } catch (const data::data_error& error) {
+        return error.what();
+    }
+}
+
+data::dataset<> table(const arrow::FieldVector& fields, const std::string& rows) { return data::from_batches({make_batch(fields, rows)}); }
+
+TEST_CASE("expressions have the stated types, or fail with the cause", "[data]") {
+    group peers(1);
+    const auto row = table({field("i", arrow::int64()), field("u", arrow::uint8()), field("b", arrow::int8()), field("f", arrow::float32()),
+                            field("m", arrow::decimal128(9, 2)), field("s", arrow::utf8()), field("d", arrow::date32()),
+                            field("t", arrow::timestamp(arrow::TimeUnit::NANO)), field("none", arrow::null())},
+                           R"([[9999999, 200, 100, 0.1, "19.99", "30/01/2024", 19753, 1, null]])");
+    const auto value = [&](const data::expression& formula) { return outcome(peers, row.with_column("x", formula).select("x")); };
+    CHECK(value(col("i") * 1.5) == "x: double = 14999998.5");
+    CHECK(value(col("i") * col("f") > 999'999.91) == "x: bool = true");
+    CHECK(value(data::call("max_element_wise", col("i") * 2 + 1, 0.5)) == "x: double = 19999999");
+    CHECK(value(col("u") + col("b")) == "x: int16 = 300");
+    CHECK(value(col("u") > -1) == "x: bool = true");
+    CHECK(value(col("f") == 0.1) == "x: bool = true");
+    CHECK(value(col("m") * (1 - col("m"))) == "x: decimal128(19, 4) = -379.6101");
+    CHECK(value(col("m") * 1.1) == "x: decimal128(11, 3) = 21.989");
+    CHECK(value(col("m") * (1.0 / 3) < 6.67) == "x: bool = true");
+    CHECK(value(col("m") / 1) == "x: double = 19.99");
+    CHECK(value(col("m") == data::decimal<6, 3>::from_units(19'990)) == "x: bool = true");
+    CHECK(value(col("m").is_in(std::vector{0.5, 19.99})) == "x: bool = true");
+    CHECK(value(col("i").is_in(1, std::nullopt)) == "x: bool = null");
+    CHECK(value(col("t") < "9999-12-31" && col("t") > "1970-01-01T01:00:00+01:00") == "x: bool = true");
+    CHECK(value(col("d").add_months(1)) == "x: date32[day] = 2024-02-29");
+    CHECK(value(col("s").parse_time("%d/%m/%Y").cast("date") + 1 == col("d")) == "x: bool = true");
+    CHECK(value(col("s").matches("^[0-9]+/01")) == "x: bool = true");
+    CHECK(value(col("none") + 1 > 0 || col("none").like("a")) == "x: bool = null");
+    CHECK(value(col("b") != 100 && 1 / (col("b") - 100) > 0) == "x: bool = false");
+    CHECK(value(data::coalesce(col("b"), data::expression(1) / 0)) == "x: int64 = 100");
+
+    CHECK_THAT(value(col("b") + col("b")), Contains("(b + b)") && Contains("overflow"));
+    CHECK_THAT(value(col("m") % 0), Contains("divide by zero"));
+    CHECK_THAT(value(col("m").cast("decimal(3,2)")), Contains("19.99 does not fit"));
+    CHECK_THAT(value(col("m").cast("money")), Contains("unknown type \"money\""));
+    CHECK_THAT(value(col("s").replace("01", "02").parse_time("%d/%m/%Y")), Contains("\"30/02/2024\" is not a time"));
+    CHECK_THAT(value(col("d") < "yesterday"), Contains("not a date"));
+    CHECK_THAT(value(col("i").upper()), Contains("must be text"));
+    CHECK_THAT(value(data::call("cumulative_sum", col("i"))), Contains("one row at a time"));
+    CHECK_THAT(outcome(peers, row.rename("i", "u").select("b")), Contains("there is a column \"u\""));
+    CHECK_THAT(outcome(peers, row.drop("nothing")), Contains("no column \"nothing\""));
+}
+
+struct priced {
+    data::decimal<9, 2> price;
+    std::vector<double> history;
+    bool operator==(const priced&) const = default;
+};
+
+TEST_CASE("a decimal is read exactly, or as the nearest double", "[data]") {
+    const arrow::FieldVector fields{field("price", arrow::decimal128(20, 3)), field("history", arrow::list(arrow::decimal128(30, 2)))};
+    const auto rows = data::to_rows<priced>(make_batch(fields, R"([["-0.350", ["0.35", "19.99", "12345678901234567890.12"]]])"));
+    CHECK((rows == std::vector<priced>{{data::decimal<9, 2>::from_units(-35), {0.35, 19.99, 12345678901234567890.12}}}));
+    CHECK(rows[0].price.text() == "-0.35");
+    CHECK(data::to_table(data::to_batch(rows)).starts_with("price  history\n-0.35  "));
+    CHECK(data::to_batch(rows)->column(0)->type()->ToString() == "decimal128(9, 2)");
+    CHECK_THROWS_WITH(data::to_rows<priced>(make_batch(fields, R"([["0.351", []]])")), Contains("\"price\"") && Contains("0.351"));
+    CHECK_THROWS_WITH(data::to_batch(std::vector<priced>{{data::decimal<9, 2>::from_units(1'000'000'000), {}}}), Contains("does not fit"));
+}
+
+TEST_CASE("sums and joins do not depend on the partitions", "[data]") {
+    group peers(2);
+    const auto large = table({field("i", arrow::int64()), field("x", arrow::float64())},
+                             "[[9223372036854775807, 1e16], [9223372036854775807, 1], [-9223372036854775807, 1], [-7, -1e16]]");
+    for (const std::int64_t parts : {1, 2, 4}) {
+        CHECK(outcome(peers, large.repartition(parts).aggregate(data::sum("i"), data::sum("x"))) ==
+              "sum_i: int64, sum_x: double = 9223372036854775800|2");
+    }
+    CHECK_THAT(outcome(peers, large.limit(2).aggregate(data::sum("i"))), Contains("sum_i: overflow of int64"));
+
+    const auto whole = data::range(5000).as<data::batch>();
+    for (const char* type : {"double", "float", "uint64", "decimal(12,3)"}) {
+        CAPTURE(type);
+        CHECK(peers[0].run(whole.join(whole.with_column("value", col("value").cast(type)), "value").count(small_blocks)) == 5000);
+    }
+}
+
+TEST_CASE("pruning changes no column, type or row", "[data]") {
+    group peers(1);
+    const temporary_directory folder;
+    for (int day = 1; day <= 12; ++day) {
+        folder.write("days/day=" + std::to_string(day) + "/a.csv", day < 12 ? "amount\n7\n" : "amount,coupon\n7.5,spring\n");
+    }
+    const auto first = data::read(folder.file("days")).with_column("half", col("amount") / 2).filter(col("day") == 1);
+    data::run_statistics statistics;
+    CHECK(outcome(peers, first.select("half", "coupon"), {.statistics = &statistics}) == "half: double, coupon: string = 3.5|null");
+    CHECK(operator_named(statistics, "read").rows == 1);
+
+    // The second file makes the column a double, in which the first one's 0.1 is above 0.1.
+    write_file(folder.file("drift/a.parquet"), make_batch({field("userId", arrow::float32())}, "[[0.1]]"));
+    write_file(folder.file("drift/b.parquet"), make_batch({field("userid", arrow::float64())}, "[[0.1]]"));
+    CHECK(outcome(peers, data::read(folder.file("drift"), {.path_column = "file"}).filter(col("userId") > 0.1).drop("file"),
+                  {.statistics = &statistics}) == "userId: double = 0.10000000149011612");
+    CHECK(operator_named(statistics, "read").rows == 1);
+}
+
+TEST_CASE("JSON types come from the whole file", "[data]") {
+    group peers(2);
+    const temporary_directory folder;
+    std::string text;
+    for (int i = 0; i < 900; ++i) text.append(R"({"a":null,"b":[],"c":10,"e":{},"pad":")").append(10'000, 'x').append("\"}\n");
+    const std::string late = folder.write("late.jsonl", text + R"({"a":"gift","b":["gift"],"c":10.5,"late":true})");
+    peers[0].run(data::read(late).drop("pad").write_parquet(folder.file("late.parquet")));
+    CHECK(outcome(peers, data::read(folder.file("late.parquet")).filter(col("late")).select("a", "c", "e")) ==
+          "a: string, c: double, e: map<string, string> = gift|10.5|null");
+
+    const std::string mixed = folder.write("mixed.jsonl", R"({"v":1.50,"w":{"v":1}})"
+                                                          "\n"
+                                                          R"({"v":"n/a"})"
+                                                          "\n"
+                                                          R"({"v" : [1, {"v":"}"}] })");
+    CHECK_THAT(outcome(peers, data::read(mixed)), Contains("line 2") && Contains("column_types"));
+    CHECK(outcome(peers, data::read(mixed, {.column_types = "v=string"}).with_column("w", col("w").field("v"))) ==
+          R"(v: string, w: int64 = 1.50|1; n/a|null; [1, {"v":"}"}]|null)");
+}
+
+TEST_CASE("a limit after a sort and a filter after a join drop rows before the shuffle", "[data]") {
+    group peers(2);
+    const auto all = data::range(50'000).with_column("key", col("value") * 7919 % 1000);
+    data::run_statistics statistics;
+    CHECK(outcome(peers, all.sort(data::descending("key")).limit(3), {.statistics = &statistics}) ==
+          "value: int64, key: int64 = 321|999; 1321|999; 2321|999");
+    CHECK(operator_named(statistics, "sort blocks").rows < 100);
+
+    // Both sides have `value`, which means the left one.
+    const auto other = data::range(1000).with_column("other", col("value")).with_column("tenth", col("value") / 10);
+    const auto joined = all.join(other, data::join_key("key", "other")).filter(col("tenth") == 99 && col("value") == 1321);
+    CHECK(outcome(peers, joined.select("value_right"), {.statistics = &statistics}) == "value_right: int64 = 999");
+    CHECK(operator_named(statistics, "shuffle by key").rows == 1);
+    CHECK(operator_named(statistics, "shuffle by other").rows == 10);
+    const auto unmatched = all.join(data::range(2).with_column("key", col("value") + 1), "key").filter(1000 / col("key") == 500);
+    CHECK(peers[0].run(unmatched.count()) == 50);
+}
+
+struct visit {
+    std::int64_t user = 0;
+    std::int64_t time = 0;
+};
+
+TEST_CASE("map_groups sees each group once, in the order of its rows", "[data]") {
+    group peers(2);
+    const auto visits = data::range(6000).with_column("user", col("value") % 7).rename("value", "time").as<visit>();
+    const auto lengths = visits.group_by("user").map_groups([](std::span<const visit> rows) {
+        return numbers(std::ranges::is_sorted(rows, {}, &visit::time) ? 1 : 0, rows[0].user * 10'000 + std::ssize(rows));
+    });
+    CHECK(sorted(peers[0].run(lengths.collect(small_blocks))) == numbers{858, 10'857, 20'857, 30'857, 40'857, 50'857, 60'857});
+}
+
+TEST_CASE("a shuffle whose blocks are spilled in pieces keeps its rows", "[data]") {
+    group peers(2);
+    data::run_statistics statistics;
+    const auto plan = data::range(150'000).with_column("key", col("value") * 7919 % 150'000).repartition(2).sort("key").select("key");
+    CHECK((peers[0].run(plan.as<std::int64_t>().collect({.memory_mib = 1, .block_kib = 256, .statistics = &statistics})) ==
+           first_numbers(150'000)));
+    CHECK(statistics.spilled_bytes > 0);
+}
+
+}  // namespace covey_test_data_types
