@@ -109,7 +109,7 @@ inline std::vector<column> write_table(const std::string& folder, const std::str
             if (chosen[i].what == kind::uuid) arrays.back() = arrow::ExtensionType::WrapArray(arrow::extension::uuid(), arrays.back());
             fields.push_back(arrow::field(name, arrays.back()->type()));
         }
-        const std::string path = folder + "/" + prefix + "part=" + std::to_string(file) + "/a.parquet";
+        const std::string path = std::filesystem::path(folder) / (prefix + "part=" + std::to_string(file)) / "a.parquet";
         io::write_file(path, arrow::RecordBatch::Make(arrow::schema(fields), std::ssize(ids), arrays), {}, 1);
     }
     columns.push_back({prefix + "part", kind::integer});

@@ -172,14 +172,14 @@ TEST_CASE("TPC-H queries on decimal columns equal DuckDB's", "[data][busy]") {
         script += "COPY " + name + " TO '" + folder.file(name + ".parquet") + "' (ROW_GROUP_SIZE 2048);\n";
     }
     for (std::size_t i = 0; i < all.size(); ++i) script += "COPY (" + all[i].sql + "\n) TO '" + result_file(i) + "';\n";
-    REQUIRE(duckdb::run(folder, script) == "");
+    REQUIRE_THAT(duckdb::run(folder, script), Catch::Equals(""));
 
     group peers(3);
     for (std::size_t i = 0; i < all.size(); ++i) {
         CAPTURE(all[i].sql);
         const data::batch expected = covey_test::io::scan(covey_test::io::at(result_file(i))).whole();
         REQUIRE(expected->num_rows() > expected->column(0)->null_count());
-        CHECK(duckdb::difference(peers[0].run(all[i].plan.collect()), expected, true, all[i].rounded) == "");
+        CHECK_THAT(duckdb::difference(peers[0].run(all[i].plan.collect()), expected, true, all[i].rounded), Catch::Equals(""));
     }
 }
 

@@ -41,8 +41,8 @@ public:
     dataset filter(const expression& condition) const { return then<T>(detail::filter_step{condition}); }
     /// Keeps the rows for which `f(row, args...)` is true.
     template <class F, class... Args>
-        requires row<T> && detail::function_of<F, T, const Args&...> dataset filter(const F& f, const Args&... args)
-    const {
+        requires row<T> && detail::function_of<F, T, const Args&...>
+    dataset filter(const F& f, const Args&... args) const {
         using adapter = detail::row_filter<T, bound<F, Args...>>;
         return then<T>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...), true), "filter");
     }
@@ -68,8 +68,8 @@ public:
     /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
     /// any length. @{
     template <class F, class... Args>
-        requires detail::function_of < F, detail::batch_input<T>,
-    const Args&... > auto map_batches(batch_options options, const F& f, const Args&... args) const {
+        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
+    auto map_batches(batch_options options, const F& f, const Args&... args) const {
         using output = detail::element<detail::result_of<F, detail::batch_input<T>, const Args&...>>;
         using adapter = detail::batch_mapper<T, output, bound<F, Args...>>;
         detail::check_function_options(options);
@@ -77,8 +77,10 @@ public:
         return then<output>(detail::function_step_of<adapter, T>(packed::from(state)), "map_batches");
     }
     template <class F, class... Args>
-        requires detail::function_of < F, detail::batch_input<T>,
-    const Args&... > auto map_batches(const F& f, const Args&... args) const { return map_batches(batch_options{}, f, args...); }
+        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
+    auto map_batches(const F& f, const Args&... args) const {
+        return map_batches(batch_options{}, f, args...);
+    }
     /// @}
 
     /// Runs a method on a pool of instances, each constructed from `args`. The class is written as for `serve::deploy`: the method takes
@@ -263,8 +265,8 @@ public:
     /// Calls `f(rows, args...)` once for each group, as `dataset::map_batches` does for a batch. The groups are in no particular order,
     /// and the rows of each keep theirs. A group must fit in memory.
     template <class F, class... Args>
-        requires detail::function_of < F, detail::batch_input<T>,
-    const Args&... > auto map_groups(const F& f, const Args&... args) const {
+        requires detail::function_of<F, detail::batch_input<T>, const Args&...>
+    auto map_groups(const F& f, const Args&... args) const {
         batch_options whole;
         whole.batch_size = std::numeric_limits<decltype(whole.batch_size)>::max();
         return dataset<T>(groups()).map_batches(whole, f, args...);

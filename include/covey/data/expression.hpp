@@ -118,8 +118,8 @@ public:
     }
     expression is_in(std::initializer_list<expression> values) const { return is_in<std::initializer_list<expression>>(values); }
     template <class Range>
-        requires(!detail::name_like<Range>)
-    &&std::convertible_to<decltype(*std::begin(std::declval<const Range&>())), expression> expression is_in(const Range& values) const {
+        requires(!detail::name_like<Range>) && std::convertible_to<decltype(*std::begin(std::declval<const Range&>())), expression>
+    expression is_in(const Range& values) const {
         std::vector<expression> arguments(1, *this);
         for (const auto& each : values) arguments.emplace_back(each);
         return apply("in", arguments);

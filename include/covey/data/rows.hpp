@@ -27,11 +27,12 @@ using rows_of = std::conditional_t<row<T>, std::vector<T>, batch>;
 
 /// Converts a range of rows to a record batch.
 template <class Range>
-    requires row<std::iter_value_t<decltype(std::begin(std::declval<const Range&>()))>> batch to_batch(const Range& rows) {
-        detail::row_writer<std::iter_value_t<decltype(std::begin(rows))>> writer;
-        for (const auto& each : rows) writer.append(each);
-        return std::move(writer).finish();
-    }
+    requires row<std::iter_value_t<decltype(std::begin(std::declval<const Range&>()))>>
+batch to_batch(const Range& rows) {
+    detail::row_writer<std::iter_value_t<decltype(std::begin(rows))>> writer;
+    for (const auto& each : rows) writer.append(each);
+    return std::move(writer).finish();
+}
 
 /// Converts a record batch to rows, matching columns to fields by name. Throws data_error if a column is missing, has a null where the
 /// field is not optional, or cannot be converted without loss.

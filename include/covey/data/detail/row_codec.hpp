@@ -62,8 +62,8 @@ struct fixed_width {
 };
 
 template <class T>
-    requires(std::is_arithmetic_v<T> && sizeof(T) <= 8)
-|| std::is_enum_v<T> struct codec<T> {
+    requires(std::is_arithmetic_v<T> && sizeof(T) <= 8) || std::is_enum_v<T>
+struct codec<T> {
     using number = typename std::conditional_t<std::is_enum_v<T>, std::underlying_type<T>, std::type_identity<T>>::type;
 
     static column_type type() {

@@ -235,9 +235,8 @@ inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int6
         if (rows_max > 0) rows_max -= total_rows(partitions.back());
     }
     if (partitions.empty()) partitions.emplace_back();
-    return {.partitions = partitions.size(), .input_of = [set, partitions](std::size_t i) {
-                return partition_input{.stored = {{set, partitions[i]}}};
-            }};
+    return {.partitions = partitions.size(),
+            .input_of = [set, partitions](std::size_t i) { return partition_input{.stored = {{set, partitions[i]}}}; }};
 }
 
 inline task<std::shared_ptr<block_set>> store_memory(const memory_node* rows, size_limits sizes) {

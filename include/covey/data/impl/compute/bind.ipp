@@ -131,6 +131,7 @@ inline formula finish(formula call, bool can_fail) {
     if (call.what == formula::kind::constant) call.what = formula::kind::call;
     call.can_fail = can_fail || std::ranges::any_of(call.arguments, &formula::can_fail);
     std::vector<arrow::Datum> empty;
+    empty.reserve(call.arguments.size());
     for (const formula& each : call.arguments) empty.emplace_back(value_of(arrow::MakeEmptyArray(each.type)));
     call.type = apply_call(call, std::move(empty), 0).type();
     if (call.arguments.empty() || !std::ranges::all_of(call.arguments, is_constant)) return call;
@@ -177,16 +178,14 @@ inline formula require(formula f, bool (*accepts)(const arrow::DataType&), const
     return f;
 }
 inline formula as_text(formula f) {
-    return require(
-        std::move(f), [](const arrow::DataType& type) { return arrow::is_string(type.id()); }, arrow::utf8(), "text");
+    return require(std::move(f), [](const arrow::DataType& type) { return arrow::is_string(type.id()); }, arrow::utf8(), "text");
 }
 inline formula as_condition(formula f) {
     return require(
         std::move(f), [](const arrow::DataType& type) { return type.id() == arrow::Type::BOOL; }, arrow::boolean(), "true or false");
 }
 inline formula as_count(formula f) {
-    f = require(
-        std::move(f), [](const arrow::DataType& type) { return arrow::is_integer(type.id()); }, arrow::int64(), "an integer");
+    f = require(std::move(f), [](const arrow::DataType& type) { return arrow::is_integer(type.id()); }, arrow::int64(), "an integer");
     return converted(std::move(f), arrow::int64());
 }
 inline formula as_instant(formula f) {

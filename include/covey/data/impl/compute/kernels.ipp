@@ -96,7 +96,8 @@ COVEY_INLINE array_ptr add_months(const arrow::ArrayVector& operands) {
     return move_days(operands, [](std::int64_t day, int128 count) -> int128 {
         namespace chrono = std::chrono;
         constexpr std::int64_t years_max = 15'000;  // twice this is within the range of chrono::year
-        if (std::abs(day) > 365 * years_max || count > 12 * years_max || count < -12 * years_max) {
+        constexpr std::int64_t months_max = 12 * years_max;
+        if (std::abs(day) > 365 * years_max || count > months_max || count < -months_max) {
             throw data_error("overflow of the calendar, which spans 15,000 years in each direction");
         }
         const auto moved = chrono::year_month_day(chrono::sys_days(chrono::days(day))) + chrono::months(static_cast<int>(count));
