@@ -60,6 +60,23 @@ TEST_CASE("the order of a cursor differs by pass and seed, and never changes bet
     CHECK(std::set<std::int64_t>(huge.begin(), huge.end()).size() == 100);
 }
 
+TEST_CASE("drop_last skips exactly the short batches, also after a change of the batch size", "[train]") {
+    for (std::uint64_t size = 1; size <= 12; ++size) {
+        CAPTURE(size);
+        train::cursor all({.samples = 12, .batch = size}), full({.samples = 12, .batch = size, .drop_last = true});
+        while (all.where().pass < 3) {
+            const indices batch = all.next(0, 1).indices;
+            if (batch.size() == size) REQUIRE(full.next(0, 1).indices == batch);
+        }
+        CHECK((full.where().pass == 3 && full.where().offset == 0 && full.where().step == 3 * (12 / size)));
+    }
+    train::cursor small({.samples = 12, .batch = 5}), large({.samples = 12, .batch = 8, .drop_last = true});
+    small.next(0, 1);
+    large.seek(small.where());
+    CHECK((large.where().pass == 1 && large.next(0, 1).total == 8));
+    CHECK_THROWS_WITH(train::cursor({.samples = 3, .batch = 4, .drop_last = true}), Contains("`drop_last`"));
+}
+
 TEST_CASE("a cursor refuses invalid options and a position in other data", "[train]") {
     CHECK_THROWS_WITH(train::cursor({.batch = 1}), Contains("`samples`"));
     CHECK_THROWS_WITH(train::cursor({.samples = 1}), Contains("`batch`"));

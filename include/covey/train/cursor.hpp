@@ -21,6 +21,7 @@ struct cursor_options {
     std::uint64_t batch = 0;    ///< samples per step on all ranks together; the last batch of a pass may be smaller
     std::uint64_t seed = 0;     ///< selects the order of each pass
     bool shuffle = true;        ///< false visits the samples in index order
+    bool drop_last = false;     ///< skips the samples at the end of each pass that do not fill a batch
 };
 
 /// One rank's share of a global batch.
@@ -35,7 +36,7 @@ struct batch {
 /// Visits each index once per pass, in constant memory. Every rank has its own cursor and advances it once per step.
 class cursor {
 public:
-    /// Throws errc::bad_argument if `samples` or `batch` is zero.
+    /// Throws errc::bad_argument if `samples` or `batch` is zero, or if `drop_last` would leave no batch.
     explicit cursor(const cursor_options& options);
 
     /// Advances by one global batch, and returns the share of one of `ranks` ranks. Shares are consecutive and differ in size by at most 1.
@@ -46,6 +47,8 @@ public:
     void seek(const position& to);
 
 private:
+    void skip_short_batch() noexcept;
+
     cursor_options m_options;
     position m_position;
 };
@@ -61,6 +64,28 @@ index_range share_of(std::uint64_t count, std::size_t rank, std::size_t ranks);
 void advance(position& at, std::uint64_t batch_size, std::uint64_t length) noexcept;
 /// Throws errc::bad_argument unless `to` belongs to the same data as `current`.
 void check_position(const position& to, const position& current, std::uint64_t length);
+
+/// While it lives, records the weights of the batches that the cursors of this process give to one rank. They are the only evidence of
+/// the weight of a backward pass that the program runs by itself. Thread-safe.
+class weight_log {
+public:
+    weight_log(std::size_t rank, std::size_t ranks);
+    weight_log(const weight_log&) = delete;
+    weight_log& operator=(const weight_log&) = delete;
+    ~weight_log();
+
+    /// Adds a batch to the logs of that rank. A batch of other data replaces the weights that have not been taken.
+    static void record(std::size_t rank, std::size_t ranks, const position& data, double weight);
+    /// Removes and returns the latest weights, oldest first.
+    std::vector<double> take();
+
+private:
+    static constexpr std::size_t size_max = 1024;
+
+    std::size_t m_rank, m_ranks;
+    std::uint64_t m_fingerprint = 0;
+    std::vector<double> m_weights;
+};
 
 }  // namespace detail
 }  // namespace covey::train

@@ -79,6 +79,7 @@ public:
         }
         m_streams = std::move(open);
         detail::advance(m_position, m_rows_per_shard, m_longest);
+        detail::weight_log::record(rank, ranks, m_position, result.weight());
         co_return result;
     }
 

@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <bit>
 #include <limits>
+#include <mutex>
+#include <utility>
 
 namespace covey::train {
 
@@ -48,12 +50,49 @@ COVEY_INLINE void check_position(const position& to, const position& current, st
                 "cursor: the stored position is for data of another size, seed or order; use the same data, or a new checkpoint location");
 }
 
+struct weight_logs {
+    std::mutex mutex;
+    std::vector<weight_log*> all;
+
+    static weight_logs& of_process() {
+        static weight_logs logs;
+        return logs;
+    }
+};
+
+COVEY_INLINE weight_log::weight_log(std::size_t rank, std::size_t ranks) : m_rank(rank), m_ranks(ranks) {
+    const std::lock_guard lock(weight_logs::of_process().mutex);
+    weight_logs::of_process().all.push_back(this);
+}
+
+COVEY_INLINE weight_log::~weight_log() {
+    const std::lock_guard lock(weight_logs::of_process().mutex);
+    std::erase(weight_logs::of_process().all, this);
+}
+
+COVEY_INLINE void weight_log::record(std::size_t rank, std::size_t ranks, const position& data, double weight) {
+    const std::lock_guard lock(weight_logs::of_process().mutex);
+    for (weight_log* log : weight_logs::of_process().all) {
+        if (log->m_rank != rank || log->m_ranks != ranks) continue;
+        if (std::exchange(log->m_fingerprint, data.fingerprint) != data.fingerprint) log->m_weights.clear();
+        if (log->m_weights.size() == size_max) log->m_weights.erase(log->m_weights.begin());
+        log->m_weights.push_back(weight);
+    }
+}
+
+COVEY_INLINE std::vector<double> weight_log::take() {
+    const std::lock_guard lock(weight_logs::of_process().mutex);
+    return std::exchange(m_weights, {});
+}
+
 }  // namespace detail
 
 COVEY_INLINE cursor::cursor(const cursor_options& options) : m_options(options) {
     if (options.samples == 0 || options.samples > std::uint64_t{std::numeric_limits<std::int64_t>::max()})
         throw error(errc::bad_argument, "cursor: `samples` must be between 1 and 2^63 - 1");
     if (options.batch == 0) throw error(errc::bad_argument, "cursor: `batch` must be at least 1");
+    if (options.drop_last && options.batch > options.samples)
+        throw error(errc::bad_argument, "cursor: with `drop_last`, `batch` must not exceed `samples`");
     m_position.fingerprint = options.shuffle ? hash_combine(mix64(options.samples), options.seed) : options.samples;
 }
 
@@ -66,12 +105,21 @@ COVEY_INLINE batch cursor::next(std::size_t rank, std::size_t ranks) {
     for (std::uint64_t i = m_position.offset + share.begin; i < m_position.offset + share.end; ++i)
         mine.indices.push_back(static_cast<std::int64_t>(m_options.shuffle ? detail::permute(i, m_options.samples, key) : i));
     detail::advance(m_position, m_options.batch, m_options.samples);
+    skip_short_batch();
+    detail::weight_log::record(rank, ranks, m_position, mine.weight());
     return mine;
+}
+
+COVEY_INLINE void cursor::skip_short_batch() noexcept {
+    if (!m_options.drop_last || m_options.samples - m_position.offset >= m_options.batch) return;
+    m_position.offset = 0;
+    ++m_position.pass;
 }
 
 COVEY_INLINE void cursor::seek(const position& to) {
     detail::check_position(to, m_position, m_options.samples);
     m_position = to;
+    skip_short_batch();
 }
 
 }  // namespace covey::train
