@@ -77,8 +77,9 @@ task<bool> overlaps(train::session& run) {
     network model;
     const auto observed = std::make_shared<observed_group>(run.group());
     bool was_reduced = false;
-    model.first.register_hook([&](const at::Tensor& /*gradient*/) { was_reduced = observed->reduced.reaches(1); });
     auto replicas = co_await libtorch::data_parallel::create(run, model, {.bucket_bytes = 1}, observed);
+    model.first = model.first.clone();  // the hooks of a parameter itself run after its reduction
+    model.first.register_hook([&](const at::Tensor& /*gradient*/) { was_reduced = observed->reduced.reaches(1); });
     const std::vector<std::int64_t> samples(2, 1);
     co_await replicas.backward(model.loss(samples));
     co_return was_reduced;

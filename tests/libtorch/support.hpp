@@ -5,8 +5,12 @@
 
 #include <covey/libtorch.hpp>
 
+// libtorch and Catch2 both define CHECK.
+#pragma push_macro("CHECK")
 #include <torch/nn/module.h>
+#pragma pop_macro("CHECK")
 
+#include <cstdlib>
 #include <vector>
 
 namespace covey_test_libtorch {
@@ -14,6 +18,11 @@ namespace covey_test_libtorch {
 using namespace covey_test_train;
 namespace libtorch = covey::libtorch;
 using tensors = std::vector<at::Tensor>;
+
+inline std::uint64_t seed_count() {
+    const char* const given = std::getenv("COVEY_TEST_LEARNING_SEEDS");
+    return given != nullptr ? std::stoull(given) : 30;
+}
 
 /// Values without a random generator, which the peers of one process would share.
 inline at::Tensor pattern(std::int64_t rows, std::int64_t columns, double salt) {

@@ -6,6 +6,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string_view>
 #include <vector>
@@ -48,18 +49,28 @@ public:
     /// @}
     ~data_parallel();
 
-    /// Returns the parameters to give to this rank's optimizer: all trainable ones, or its share with `shard_optimizer`.
+    /// Returns the parameters to give to this rank's optimizer: those that are trainable now, or its share of them with
+    /// `shard_optimizer`.
     std::vector<at::Tensor> parameters() const;
 
-    /// Runs the backward pass, and replaces each gradient by the sum over the ranks of `weight` times their gradient. Gradients from earlier
-    /// calls of `Tensor::backward` are included. A rank without samples passes weight 0, and its loss is ignored.
+    /// Returns the result of `compute`, which runs on another thread so that it can use `sync_batch_norm`. Every rank must then pass its
+    /// loss to `backward`, also one without samples.
+    task<at::Tensor> forward(std::function<at::Tensor()> compute);
+    /// Runs the backward pass of a micro-batch without communication. The next `backward` adds `weight` times its gradient to the sum.
+    void accumulate(const at::Tensor& loss, double weight);
+    /// Runs the backward pass, and adds to each gradient the sum over the ranks of `weight` times their gradient. A rank without samples
+    /// passes weight 0, and its loss is ignored. The hooks of a parameter run once, on that sum.
+    ///
+    /// Gradients from earlier calls of `accumulate` and `Tensor::backward` are included. The latter have the weights of the cursor's
+    /// batches, or without a cursor `weight`. Throws errc::bad_argument if the result would differ from that of one process.
     task<void> backward(at::Tensor loss, double weight);
     /// The same with equal weights, which gives the mean.
     task<void> backward(at::Tensor loss);
-    /// Runs the optimizer, clears the gradients, and copies sharded parameters and the buffers of rank 0 to all ranks.
+    /// Runs the optimizer, clears the gradients, and copies sharded parameters and the buffers of rank 0 to all ranks. The gradients of
+    /// other optimizers remain for their steps until the next backward pass. Throws errc::bad_argument if the replicas would diverge.
     task<void> step(torch::optim::Optimizer& optimizer);
 
-    /// Adds the model and the optimizer to a checkpoint.
+    /// Adds the model and the optimizer to a checkpoint. Throws as `save_model` does for values that are not finite.
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     /// Restores both, from a checkpoint of any number of ranks.
     task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);

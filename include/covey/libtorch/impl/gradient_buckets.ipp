@@ -8,6 +8,8 @@
 #include <ATen/ops/scalar_tensor.h>
 #include <c10/core/impl/VirtualGuardImpl.h>
 
+#include <cmath>
+
 namespace covey::libtorch::detail {
 
 COVEY_INLINE std::vector<std::vector<at::Tensor>> coalesce(std::span<const at::Tensor> tensors, std::size_t bytes_max) {
@@ -35,47 +37,46 @@ COVEY_INLINE gradient_bucket::gradient_bucket(const std::vector<at::Tensor>& par
     m_wire = wire_type ? m_flat.to(*wire_type) : m_flat;
     for (std::size_t i = 0; i < parameters.size(); ++i) {
         slot& each = m_slots[i];
-        each.parameter = parameters[i];
-        each.view = m_flat.narrow(0, offset, each.parameter.numel()).view(each.parameter.sizes()).detach();
-        offset += each.parameter.numel();
-        each.hook = each.parameter.register_hook([this, i](const at::Tensor& gradient) {
-            if (m_is_active) fill(i, gradient);
-        });
+        each.view = m_flat.narrow(0, offset, parameters[i].numel()).view(parameters[i].sizes()).detach();
+        offset += parameters[i].numel();
     }
 }
 
-COVEY_INLINE gradient_bucket::~gradient_bucket() {
-    for (const slot& each : m_slots) each.parameter.remove_hook(each.hook);
-}
-
-COVEY_INLINE void gradient_bucket::begin(double weight) {
-    // Autograd would add to an earlier gradient after the hook, and that may be the buffer that is being reduced.
-    for (slot& each : m_slots) {
-        each.earlier = std::exchange(each.parameter.mutable_grad(), {});
+COVEY_INLINE void gradient_bucket::begin(double weight, std::span<earlier_gradient> earlier) {
+    for (std::size_t i = 0; i < m_slots.size(); ++i) {
+        slot& each = m_slots[i];
+        each.earlier = std::move(earlier[i]);
+        if (each.earlier.weight == 0) each.earlier.value.reset();
         each.is_filled = false;
+        if (!each.earlier.value.defined()) continue;
+        // The product is a copy, which matters because the gradient may be a view of the buffer.
+        each.earlier.value = each.earlier.value.detach().to_dense().mul(each.earlier.weight);
     }
     m_flags.fill_(1);
     m_weight = weight;
     m_missing = m_slots.size();
     m_full.reset();
-    m_is_active = true;
 }
 
 COVEY_INLINE void gradient_bucket::fill(std::size_t index, const at::Tensor& gradient) {
     slot& each = m_slots[index];
     if (each.is_filled) throw error(errc::bad_argument, "data_parallel: a parameter got two gradients from nested backward passes");
-    const auto dense = [](const at::Tensor& tensor) { return tensor.defined() ? tensor.detach().to_dense() : tensor; };
-    at::Tensor local = dense(gradient);
-    const at::Tensor earlier = dense(std::exchange(each.earlier, {}));
-    if (earlier.defined()) local = local.defined() ? local.add(earlier) : earlier;
     each.is_filled = true;
-    each.is_used = local.defined() && m_weight != 0;
+    each.is_used = gradient.defined() && m_weight != 0;
     if (each.is_used) {
         // With a number instead of a tensor, mul_out would compute into a temporary and copy it.
-        at::mul_out(each.view, local, at::scalar_tensor(m_weight, at::kDouble));
+        at::mul_out(each.view, gradient.detach().to_dense(), at::scalar_tensor(m_weight, at::kDouble));
     } else {
         each.view.zero_();
-        m_flags[static_cast<std::int64_t>(index)].zero_();
+    }
+    const auto set_flag = [this, index](double value) { m_flags[static_cast<std::int64_t>(index)].fill_(value); };
+    if (!each.earlier.value.defined()) {
+        if (!each.is_used || each.earlier.is_hooked) set_flag(each.is_used ? -HUGE_VAL : 0);
+    } else if (each.earlier.is_hooked) {
+        set_flag(HUGE_VAL);
+    } else {
+        each.view.add_(std::exchange(each.earlier.value, {}));
+        each.is_used = true;
     }
     if (--m_missing != 0) return;
     if (!m_wire.is_same(m_flat)) m_wire.copy_(m_flat);
@@ -101,15 +102,22 @@ COVEY_INLINE task<at::Tensor> gradient_bucket::wait_until_full() {
     co_return m_wire;
 }
 
-COVEY_INLINE void gradient_bucket::assign() {
+COVEY_INLINE std::vector<gradient_bucket::sum> gradient_bucket::finish() {
     if (!m_wire.is_same(m_flat)) m_flat.copy_(m_wire);
-    at::Tensor flags;  // copied to the host only if needed
+    const at::Tensor flags = m_flags.to(at::kCPU, at::kFloat);
+    std::vector<sum> sums(m_slots.size());
     for (std::size_t i = 0; i < m_slots.size(); ++i) {
-        const slot& each = m_slots[i];
-        if (!each.is_used && !flags.defined()) flags = m_flags.to(at::kCPU, at::kBool);
-        const bool is_used = each.is_used || flags[static_cast<std::int64_t>(i)].item<bool>();
-        each.parameter.mutable_grad() = is_used ? each.view.detach() : at::Tensor();
+        slot& each = m_slots[i];
+        const float flag = flags.const_data_ptr<float>()[i];
+        if (flag != 0) sums[i].gradient = each.view.variable_data();  // with a version counter of its own
+        sums[i].is_hooked = !std::isfinite(flag);
+        if (!sums[i].is_hooked || flag < 0) continue;
+        const std::int64_t count = each.view.numel();
+        sums[i].withheld = each.view.new_zeros({count + 1});
+        if (each.earlier.value.defined()) sums[i].withheld.narrow(0, 0, count).copy_(std::exchange(each.earlier.value, {}).reshape({-1}));
+        if (each.is_used) sums[i].withheld[count].fill_(1);
     }
+    return sums;
 }
 
 }  // namespace covey::libtorch::detail

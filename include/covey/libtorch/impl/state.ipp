@@ -1,15 +1,21 @@
 #pragma once
 
+#include <covey/core/hash.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
+#include <covey/train/session.hpp>
 
+#include <ATen/Context.h>
 #include <torch/nn/module.h>
 #include <torch/optim/adagrad.h>
 #include <torch/optim/adam.h>
 #include <torch/optim/adamw.h>
 #include <torch/optim/rmsprop.h>
+#include <torch/optim/schedulers/lr_scheduler.h>
+#include <torch/optim/schedulers/reduce_on_plateau_scheduler.h>
 #include <torch/optim/sgd.h>
 
+#include <mutex>
 #include <unordered_map>
 
 namespace covey::libtorch {
@@ -130,10 +136,73 @@ inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimi
     }
 }
 
+/// Constants such as attention masks may hold infinities.
+inline void check_finite(const std::string& name, const at::Tensor& tensor, bool allows_infinity) {
+    if (!tensor.defined() || tensor.layout() != at::kStrided || !(tensor.is_floating_point() || tensor.is_complex())) return;
+    const at::Tensor values = tensor.element_size() == 1 ? tensor.detach().to(at::kFloat) : tensor.detach();
+    if (allows_infinity ? !values.isnan().any().item<bool>() : values.isfinite().all().item<bool>()) return;
+    throw error(errc::bad_argument, "save: \"" + name +
+                                        "\" is not finite, so the last checkpoint was kept; "
+                                        "lower the learning rate, clip the gradients or check the data, and run again");
+}
+
+// libtorch has no accessors for the state of its schedulers. An explicit instantiation may name private members.
+struct step_count_access : torch::optim::LRScheduler {
+    static constexpr auto member = &step_count_access::step_count_;
+};
+
+using plateau_scheduler = torch::optim::ReduceLROnPlateauScheduler;
+struct plateau_members {
+    float plateau_scheduler::* best;
+    std::array<int plateau_scheduler::*, 3> counters;
+};
+plateau_members members_of_plateau();
+
+template <auto Best, auto... Counters>
+struct plateau_access {
+    friend plateau_members members_of_plateau() { return {Best, {Counters...}}; }
+};
+template struct plateau_access<&plateau_scheduler::best, &plateau_scheduler::cooldown_counter, &plateau_scheduler::last_epoch,
+                               &plateau_scheduler::num_bad_epochs>;
+
+struct plateau_state {
+    float best = 0;
+    std::array<std::int32_t, 3> counters{};
+};
+
+inline task<void> load_step_count(task<std::uint32_t> stored, torch::optim::LRScheduler* scheduler) {
+    const std::uint32_t count = co_await std::move(stored);
+    scheduler->*step_count_access::member = count;
+}
+
+inline task<void> load_plateau(task<plateau_state> stored, plateau_scheduler* scheduler) {
+    const plateau_state state = co_await std::move(stored);
+    const plateau_members members = members_of_plateau();
+    scheduler->*members.best = state.best;
+    for (std::size_t i = 0; i < state.counters.size(); ++i) scheduler->*members.counters.at(i) = state.counters.at(i);
+}
+
+inline std::string random_name(c10::Device device, std::size_t rank) {
+    return "random/" + c10::DeviceTypeName(device.type(), true) + "/" + std::to_string(rank);
+}
+
+inline task<void> load_generator(train::saved_checkpoint from, std::size_t rank, c10::Device device) {
+    const bool existed = from.contains(random_name(device, rank));
+    const std::string name = random_name(device, existed ? rank : 0);
+    const auto state = co_await from.get<at::Tensor>(name);
+    at::Generator generator = at::globalContext().defaultGenerator(device);
+    const std::lock_guard lock(generator.mutex());
+    if (existed) co_return generator.set_state(state);
+    const std::string_view bytes(static_cast<const char*>(state.const_data_ptr()), state.nbytes());
+    generator.set_current_seed(hash_combine(hash_combine(fnv1a(bytes), from.step()), rank));
+}
+
 }  // namespace detail
 
 COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
-    for (const detail::named_tensor& each : detail::model_tensors(model, name)) to.put(each.name, each.tensor);
+    const std::vector<detail::named_tensor> all = detail::model_tensors(model, name);
+    for (const detail::named_tensor& each : all) detail::check_finite(each.name, each.tensor, !each.tensor.requires_grad());
+    for (const detail::named_tensor& each : all) to.put(each.name, each.tensor);
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
@@ -148,6 +217,7 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
     to.put(name, rates);
     for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
         const detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
+        for (const at::Tensor& each : state.tensors) detail::check_finite(parameter.name, each, false);
         if (is_sharded) {
             to.put_shard(parameter.name, state);
         } else {
@@ -159,6 +229,36 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
 COVEY_INLINE task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model,
                                        torch::optim::Optimizer& optimizer, std::string_view name) {
     return detail::load_states(from, &optimizer, detail::optimizer_parameters(model, optimizer, name), std::string(name));
+}
+
+COVEY_INLINE void save_scheduler(train::checkpoint& to, const torch::optim::LRScheduler& scheduler, std::string_view name) {
+    to.put(name, std::uint32_t{scheduler.*detail::step_count_access::member});
+}
+
+COVEY_INLINE void save_scheduler(train::checkpoint& to, const torch::optim::ReduceLROnPlateauScheduler& scheduler, std::string_view name) {
+    const detail::plateau_members members = detail::members_of_plateau();
+    detail::plateau_state state{scheduler.*members.best};
+    for (std::size_t i = 0; i < state.counters.size(); ++i) state.counters.at(i) = scheduler.*members.counters.at(i);
+    to.put(name, state);
+}
+
+COVEY_INLINE task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::LRScheduler& scheduler, std::string_view name) {
+    return detail::load_step_count(from.get<std::uint32_t>(name), &scheduler);
+}
+
+COVEY_INLINE task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::ReduceLROnPlateauScheduler& scheduler,
+                                       std::string_view name) {
+    return detail::load_plateau(from.get<detail::plateau_state>(name), &scheduler);
+}
+
+COVEY_INLINE void save_random(train::checkpoint& to, const train::session& run, c10::Device device) {
+    at::Generator generator = at::globalContext().defaultGenerator(device);
+    const std::lock_guard lock(generator.mutex());
+    to.put_shard(detail::random_name(device, run.rank()), generator.get_state());
+}
+
+COVEY_INLINE task<void> load_random(const train::saved_checkpoint& from, const train::session& run, c10::Device device) {
+    return detail::load_generator(from, run.rank(), device);
 }
 
 }  // namespace covey::libtorch

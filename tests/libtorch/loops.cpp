@@ -1,0 +1,319 @@
+// Random training loops on a team match plain libtorch in one process, or are refused with the cause.
+#include <libtorch/support.hpp>
+
+#include <covey/core/random.hpp>
+#include <covey/libtorch/detail/pass_weights.hpp>
+
+#include <torch/nn/utils/clip_grad.h>
+#include <torch/optim/adam.h>
+#include <torch/optim/schedulers/step_lr.h>
+#include <torch/optim/sgd.h>
+
+#include <deque>
+#include <optional>
+
+namespace covey_test_libtorch_loops {
+
+using namespace covey_test_libtorch;
+using Catch::Contains;
+namespace optim = torch::optim;
+
+enum class hook : std::uint8_t { none, mask, clamp };
+enum class accumulation : std::uint8_t { plain, prefetched, weighted, reduced };
+constexpr int steps_per_run = 5;
+
+/// What stays the same during a loop.
+struct habits {
+    explicit habits(covey::random_source random)
+        : data{3 + random.below(18), 1 + random.below(8), random.next()},
+          bucket_bytes(random.chance(0.5) ? 1 : 1 << 20),
+          optimizers(1 + random.below(3)),
+          hooked(static_cast<hook>(random.below(3))),
+          hooks_early(random.chance(0.5)),
+          freezes(random.chance(0.5)),
+          clips(random.chance(0.4)),
+          skips_empty(random.chance(0.5)) {
+        data.drop_last = data.batch <= data.samples && random.chance(0.2);
+    }
+
+    train::cursor_options data;
+    std::size_t bucket_bytes, optimizers;
+    hook hooked;
+    bool hooks_early, freezes, clips, skips_empty;
+};
+
+/// Without a session, it uses nothing of covey but the cursor.
+class loop {
+public:
+    loop(std::uint64_t seed, train::session* run, bool is_sharded)
+        : m_seed(seed), m_how(covey::random_source(seed)), m_run(run), m_is_sharded(is_sharded), m_cursor(m_how.data) {}
+
+    task<void> start() {
+        if (m_how.hooks_early) add_hook();
+        m_model.tied.set_requires_grad(!m_how.freezes);
+        if (m_run != nullptr) {
+            const libtorch::data_parallel_options options{.bucket_bytes = m_how.bucket_bytes, .shard_optimizer = m_is_sharded};
+            m_replicas.emplace(co_await libtorch::data_parallel::create(*m_run, m_model, options));
+        }
+        m_model.tied.set_requires_grad(true);
+        if (!m_how.hooks_early) add_hook();
+        add_optimizers();
+    }
+
+    task<void> step(int number) {
+        covey::random_source random(covey::hash_combine(m_seed, static_cast<std::uint64_t>(number)));
+        if (m_how.freezes) m_model.tied.set_requires_grad(random.chance(0.5));
+        const bool is_skipped = random.chance(0.25);
+        const std::size_t micro_batches = 1 + random.below(3);
+        co_await backward(micro_batches, random, is_skipped ? NAN : 1);
+        const bool sets_to_none = random.chance(0.5), clears_model = random.chance(0.5);
+        const bool steps_directly = random.chance(0.3) && m_seed % 2 == 0;  // those loops are not sharded
+        if (is_skipped) co_return clear(clears_model, sets_to_none);
+
+        if (m_how.clips) torch::nn::utils::clip_grad_norm_(m_model.parameters(), 0.3);
+        for (const auto& each : m_optimizers) {
+            if (m_replicas && !steps_directly) {
+                co_await m_replicas->step(*each);
+            } else {
+                each->step();
+            }
+        }
+        if (steps_directly) clear(clears_model, sets_to_none);
+        if (!steps_directly && !m_replicas) m_model.zero_grad();
+        m_scheduler->step();
+    }
+
+    task<void> save() {
+        train::checkpoint to(m_cursor.where().step);
+        libtorch::save_model(to, m_model);
+        for (std::size_t i = 0; i < m_optimizers.size(); ++i)
+            libtorch::save_optimizer(to, m_model, *m_optimizers[i], m_is_sharded, std::to_string(i));
+        libtorch::save_scheduler(to, *m_scheduler);
+        to.put("position", m_cursor.where());
+        co_await m_run->save(std::move(to));
+    }
+
+    task<void> load(train::saved_checkpoint from) {
+        co_await libtorch::load_model(from, m_model);
+        for (std::size_t i = 0; i < m_optimizers.size(); ++i) {
+            const std::string name = std::to_string(i);
+            co_await libtorch::load_optimizer(from, m_model, *m_optimizers[i], name);
+        }
+        co_await libtorch::load_scheduler(from, *m_scheduler);
+        m_cursor.seek(co_await from.get<train::position>("position"));
+    }
+
+    network& model() noexcept { return m_model; }
+    /// Returns whether a hook that is not linear had to run on a part of a micro-batch.
+    bool has_split_hook() const noexcept { return m_has_split_hook; }
+    /// Returns whether it drew batches ahead, which an empty one makes ambiguous.
+    bool has_prefetched() const noexcept { return m_has_prefetched; }
+
+private:
+    void add_hook() {
+        if (m_how.hooked == hook::mask) m_model.first.register_hook([](const at::Tensor& in) { return in * at::arange(8).remainder(3); });
+        if (m_how.hooked == hook::clamp) m_model.first.register_hook([](const at::Tensor& in) { return in.clamp(-0.02, 0.02); });
+    }
+
+    void add_optimizers() {
+        const tensors all{m_model.first, m_model.tied, m_model.rare, m_model.unused}, mine = m_replicas ? m_replicas->parameters() : all;
+        for (std::size_t i = 0; i < m_how.optimizers; ++i) {
+            tensors some;
+            for (std::size_t j = i; j < all.size(); j += m_how.optimizers) {
+                if (std::any_of(mine.begin(), mine.end(), [&](const at::Tensor& each) { return each.is_same(all[j]); }))
+                    some.push_back(all[j]);
+            }
+            if (i == 1) m_optimizers.push_back(std::make_unique<optim::Adam>(some, 0.01));
+            if (i != 1) m_optimizers.push_back(std::make_unique<optim::SGD>(some, optim::SGDOptions(0.03).momentum(0.8).weight_decay(0.1)));
+        }
+        m_scheduler.emplace(*m_optimizers[0], 3, 0.5);
+    }
+
+    train::batch next() { return m_run != nullptr ? m_cursor.next(m_run->rank(), m_run->size()) : m_cursor.next(0, 1); }
+
+    task<void> backward(std::size_t count, covey::random_source& random, double factor) {
+        const auto style = static_cast<accumulation>(random.below(4));
+        std::deque<train::batch> drawn;
+        while (style == accumulation::prefetched && drawn.size() < count) drawn.push_back(next());
+        m_has_prefetched = m_has_prefetched || drawn.size() > 1;
+        for (std::size_t i = 0; i < count; ++i) {
+            if (drawn.empty()) drawn.push_back(next());
+            const train::batch batch = std::move(drawn.front());
+            drawn.pop_front();
+            const at::Tensor loss = m_model.loss(batch.indices) * factor;
+            const bool is_reduced = i + 1 == count || style == accumulation::reduced || (m_seed % 3 == 0 && random.chance(0.3));
+            m_has_split_hook = m_has_split_hook || (!is_reduced && m_how.hooked == hook::clamp);
+            if (m_replicas && is_reduced) {
+                co_await m_replicas->backward(loss, batch.weight());
+            } else if (m_replicas && style == accumulation::weighted) {
+                m_replicas->accumulate(loss, batch.weight());
+            } else if (!batch.indices.empty() || !m_how.skips_empty) {
+                loss.backward();
+            }
+        }
+    }
+
+    void clear(bool clears_model, bool sets_to_none) {
+        if (clears_model) return m_model.zero_grad(sets_to_none);
+        for (const auto& each : m_optimizers) each->zero_grad(sets_to_none);
+    }
+
+    std::uint64_t m_seed;
+    habits m_how;
+    train::session* m_run;
+    bool m_is_sharded;
+    bool m_has_split_hook = false, m_has_prefetched = false;
+    network m_model{1, at::kDouble};
+    train::cursor m_cursor;
+    std::optional<libtorch::data_parallel> m_replicas;
+    std::vector<std::unique_ptr<optim::Optimizer>> m_optimizers;
+    std::optional<optim::StepLR> m_scheduler;
+};
+
+/// Returns the parameters, which are NaN unless all ranks have the same.
+task<tensors> run_on_team(train::session& run, std::uint64_t seed, bool is_sharded, int first_step) {
+    loop training(seed, &run, is_sharded);
+    co_await training.start();
+    const train::saved_checkpoint saved = co_await run.restore();
+    if (saved) co_await training.load(saved);
+    for (int step = first_step; step < first_step + steps_per_run; ++step) co_await training.step(step);
+    if (!saved) co_await training.save();
+    const tensors parameters = training.model().parameters();
+    for (const at::Tensor& each : parameters) {
+        const double mine = each.sum().item<double>();
+        std::array<double, 2> bounds{mine, -mine};
+        co_await run.all_reduce(bounds, covey::maximum);
+        if (bounds[0] != -bounds[1]) each.detach().fill_(NAN);
+    }
+    co_return parameters;
+}
+
+task<void> run_alone(loop* training) {
+    co_await training->start();
+    for (int step = 0; step < 2 * steps_per_run; ++step) {
+        if (step == steps_per_run) training->model().zero_grad();  // as a resume does
+        co_await training->step(step);
+    }
+}
+
+TEST_CASE("random training loops match one process, or are refused with the cause", "[libtorch][busy]") {
+    const std::uint64_t seeds = seed_count();
+    group peers(3);
+    std::uint64_t matched = 0;
+    for (std::uint64_t seed = 0; seed < seeds; ++seed) {
+        CAPTURE(seed);
+        loop alone(seed, nullptr, false);
+        peers[0].run(run_alone(&alone));
+        covey::random_source random(~seed);
+        const temporary_directory folder;
+        tensors found;
+        try {
+            for (const int first_step : {0, steps_per_run}) {
+                const std::size_t ranks = 1 + random.below(3);
+                const bool is_sharded = seed % 2 == 1 && random.chance(0.8);
+                found = peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<run_on_team>, seed, is_sharded, first_step));
+            }
+        } catch (const std::exception& refusal) {
+            const std::string cause = refusal.what();
+            CAPTURE(cause);
+            CHECK(((alone.has_split_hook() && Contains("hook that is not linear").match(cause)) ||
+                   (alone.has_prefetched() && Contains("uneven or unknown").match(cause))));
+            continue;
+        }
+        const tensors expected = alone.model().parameters();
+        for (std::size_t i = 0; i < expected.size(); ++i) CHECK(found.at(i).allclose(expected[i], 1e-7, 1e-8));
+        ++matched;
+    }
+    CAPTURE(seeds);
+    CHECK(matched >= seeds / 2);
+}
+
+TEST_CASE("the weights of plain backward passes are inferred correctly or not at all", "[libtorch]") {
+    using libtorch::detail::pass_weights;
+    enum class habit : std::uint8_t { alternates, skips_short, draws_step, draws_ahead };
+    for (std::uint64_t seed = 0; seed < 50 * seed_count(); ++seed) {
+        covey::random_source random(seed);
+        const auto how = static_cast<habit>(seed % 4);
+        const std::size_t passes = 2 + random.below(3), per_epoch = passes + 1 + random.below(6);
+        pass_weights inferred(0.5);
+        std::deque<double> drawn;
+        std::size_t count = 0;
+        const auto draw = [&] {
+            drawn.push_back(++count % per_epoch == 0 ? 0.75 : 0.5);
+            inferred.add_batches(std::span(&drawn.back(), 1));
+            if (how == habit::skips_short && drawn.back() != 0.5) drawn.pop_back();
+        };
+        for (int step = 0; step < 12; ++step) {
+            std::vector<double> actual, presumed;
+            while (how == habit::draws_step && drawn.size() < passes) draw();
+            for (std::size_t pass = 0; pass < passes; ++pass) {
+                while (drawn.size() < (how == habit::draws_ahead ? 2U : 1U)) draw();
+                actual.push_back(drawn.front());
+                drawn.pop_front();
+                presumed.push_back(pass + 1 < passes ? inferred.next() : actual.back());
+            }
+            const pass_weights::verdict found = inferred.finish(actual.back());
+            if (found == pass_weights::verdict::uniform) presumed.assign(passes, actual.back());
+            if (found == pass_weights::verdict::unknown ? how != habit::draws_ahead : presumed != actual) FAIL("seed " << seed);
+        }
+    }
+    SUCCEED();
+}
+
+task<void> diverge(train::session& run, std::string how) {
+    network model;
+    model.tied.set_requires_grad(how != "unfrozen");
+    const bool is_sharded = how == "direct step" || how == "clipped share" || how == "cleared share";
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_optimizer = is_sharded});
+    tensors parameters = replicas.parameters();
+    const at::Tensor outside = at::ones({1}).set_requires_grad(true);
+    if (how == "outside") parameters.push_back(outside);
+    optim::SGD optimizer(parameters, 0.1);
+    model.tied.set_requires_grad(true);
+    if (how == "added") model.register_parameter("extra", at::zeros({1}));
+    if (how == "frozen differently") (run.rank() == 0 ? model.first : model.tied).set_requires_grad(false);
+
+    for (int step = 0; step < 2; ++step) {
+        const std::vector<std::int64_t> samples(1, static_cast<std::int64_t>(run.rank()));
+        const auto loss = [&] { return model.loss(samples) * outside; };
+        if (how == "cleared share" || how == "local" || how == "no cursor") loss().backward();
+        if (how == "cleared share") optimizer.zero_grad();
+        const double weight = how == "no cursor" && step == 1 ? 0.25 + 0.5 * static_cast<double>(run.rank()) : 0.5;
+        if (how != "local") co_await replicas.backward(loss(), weight);
+        if (how == "clipped share") torch::nn::utils::clip_grad_norm_(parameters, 0.01);
+        if (how == "direct step") optimizer.step();
+        if (how != "direct step") co_await replicas.step(optimizer);
+    }
+}
+
+TEST_CASE("a loop that cannot match one process is refused with the remedy", "[libtorch]") {
+    group peers(2);
+    const auto outcome = [&peers](const char* how) { return failure_of(peers[0], train::run(on_ranks(2), fn<diverge>, how)); };
+    CHECK(outcome("nothing") == "no failure");
+    CHECK_THAT(outcome("unfrozen"), Contains("no optimizer has it"));
+    CHECK_THAT(outcome("direct step"), Contains("instead of optimizer.step()"));
+    CHECK_THAT(outcome("clipped share"), Contains("clip over the model's parameters"));
+    CHECK_THAT(outcome("cleared share"), Contains("zero_grad() on the model"));
+    CHECK_THAT(outcome("outside"), Contains("register it in the model"));
+    CHECK_THAT(outcome("added"), Contains("create again"));
+    CHECK_THAT(outcome("frozen differently"), Contains("frozen different parameters"));
+    CHECK_THAT(outcome("local"), Contains("end the step with data_parallel::backward"));
+    CHECK_THAT(outcome("no cursor"), Contains("accumulate(loss, weight)"));
+}
+
+task<double> spread_with_uneven_hook(train::session& run) {
+    network model;
+    auto replicas = co_await libtorch::data_parallel::create(run, model);
+    if (run.rank() == 0) model.first.register_hook([](const at::Tensor& in) { return in + at::rand_like(in); });
+    const std::vector<std::int64_t> samples(1, 3);
+    co_await replicas.backward(model.loss(samples));
+    const double mine = model.first.grad().sum().item<double>();
+    co_return co_await run.total(run.rank() == 0 ? mine : -mine);
+}
+
+TEST_CASE("a random hook that only one rank has leaves the replicas equal", "[libtorch]") {
+    group peers(2);
+    CHECK(peers[0].run(train::run(on_ranks(2), fn<spread_with_uneven_hook>)) == 0);
+}
+
+}  // namespace covey_test_libtorch_loops
