@@ -168,6 +168,40 @@ TEST_CASE("a storage outage ends the study and costs no trial", "[tune]") {
     CHECK_THROWS_WITH(climb_on(peers[0], how), Contains("would replace the study"));
 }
 
+std::atomic<int> trainings{0};
+
+task<double> rectangle(tune::trial& t, std::int64_t widest, bool has_depth) {
+    const std::int64_t height = co_await t.integer("height", 1, 2);
+    const std::int64_t width = co_await t.log_integer("width", 1, widest);
+    if (has_depth) co_await t.choice("depth", 1);
+    ++trainings;
+    co_await t.commit(1, 0, width);
+    co_return static_cast<double>(height * width);
+}
+
+TEST_CASE("a finished grid continues after its space has grown", "[tune]") {
+    group peers(2, serving());
+    const temporary_directory folder;
+    const std::string path = folder.file("study");
+    const std::vector<tune::configuration> known{{{"width", 2}, {"height", 2}}};
+    const tune::options how{.sample = tune::grid(), .study = path, .quiet = true, .enqueue = &known};
+    const auto search = [&](std::int64_t widest, bool has_depth) { return peers[0].run(tune::run(how, fn<rectangle>, widest, has_depth)); };
+    CHECK(search(2, false).trials().at(0).value() == 4);
+    trainings = 0;
+    const std::size_t size = search(2, false).trials().size();
+    CHECK(trainings == 1);  // the probe for an appended parameter
+    CHECK(search(3, false).trials().size() == size + 2);
+    CHECK(search(3, true).count(trial_state::complete) == size + 2 + 6);
+    CHECK(count_files(path + ".checkpoints") == size + 2 + 6);
+}
+
+TEST_CASE("after its time limit a study starts no trial, and finishes those that run", "[tune]") {
+    group peers(2, serving());
+    const tune::results found = climb_on(peers[0], {.trials = 1'000'000'000, .time_limit = std::chrono::milliseconds(300)});
+    CHECK(found.count(trial_state::complete) == found.trials().size());
+    CHECK_THROWS_WITH(climb_on(peers[0], {.time_limit = std::chrono::seconds(-1)}), Contains("`time_limit`"));
+}
+
 TEST_CASE("a trial that exceeds its timeout fails", "[tune]") {
     group peers(2, serving());
     const tune::results found = climb_on(peers[0], {.trials = 1, .timeout = std::chrono::seconds(1)}, "wait");

@@ -112,6 +112,24 @@ TEST_CASE("TPE approaches a Pareto front, which is exactly the undominated trial
     CHECK(found.best(1).number == found.pareto_front().back().number);
 }
 
+TEST_CASE("TPE leaves a mean hypervolume gap below 0.6 on ZDT1 after 100 trials", "[tune][busy]") {
+    const std::uint64_t seeds = COVEY_SANITIZED ? 5 : 30;
+    double gap = 0;
+    for (std::uint64_t seed = 0; seed < seeds; ++seed) {
+        const tune::results found = search({.seed = seed, .objectives = {tune::minimize, tune::minimize}}, [](const auto& ask) {
+            const double x = ask("x0", real_range());
+            double g = 1;
+            for (int i = 1; i < 5; ++i) g += ask("x" + std::to_string(i), real_range()) * 9 / 4;
+            return std::vector<double>{x, g * (1 - std::sqrt(x / g))};
+        });
+        double ceiling = 10;  // the reference point is (1, 10)
+        gap += 10 - 1.0 / 3;
+        for (const trial_record& each : found.pareto_front())
+            gap -= (1 - each.values[0]) * (std::exchange(ceiling, each.values[1]) - each.values[1]);
+    }
+    CHECK(gap / static_cast<double>(seeds) < 0.6);
+}
+
 TEST_CASE("concurrent TPE trials keep away from each other", "[tune]") {
     double spread[2]{};  // without and with other trials running
     for (std::uint64_t seed = 0; seed < 10; ++seed) {

@@ -10,8 +10,12 @@
 #include <cstdint>
 #include <cstdio>
 #include <span>
+#include <string>
 #include <string_view>
 #include <type_traits>
+#include <utility>
+#include <variant>
+#include <vector>
 
 /// Hyperparameter search.
 namespace covey::tune {
@@ -87,7 +91,22 @@ constexpr scheduler median(std::size_t startup_trials = 5, std::int64_t first_st
 /// Population-based training. After each generation, the worst trials continue from the state and the perturbed parameters of the best.
 constexpr scheduler pbt(pbt_options population = {}) noexcept { return {scheduler::method::pbt, 0, 0, 0, population}; }
 
-/// Options of `tune::run`, which copies the strings.
+/// A value for a parameter: `{"rate", 0.01}` or `{"optimizer", "adam"}`.
+struct setting {
+    /// Sets a number.
+    template <class Number>
+        requires std::is_arithmetic_v<Number>
+    setting(std::string parameter, Number number) : name(std::move(parameter)), value(static_cast<double>(number)) {}
+    /// Sets a choice among strings.
+    setting(std::string parameter, std::string text) : name(std::move(parameter)), value(std::move(text)) {}
+
+    std::string name;                         ///< The name of the parameter.
+    std::variant<double, std::string> value;  ///< Its value.
+};
+/// Values for some or all parameters of one trial.
+using configuration = std::vector<setting>;
+
+/// Options of `tune::run`, which copies the strings and the configurations.
 struct options {
     std::size_t trials = 100;              ///< Number of trials, including those of earlier runs, and pruned and failed ones.
     std::size_t concurrency = 0;           ///< Most trials at a time. Zero: as many as the peers have resources for.
@@ -112,6 +131,12 @@ struct options {
     bool quiet = false;              ///< Do not show the live table.
     progress_style style = progress_style::automatic;  ///< Whether the table is redrawn in place.
     std::FILE* output = nullptr;                       ///< Receives the table. Null: standard error.
+    /// The first new trials get these values, unless an earlier trial had them. The sampler chooses the parameters that they leave out.
+    const std::vector<configuration>* enqueue = nullptr;
+    /// A trial that throws, crashes, returns NaN or times out restarts from its last commit, until it has restarted this often.
+    std::uint32_t retry_failed = 0;
+    /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.
+    duration time_limit{};
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

@@ -22,7 +22,7 @@ struct alternative {
 /// The values that a parameter can have.
 struct distribution {
     /// The functions of `trial` that ask for a parameter.
-    enum class type : std::uint8_t { uniform, log_uniform, integer, choice };
+    enum class type : std::uint8_t { uniform, log_uniform, integer, choice, log_integer };
     type kind = type::uniform;                ///< Which one was called.
     double low = 0;                           ///< The lowest value, or 0 for a choice.
     double high = 0;                          ///< The highest value, or the last index of a choice.

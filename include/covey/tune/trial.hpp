@@ -70,6 +70,8 @@ public:
     task<double> log_uniform(std::string_view name, double low, double high);
     /// Returns an integer from `low` to `high`, both included. Their magnitudes must be below 2^52.
     task<std::int64_t> integer(std::string_view name, std::int64_t low, std::int64_t high);
+    /// The same on a logarithmic scale. `low` must be at least 1.
+    task<std::int64_t> log_integer(std::string_view name, std::int64_t low, std::int64_t high);
 
     /// Returns one of some distinct strings or numbers: `choice("optimizer", "sgd", "adam")`.
     template <choosable... Ts>

@@ -31,8 +31,10 @@ public:
     std::uint64_t open_count(position at) const noexcept { return m_nodes[at].size - m_nodes[at].closed; }
     std::uint64_t open_value(position at, std::uint64_t n) const;
     /// @}
-    /// Moves a trial's reservation to a value of the revealed parameter.
+    /// Moves a trial's reservation to a value of the revealed parameter, which must be discrete.
     position descend(position at, std::uint64_t index);
+    /// Releases the reservation of a trial that leaves the tree.
+    void release(position at);
     /// Ends a trial. Its reservation is kept if it may be at a leaf, and is released otherwise.
     void leave(position at, bool has_failed);
 

@@ -5,6 +5,7 @@
 #include <covey/tune/options.hpp>
 #include <covey/tune/record.hpp>
 
+#include <optional>
 #include <span>
 
 namespace covey::tune::detail {
@@ -20,6 +21,9 @@ void check_parameter(std::string_view name, const distribution& range);
 void check_options(const options& how);
 
 inline bool is_discrete(const distribution& range) noexcept { return range.kind >= distribution::type::integer; }
+inline bool is_logarithmic(const distribution& range) noexcept {
+    return range.kind == distribution::type::log_uniform || range.kind == distribution::type::log_integer;
+}
 inline bool is_finished(trial_state state) noexcept { return state >= trial_state::complete; }
 /// Returns the value such that lower is better.
 inline double as_loss(double value, direction goal) noexcept { return goal == maximize ? -value : value; }
@@ -34,6 +38,11 @@ double from_unit(const distribution& range, double unit) noexcept;
 std::uint64_t to_index(const distribution& range, std::uint64_t size, double value) noexcept;
 double from_index(const distribution& range, std::uint64_t size, std::uint64_t index) noexcept;
 /// @}
+
+/// Returns the value that stands for the same number or text in another range, if that range has it.
+std::optional<double> value_in(const parameter& given, const distribution& range);
+/// The same as an index below `size_of`. A value between the points of a grid has none.
+std::optional<std::uint64_t> index_in(const parameter& given, const distribution& range, std::uint64_t size);
 
 /// Hashes a name, a kind and any alternatives, but not the ends of a range.
 std::uint64_t identity_of(std::string_view name, const distribution& range) noexcept;

@@ -36,10 +36,16 @@ public:
     /// Keeps no string of `how`. The earlier trials must be numbered from 0.
     explicit study(const options& how, std::vector<stored_trial> earlier = {});
 
-    /// Launches a trial that waits, or a new one. Returns nothing if none can run now. Each launch needs one call of `end`.
+    /// Launches a probe, a trial that waits, or a new one. Returns nothing if none can run now. Each launch needs one call of `end`.
     std::optional<attempt_id> next();
     /// Returns true if no trial is left to run.
     bool is_done();
+    /// Starts no new trials from now on.
+    void stop_growing() noexcept { m_limit = m_trials.size(); }
+    /// Returns true for an attempt that is no trial; see `survey`. It has the number of the next trial.
+    bool is_probe(const attempt_id& attempt) const noexcept { return m_probe && m_probe->launch == attempt.launch; }
+    /// Returns true if a probe should be stopped instead of being given this value.
+    bool stops_probe_at(std::string_view name) const noexcept { return m_suggester.stops_probe_at(name); }
     /// Returns false if the attempt must not run. A later epoch of the same launch counts as a restart.
     bool begin(const attempt_id& attempt, bool is_in_this_process = false);
     /// Returns the value of a parameter, which stays the same across restarts. Throws errc::bad_argument.
@@ -56,9 +62,9 @@ public:
     const trial_record& operator[](std::size_t trial) const { return m_trials[trial].record; }
     std::size_t count(trial_state state) const noexcept { return m_counts[static_cast<std::size_t>(state)]; }
     /// Returns true if the trial's latest launch has begun.
-    bool has_begun(std::size_t trial) const { return m_trials[trial].epoch.has_value(); }
+    bool has_begun(std::size_t trial) const { return trial < size() ? m_trials[trial].epoch.has_value() : m_probe && m_probe->has_begun; }
     /// Returns true if the trial has lost its process so often that it should not share one.
-    bool should_run_alone(std::size_t trial) const { return m_trials[trial].record.restarts >= 2; }
+    bool should_run_alone(std::size_t trial) const { return trial < size() && m_trials[trial].record.restarts >= 2; }
     /// Return the best complete trials by the first objective, and the latest failed ones. @{
     const std::vector<std::size_t>& leaders() const noexcept { return m_leaders; }
     const std::deque<std::size_t>& failures() const noexcept { return m_failures; }
@@ -81,7 +87,20 @@ private:
         std::size_t stored_reports = 0;
         bool is_changed = false;
         bool has_new_parameters = false;
+        std::vector<parameter> enqueued{};
     };
+    struct probe {
+        std::uint64_t launch = 0;
+        bool has_begun = false;
+    };
+
+    trial_list all() const;
+    void enqueue(const configuration& values);
+    bool needs_probe();
+    bool can_add_trial();
+    void end_probe(outcome::type how);
+    /// Returns the enqueued value of a parameter, if the trial has one. Throws errc::bad_argument if the range lacks it.
+    static std::optional<double> enqueued_value(const entry& trial, const std::string& name, const distribution& range);
 
     void replay(entry& trial);
     bool is_current(const attempt_id& attempt) const noexcept;
@@ -96,13 +115,14 @@ private:
     void complete(entry& trial, std::vector<double> values);
     void fail(entry& trial, std::string why);
     void finish(entry& trial, trial_state state);
-    void learn_from(const trial_record& finished);
+    void learn_from(const trial_record& finished, bool is_this_run);
     void start_generation();
     void inherit(entry& trial, const entry& donor);
 
     std::size_t m_limit;
     std::uint64_t m_seed;
     std::uint32_t m_retries;
+    std::uint32_t m_retry_failed;
     objective_list m_objectives;
     scheduler m_scheduler;
     suggester m_suggester;
@@ -113,6 +133,10 @@ private:
     std::deque<std::size_t> m_waiting;
     std::set<std::size_t> m_active;
     std::set<std::size_t> m_paused;
+    std::deque<std::vector<parameter>> m_enqueued;  // for the next new trials
+    std::optional<probe> m_probe;
+    std::uint32_t m_lost_probes = 0;
+    bool m_has_redrawn = false;
     std::uint64_t m_launches = 0;
     std::vector<std::size_t> m_leaders;
     std::deque<std::size_t> m_failures;

@@ -33,6 +33,7 @@ public:
         std::size_t i = 0;
         for (std::string_view* view : {&m_options.resources, &m_options.where, &m_options.study, &m_options.checkpoints, &m_options.report})
             *view = m_strings.at(i++).assign(*view);
+        if (from.enqueue != nullptr) m_options.enqueue = &(m_enqueued = *from.enqueue);
     }
     owned_options(const owned_options&) = delete;
     owned_options& operator=(const owned_options&) = delete;
@@ -42,6 +43,7 @@ public:
 private:
     options m_options;
     std::array<std::string, 5> m_strings;
+    std::vector<configuration> m_enqueued;
 };
 
 task<void> wait_for(event* signal) { co_await signal->wait(); }
@@ -81,6 +83,8 @@ private:
             } else if (m_reservation) {
                 co_await release_own_cores();
             }
+            const bool is_late = m_how.time_limit != duration::zero() && m_calls.env().now() - m_start >= m_how.time_limit;
+            if (is_late) m_shared->with_study([](study& state) { state.stop_growing(); });
             while (launch_one()) continue;
             if (m_shared->with_study([](study& state) { return state.is_done(); })) co_return;
             co_await m_shared->wake.wait();

@@ -19,7 +19,8 @@ task<std::optional<double>> serve_suggest(std::uint64_t run, attempt_id attempt,
     bool has_opened_space = false;
     const std::optional<double> value = shared->with_study([&](study& state) {
         const bool had_untried = state.has_untried();
-        const std::optional<double> chosen = state.suggest(attempt, std::move(name), std::move(range));
+        const std::optional<double> chosen = state.suggest(attempt, name, std::move(range));
+        if (state.is_probe(attempt)) return state.stops_probe_at(name) ? std::nullopt : chosen;
         may_end_process = chosen && shared->is_resumed() && state[attempt.trial].restarts != 0;
         has_opened_space = !had_untried && state.has_untried();
         return chosen;

@@ -182,6 +182,11 @@ task<std::int64_t> trial::integer(std::string_view name, std::int64_t low, std::
         m_session->suggest(std::string(name), {distribution::type::integer, static_cast<double>(low), static_cast<double>(high)}));
 }
 
+task<std::int64_t> trial::log_integer(std::string_view name, std::int64_t low, std::int64_t high) {
+    return detail::as_integer(
+        m_session->suggest(std::string(name), {distribution::type::log_integer, static_cast<double>(low), static_cast<double>(high)}));
+}
+
 task<double> trial::choose_index(std::string name, std::vector<alternative> offered) {
     const double last = static_cast<double>(offered.size()) - 1;
     return m_session->suggest(std::move(name), {distribution::type::choice, 0, last, std::move(offered)});

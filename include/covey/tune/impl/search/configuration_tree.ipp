@@ -41,26 +41,25 @@ std::uint64_t configuration_tree::open_value(position at, std::uint64_t n) const
 
 configuration_tree::position configuration_tree::descend(position at, std::uint64_t index) {
     --m_nodes[at].reserved;
-    position next = outside;
-    if (m_nodes[at].size != 0) {
-        const auto added = m_nodes[at].children.try_emplace(index, m_nodes.size());
-        next = added.first->second;
-        if (added.second) {
-            ++m_nodes[at].untried_in_children;
-            m_nodes.push_back({at, index});
-        }
-        ++m_nodes[next].reserved;
+    const auto added = m_nodes[at].children.try_emplace(index, m_nodes.size());
+    const position next = added.first->second;
+    if (added.second) {
+        ++m_nodes[at].untried_in_children;
+        m_nodes.push_back({at, index});
     }
-    update(next != outside ? next : at);
+    ++m_nodes[next].reserved;
+    update(next);
     return next;
 }
 
-void configuration_tree::leave(position at, bool has_failed) {
-    if (at == outside) return;
-    const bool may_be_leaf = !m_nodes[at].is_revealed && !(at == 0 && has_failed);
-    if (may_be_leaf) return;
+void configuration_tree::release(position at) {
     --m_nodes[at].reserved;
     update(at);
+}
+
+void configuration_tree::leave(position at, bool has_failed) {
+    const bool may_be_leaf = !m_nodes[at].is_revealed && !(at == 0 && has_failed);
+    if (!may_be_leaf) release(at);
 }
 
 void configuration_tree::update(position at) {

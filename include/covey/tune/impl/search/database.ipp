@@ -13,7 +13,7 @@ namespace {
 
 constexpr std::int64_t application_id = 0x63767475;  // "cvtu"
 constexpr std::array<std::string_view, 2> direction_names{"minimize", "maximize"};
-constexpr std::array<std::string_view, 4> kind_names{"uniform", "log_uniform", "integer", "choice"};
+constexpr std::array<std::string_view, 5> kind_names{"uniform", "log_uniform", "integer", "choice", "log_integer"};
 
 constexpr const char* create_tables = R"(
 PRAGMA application_id = 1668707445;

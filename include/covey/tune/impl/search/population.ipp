@@ -30,6 +30,8 @@ double perturb(const parameter& inherited, const pbt_options& how, random_source
     const double distance = (how.factor - 1) / 2 * (range.high - range.low);
     double value = inherited.value + sign * (is_discrete(range) ? std::max(1.0, std::round(distance)) : distance);
     if (range.kind == distribution::type::log_uniform) value = inherited.value * std::pow(how.factor, sign);
+    if (range.kind == distribution::type::log_integer)
+        value = inherited.value + sign * std::max(1.0, std::round(std::abs(inherited.value * (std::pow(how.factor, sign) - 1))));
     return std::clamp(value, range.low, range.high);
 }
 

@@ -149,15 +149,16 @@ private:
         points pruned;
         for (const trial_record* each : m_ranked) {
             const parameter* const used = each->find(first.name);
-            if (used == nullptr || used->range.alternatives != offered) continue;
-            if (each->state == trial_state::complete) complete.push_back({used->value, each->value()});
-            if (each->state == trial_state::pruned) pruned.push_back({used->value, each->value()});
+            if (used == nullptr) continue;
+            const std::optional<double> x = used->range.alternatives == offered ? used->value : detail::value_in(*used, first.range);
+            if (x && each->state == trial_state::complete) complete.push_back({*x, each->value()});
+            if (x && each->state == trial_state::pruned) pruned.push_back({*x, each->value()});
         }
         std::string legend;
         for (std::size_t i = 0; i < offered.size() && legend.size() < 48; ++i)
             legend.append(i == 0 ? "" : ", ").append(std::to_string(i)).append(": ").append(offered[i].text);
         const std::string label = label_of(0);
-        const bool is_log = first.range.kind == distribution::type::log_uniform;
+        const bool is_log = detail::is_logarithmic(first.range);
         train::plot chart({.title = first.name, .x_label = legend, .y_label = label, .log_x = is_log, .width = 420, .height = 300});
         chart.scatter("complete", thinned(std::move(complete)));
         if (!pruned.empty()) chart.scatter("pruned", thinned(std::move(pruned)));

@@ -14,7 +14,7 @@ namespace {
 /// Returns what is wrong with a range, or null.
 const char* fault_of(const distribution& range) {
     using enum distribution::type;
-    if (range.kind > choice) return "has an unknown kind";
+    if (range.kind > log_integer) return "has an unknown kind";
     if (range.kind == choice) {
         if (range.alternatives.empty()) return "needs at least one alternative";
         if (range.low != 0 || range.high != static_cast<double>(range.alternatives.size() - 1)) return "lacks some of its alternatives";
@@ -29,9 +29,20 @@ const char* fault_of(const distribution& range) {
     }
     if (!std::isfinite(range.high - range.low)) return "needs a finite range";
     if (range.low > range.high) return "has a lower bound above its upper bound";
-    if (range.kind == log_uniform && range.low <= 0) return "is logarithmic, so its lower bound must be above 0";
-    if (range.kind == integer && std::max(-range.low, range.high) >= max_integer) return "must lie between -2^52 and 2^52";
+    if (is_logarithmic(range) && range.low <= 0) return "is logarithmic, so its lower bound must be above 0";
+    if (is_discrete(range) && std::max(-range.low, range.high) >= max_integer) return "must lie between -2^52 and 2^52";
     return nullptr;
+}
+
+/// Each logarithmic integer stands for the numbers that round to it.
+double ratio_of(const distribution& range) noexcept { return (range.high + 0.5) / (range.low - 0.5); }
+
+/// Rounds to 12 significant digits.
+double round_off(double value) noexcept {
+    if (value == 0) return 0;
+    const double exponent = 11 - std::floor(std::log10(std::abs(value)));
+    const double scale = std::pow(10, std::abs(exponent));
+    return exponent >= 0 ? std::round(value * scale) / scale : std::round(value / scale) * scale;
 }
 
 }  // namespace
@@ -50,6 +61,7 @@ void check_options(const options& how) {
     require(how.ranks != 0, "`ranks` must be at least 1");
     require(how.cores > 0, "`cores` must be above 0");
     require(how.timeout >= duration::zero(), "`timeout` must not be negative");
+    require(how.time_limit >= duration::zero(), "`time_limit` must not be negative");
     require(how.sample.kind != sampler::method::grid || (how.sample.points >= 2 && how.sample.points <= 1'000'000),
             "grid() needs from 2 to 1,000,000 points");
     if (how.prune.kind == scheduler::method::asha) {
@@ -70,6 +82,7 @@ std::uint64_t size_of(const distribution& range, std::size_t points) noexcept {
 }
 
 double to_unit(const distribution& range, double value) noexcept {
+    if (range.kind == distribution::type::log_integer) return std::log(value / (range.low - 0.5)) / std::log(ratio_of(range));
     if (is_discrete(range)) return (value - range.low + 0.5) / (range.high - range.low + 1);
     const bool is_log = range.kind == distribution::type::log_uniform;
     const double width = is_log ? std::log(range.high) - std::log(range.low) : range.high - range.low;
@@ -79,7 +92,9 @@ double to_unit(const distribution& range, double value) noexcept {
 
 double from_unit(const distribution& range, double unit) noexcept {
     double value = 0;
-    if (is_discrete(range)) {
+    if (range.kind == distribution::type::log_integer) {
+        value = std::round((range.low - 0.5) * std::pow(ratio_of(range), unit));
+    } else if (is_discrete(range)) {
         value = range.low + std::floor(unit * (range.high - range.low + 1));
     } else if (range.kind == distribution::type::log_uniform) {
         value = std::exp(std::lerp(std::log(range.low), std::log(range.high), unit));
@@ -99,6 +114,37 @@ double from_index(const distribution& range, std::uint64_t size, std::uint64_t i
     if (index == 0) return range.low;
     if (index == size - 1) return range.high;
     return from_unit(range, static_cast<double>(index) / static_cast<double>(size - 1));
+}
+
+std::optional<double> value_in(const parameter& given, const distribution& range) {
+    if (range.kind == distribution::type::choice) {
+        const std::vector<alternative>& offered = range.alternatives;
+        const std::string text = given.text();
+        const auto same = std::find_if(offered.begin(), offered.end(), [&text](const alternative& each) { return each.text == text; });
+        return same != offered.end() ? std::optional(static_cast<double>(same - offered.begin())) : std::nullopt;
+    }
+    double number = given.value;
+    if (given.range.kind == distribution::type::choice) {
+        const alternative& chosen = given.range.alternatives.at(static_cast<std::size_t>(given.value));
+        if (!chosen.is_number) return std::nullopt;
+        number = chosen.number;
+    }
+    const bool fits = number >= range.low && number <= range.high && (!is_discrete(range) || number == std::floor(number));
+    return fits ? std::optional(number) : std::nullopt;
+}
+
+std::optional<std::uint64_t> index_in(const parameter& given, const distribution& range, std::uint64_t size) {
+    std::optional<double> value = value_in(given, range);
+    if (!value && given.range.kind < distribution::type::integer) {
+        // A point of an earlier grid may have been computed with a rounding error.
+        const parameter rounded{given.name, given.range, round_off(given.value)};
+        value = value_in(rounded, range);
+    }
+    if (!value) return std::nullopt;
+    const std::uint64_t index = to_index(range, size, *value);
+    if (is_discrete(range) || size == 1) return index;
+    const double distance = to_unit(range, *value) - static_cast<double>(index) / static_cast<double>(size - 1);
+    return std::abs(distance) <= 1e-9 ? std::optional(index) : std::nullopt;
 }
 
 std::uint64_t identity_of(std::string_view name, const distribution& range) noexcept {

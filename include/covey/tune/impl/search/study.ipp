@@ -13,15 +13,36 @@ namespace {
 
 /// Moves a value into a range that has changed, because the program has, or a parameter on which the range depends.
 void adapt(parameter& known, distribution range) {
-    const std::vector<alternative>& offered = range.alternatives;
-    const std::string text = known.text();
-    const auto same = std::find_if(offered.begin(), offered.end(), [&text](const alternative& each) { return each.text == text; });
-    const bool is_choice = range.kind == distribution::type::choice;
-    if (range.kind != known.range.kind || (is_choice && same == offered.end()))
-        throw error(errc::bad_argument, "tune: the restarted trial no longer allows its value " + text + " of \"" + known.name + "\"");
-    known.value = is_choice ? static_cast<double>(same - offered.begin()) : std::clamp(known.value, range.low, range.high);
+    std::optional<double> value = value_in(known, range);
+    if (!value && range.kind == known.range.kind && range.kind != distribution::type::choice)
+        value = std::clamp(known.value, range.low, range.high);
+    if (!value) {
+        throw error(errc::bad_argument,
+                    "tune: the restarted trial no longer allows its value " + known.text() + " of \"" + known.name + "\"");
+    }
+    known.value = *value;
     known.range = std::move(range);
 }
+
+/// Returns a choice with one alternative.
+parameter as_parameter(const setting& given) {
+    const double* const number = std::get_if<double>(&given.value);
+    const alternative only =
+        number != nullptr ? alternative{format_number(*number), true, *number} : alternative{std::get<std::string>(given.value)};
+    parameter made{given.name, {distribution::type::choice, 0, 0, {only}}};
+    check_parameter(made.name, made.range);
+    return made;
+}
+
+/// Returns true if the trial has these values. With `may_lack`, it need not have asked for all of them.
+bool has_values(const trial_record& trial, const std::vector<parameter>& values, bool may_lack) {
+    return std::all_of(values.begin(), values.end(), [&](const parameter& each) {
+        const parameter* const own = trial.find(each.name);
+        return own != nullptr ? value_in(each, own->range) == own->value : may_lack;
+    });
+}
+
+bool has_progress(const trial_record& trial) noexcept { return !trial.reports.empty() || !trial.checkpoint.empty(); }
 
 }  // namespace
 
@@ -29,11 +50,64 @@ study::study(const options& how, std::vector<stored_trial> earlier)
     : m_limit(how.trials),
       m_seed(how.seed),
       m_retries(how.retries),
+      m_retry_failed(how.retry_failed),
       m_objectives(how.objectives),
       m_scheduler(how.prune),
       m_suggester(how),
       m_pruner(how.prune, how.objectives.directions().front()) {
     for (stored_trial& each : earlier) replay(m_trials.emplace_back(entry{std::move(each)}));
+    if (how.enqueue == nullptr) return;
+    for (const configuration& each : *how.enqueue) enqueue(each);
+}
+
+trial_list study::all() const {
+    return {size(), [this](std::size_t trial) -> const trial_record& { return (*this)[trial]; }};
+}
+
+void study::enqueue(const configuration& values) {
+    trial_record wanted;
+    for (const setting& each : values) {
+        if (wanted.find(each.name) != nullptr)
+            throw error(errc::bad_argument, "tune::run: a configuration in `enqueue` sets \"" + each.name + "\" twice");
+        wanted.parameters.push_back(as_parameter(each));
+    }
+    const auto has_tried = [&wanted](const entry& trial) { return has_values(trial.record, wanted.parameters, false); };
+    if (std::any_of(m_trials.begin(), m_trials.end(), has_tried)) return;
+    for (const std::size_t each : m_waiting) {  // the previous run may have ended while the trial asked for these values
+        entry& trial = m_trials[each];
+        if (!trial.enqueued.empty() || has_progress(trial.record) || !has_values(trial.record, wanted.parameters, true)) continue;
+        trial.enqueued = std::move(wanted.parameters);
+        return;
+    }
+    m_enqueued.push_back(std::move(wanted.parameters));
+}
+
+std::optional<double> study::enqueued_value(const entry& trial, const std::string& name, const distribution& range) {
+    for (const parameter& each : trial.enqueued) {
+        if (each.name != name) continue;
+        const std::optional<double> value = value_in(each, range);
+        if (value) return value;
+        throw error(errc::bad_argument, "tune: the enqueued value " + each.text() + " is not in the range of \"" + name + "\"");
+    }
+    return std::nullopt;
+}
+
+bool study::needs_probe() { return m_trials.size() < m_limit && m_suggester.has_probe(all()); }
+
+bool study::can_add_trial() { return m_trials.size() < m_limit && (m_suggester.can_start() || !m_enqueued.empty()); }
+
+void study::end_probe(outcome::type how) {
+    m_probe.reset();
+    const bool is_lost = how == outcome::type::lost || how == outcome::type::bystander;
+    if (how == outcome::type::interrupted || (is_lost && m_lost_probes++ < m_retries)) return;  // it runs again
+    m_lost_probes = 0;
+    m_suggester.end_probe(how == outcome::type::returned);
+    if (!m_suggester.has_changed() || std::exchange(m_has_redrawn, true)) return;
+    for (const std::size_t each : m_waiting) {  // a trial with nothing to lose gets values from the new space
+        if (has_progress(m_trials[each].record)) continue;
+        m_trials[each].record.parameters.clear();
+        m_suggester.forget(each);
+    }
 }
 
 void study::replay(entry& trial) {
@@ -46,9 +120,9 @@ void study::replay(entry& trial) {
         m_pruner.should_prune(trial.progress, each, record.state != trial_state::pruned || &each != &record.reports.back());
 
     if (is_finished(record.state)) {
-        learn_from(record);
+        learn_from(record, false);
     } else if (record.state == trial_state::paused) {
-        m_suggester.settle(record);
+        m_suggester.settle(record, false);
         m_paused.insert(record.number);
     } else if (!trial.is_suspect || restart(trial, "the study's process ended while it ran there")) {
         set_state(trial, trial_state::waiting);
@@ -57,10 +131,20 @@ void study::replay(entry& trial) {
 }
 
 std::optional<attempt_id> study::next() {
-    if (m_waiting.empty() && m_trials.size() < m_limit && m_suggester.can_start()) {
+    if (m_probe) return std::nullopt;
+    if (needs_probe()) {
+        m_probe = probe{++m_launches};
+        return attempt_id{m_trials.size(), m_launches, 0};
+    }
+    m_suggester.refresh(all());
+    if (m_waiting.empty() && can_add_trial()) {
         const std::size_t number = m_trials.size();
         entry& added = m_trials.emplace_back();
         added.record.number = number;
+        if (!m_enqueued.empty()) {
+            added.enqueued = std::move(m_enqueued.front());
+            m_enqueued.pop_front();
+        }
         ++m_counts[static_cast<std::size_t>(trial_state::waiting)];
         mark_changed(added);
         m_suggester.start(number);
@@ -78,10 +162,11 @@ std::optional<attempt_id> study::next() {
 }
 
 bool study::is_done() {
-    return m_active.empty() && m_waiting.empty() && m_paused.empty() && (m_trials.size() >= m_limit || !m_suggester.can_start());
+    return m_active.empty() && m_waiting.empty() && m_paused.empty() && !m_probe && !needs_probe() && !can_add_trial();
 }
 
 bool study::begin(const attempt_id& attempt, bool is_in_this_process) {
+    if (is_probe(attempt)) return m_probe->has_begun = true;
     if (!m_active.contains(attempt.trial)) return false;
     entry& trial = m_trials[attempt.trial];
     if (attempt.launch != trial.launch || trial.record.state > trial_state::running) return false;
@@ -100,18 +185,21 @@ bool study::is_current(const attempt_id& attempt) const noexcept {
 }
 
 std::optional<double> study::suggest(const attempt_id& attempt, std::string name, distribution range) {
-    if (!is_current(attempt)) return std::nullopt;
+    if (!is_current(attempt) && !is_probe(attempt)) return std::nullopt;
     check_parameter(name, range);
+    if (is_probe(attempt)) return m_suggester.answer_probe(name, range);
     entry& trial = m_trials[attempt.trial];
-    std::vector<parameter>& all = trial.record.parameters;
-    auto known = std::find_if(all.begin(), all.end(), [&name](const parameter& each) { return each.name == name; });
-    if (known == all.end()) {
-        if (all.size() == max_parameters) throw error(errc::bad_argument, "tune: a trial can have at most 4,096 parameters");
-        known = all.insert(known, m_suggester.suggest(attempt.trial, std::move(name), std::move(range)));
+    std::vector<parameter>& own = trial.record.parameters;
+    auto known = std::find_if(own.begin(), own.end(), [&name](const parameter& each) { return each.name == name; });
+    if (known == own.end()) {
+        if (own.size() == max_parameters) throw error(errc::bad_argument, "tune: a trial can have at most 4,096 parameters");
+        const std::optional<double> given = enqueued_value(trial, name, range);
+        known = own.insert(known, m_suggester.suggest(all(), attempt.trial, std::move(name), std::move(range), given));
     } else if (known->range == range) {
         return known->value;
     } else {
         adapt(*known, std::move(range));
+        m_suggester.update(attempt.trial, *known);
         trial.unperturbed.clear();
     }
     trial.has_new_parameters = true;
@@ -122,7 +210,7 @@ std::optional<double> study::suggest(const attempt_id& attempt, std::string name
 bool study::report(const attempt_id& attempt, measurement point, const std::string& checkpoint) {
     if (!is_current(attempt)) {
         discard(checkpoint);
-        return false;
+        return is_probe(attempt) && m_suggester.report_probe();
     }
     entry& trial = m_trials[attempt.trial];
     const bool ends_generation = !checkpoint.empty() && commit(trial, point, checkpoint);
@@ -138,7 +226,7 @@ bool study::report(const attempt_id& attempt, measurement point, const std::stri
     }
     if (ends_generation) {
         set_state(trial, trial_state::paused);
-        m_suggester.settle(trial.record);
+        m_suggester.settle(trial.record, true);
         m_paused.insert(attempt.trial);
     }
     return trial.record.state == trial_state::running;
@@ -160,20 +248,30 @@ bool study::commit(entry& trial, measurement point, const std::string& key) {
 }
 
 std::optional<std::string> study::checkpoint_of(const attempt_id& attempt) const {
+    if (is_probe(attempt)) return std::string();
     if (!is_current(attempt)) return std::nullopt;
     return m_trials[attempt.trial].record.checkpoint;
 }
 
 void study::end(const attempt_id& attempt, outcome how, double seconds) {
-    entry& trial = m_trials.at(attempt.trial);
+    if (is_probe(attempt)) return end_probe(how.kind);
+    if (attempt.trial >= m_trials.size()) return;
+    entry& trial = m_trials[attempt.trial];
     if (attempt.launch != trial.launch || m_active.erase(attempt.trial) == 0) return;
     if (trial.epoch) trial.record.seconds += seconds;
     mark_changed(trial);
     if (trial.record.state > trial_state::running) return;  // it was told to stop
+    if (how.kind == outcome::type::returned && how.values.size() == m_objectives.directions().size() &&
+        std::any_of(how.values.begin(), how.values.end(), [](double value) { return std::isnan(value); }))
+        how = {outcome::type::failed, {}, "it returned NaN"};
     switch (how.kind) {
         case outcome::type::returned: return complete(trial, std::move(how.values));
         case outcome::type::stopped: return finish(trial, trial_state::pruned);
-        case outcome::type::failed: return fail(trial, std::move(how.error));
+        case outcome::type::failed:
+            if (trial.record.restarts >= m_retry_failed) return fail(trial, std::move(how.error));
+            ++trial.record.restarts;
+            ++trial.free_restarts;
+            break;
         case outcome::type::bystander:
             if (trial.free_restarts < max_bystander_restarts) ++trial.free_restarts;
             [[fallthrough]];
@@ -200,7 +298,9 @@ void study::complete(entry& trial, std::vector<double> values) {
     if (values.size() != expected) {
         return fail(trial, "it returned " + std::to_string(values.size()) + " values, but `objectives` lists " + std::to_string(expected));
     }
-    if (std::any_of(values.begin(), values.end(), [](double value) { return std::isnan(value); })) return fail(trial, "it returned NaN");
+    for (const parameter& each : trial.enqueued) {
+        if (trial.record.find(each.name) == nullptr) return fail(trial, "it never asked for the enqueued parameter \"" + each.name + "\"");
+    }
     trial.record.values = std::move(values);
     // It returned a donor's final state, which the perturbed values never trained.
     for (std::size_t i = 0; i < trial.unperturbed.size(); ++i) trial.record.parameters[i].value = trial.unperturbed[i];
@@ -216,11 +316,11 @@ void study::fail(entry& trial, std::string why) {
 
 void study::finish(entry& trial, trial_state state) {
     set_state(trial, state);
-    learn_from(trial.record);
+    learn_from(trial.record, true);
 }
 
-void study::learn_from(const trial_record& finished) {
-    m_suggester.finish(finished);
+void study::learn_from(const trial_record& finished, bool is_this_run) {
+    m_suggester.finish(finished, is_this_run);
     if (finished.state == trial_state::failed) {
         m_failures.push_back(finished.number);
         if (m_failures.size() > max_failures) m_failures.pop_front();
@@ -256,6 +356,7 @@ void study::inherit(entry& trial, const entry& donor) {
     set_checkpoint(trial, donor.record.checkpoint, donor.committed);
     trial.record.donors.push_back({donor.committed.step, donor.record.number});
     trial.record.parameters = donor.record.parameters;
+    trial.enqueued.clear();
     trial.unperturbed.clear();
     for (parameter& each : trial.record.parameters)
         trial.unperturbed.push_back(std::exchange(each.value, perturb(each, m_scheduler.population, random)));

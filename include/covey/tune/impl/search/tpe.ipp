@@ -18,6 +18,17 @@ using point = tpe_model::point;
 
 constexpr double infinity = std::numeric_limits<double>::infinity();
 
+/// How closely the search follows the good trials.
+struct focus {
+    double decay = 0;      // of the weights of the good trials
+    double spread = 0;     // the width of a kernel, relative to that of the points
+    double width_min = 0;  // with one point
+    std::size_t candidates = 0;
+};
+constexpr focus on_optimum{4, 1.75, 0.3, 8};
+/// The good trials must cover a front, so they count more equally, and the kernels do not shrink as far.
+constexpr focus on_front{1, 1, 1.5, 24};
+
 bool is_before(const coordinate& a, std::uint64_t parameter) noexcept { return a.parameter < parameter; }
 
 const coordinate* find_in(const point& in, std::uint64_t parameter) noexcept {
@@ -34,9 +45,22 @@ void set_in(point& in, const coordinate& value) {
     }
 }
 
-coordinate coordinate_of(const parameter& from) noexcept {
-    const double cell = is_discrete(from.range) ? 1 / (from.range.high - from.range.low + 1) : 0;
-    return {identity_of(from.name, from.range), to_unit(from.range, from.value), cell, from.range.kind == distribution::type::choice};
+/// Sets or removes a coordinate. Returns false if the range lacks the value.
+bool place_in(point& in, const parameter& given, const distribution& range) {
+    const std::uint64_t axis = fnv1a(given.name);
+    const std::optional<double> value = value_in(given, range);
+    if (!value) {
+        std::erase_if(in, [axis](const coordinate& each) { return each.parameter == axis; });
+        return false;
+    }
+    const double cell = is_discrete(range) && !is_logarithmic(range) ? 1 / (range.high - range.low + 1) : 0;
+    set_in(in, {axis, to_unit(range, *value), cell, range.kind == distribution::type::choice});
+    return true;
+}
+
+const parameter* find_named(const std::vector<parameter>& in, std::string_view name) noexcept {
+    const auto found = std::find_if(in.begin(), in.end(), [name](const parameter& each) { return each.name == name; });
+    return found != in.end() ? &*found : nullptr;
 }
 
 /// Draws from Student's t distribution with three degrees of freedom, by Bailey's polar method.
@@ -53,7 +77,7 @@ double log_sum(double a, double b) noexcept { return std::max(a, b) + std::log1p
 class parzen_density {
 public:
     /// Every point has all axes. Weights fall from the first point to the last, as a line raised to the power `decay`.
-    parzen_density(const point& axes, std::span<const point* const> points, double decay) : m_axes(axes) {
+    parzen_density(const point& axes, std::span<const point* const> points, double decay, const focus& how) : m_axes(axes) {
         const auto count = static_cast<double>(points.size());
         m_centres.reserve(points.size() * axes.size());
         m_weights.reserve(points.size());
@@ -66,7 +90,7 @@ public:
         }
         m_switch = std::max(0.1, 1 / (count + 1));
         m_widths.reserve(axes.size());
-        for (std::size_t axis = 0; axis < axes.size(); ++axis) m_widths.push_back(width_of(axis));
+        for (std::size_t axis = 0; axis < axes.size(); ++axis) m_widths.push_back(width_of(axis, how));
     }
 
     /// Makes the kernels half as wide as those of another density over the same axes, with the same height.
@@ -111,7 +135,7 @@ public:
 
 private:
     /// Follows the spread of the points, so that the search narrows as they converge.
-    double width_of(std::size_t axis) const noexcept {
+    double width_of(std::size_t axis, const focus& how) const noexcept {
         const auto count = static_cast<double>(m_weights.size());
         double sum = 0;
         double squares = 0;
@@ -120,8 +144,8 @@ private:
             squares += centre * centre;
         }
         const double variance = count > 1 ? std::max(0.0, squares - sum * sum / count) / (count - 1) : 0;
-        const double spread = 1.75 * std::sqrt(variance) * std::pow(count + 1, -1 / (static_cast<double>(m_axes.size()) + 4));
-        return std::max({spread, 0.3 / std::pow(count + 1, 1.2), m_axes[axis].cell / 2});
+        const double spread = how.spread * std::sqrt(variance) * std::pow(count + 1, -1 / (static_cast<double>(m_axes.size()) + 4));
+        return std::max({spread, how.width_min / std::pow(count + 1, 1.2), m_axes[axis].cell / 2});
     }
 
     std::span<const double> centres_of(std::size_t axis) const noexcept {
@@ -163,11 +187,11 @@ private:
 
 /// Returns the candidate with the highest ratio of the densities, among those that agree with `fixed` where it is not NaN.
 std::vector<double> best_candidate(parzen_density& good, parzen_density& bad, parzen_density& running, const std::vector<double>& fixed,
-                                   random_source& random) {
+                                   std::size_t candidates, random_source& random) {
     std::vector<double> best;
     std::vector<double> candidate;
     double best_score = -infinity;
-    for (std::size_t i = 0; i < tpe_model::candidates; ++i) {
+    for (std::size_t i = 0; i < candidates; ++i) {
         candidate = fixed;
         good.draw(candidate, random);
         const double score = good.log_at(candidate) - log_sum(bad.log_at(candidate), running.log_at(candidate));
@@ -181,8 +205,29 @@ std::vector<double> best_candidate(parzen_density& good, parzen_density& bad, pa
 
 }  // namespace
 
+void tpe_model::use_range(std::string_view name, const distribution& range) {
+    const std::uint64_t axis = fnv1a(name);
+    const auto known = m_ranges.try_emplace(axis, range);
+    if (known.first->second == range) return;
+    known.first->second = range;
+    for (observation& each : m_history) {
+        const parameter* const given = find_named(each.given, name);
+        if (given == nullptr) continue;
+        std::erase(each.outside, axis);
+        if (!place_in(each.where, *given, range)) each.outside.push_back(axis);
+    }
+    for (auto& each : m_pending) {
+        pending& trial = each.second;
+        std::erase_if(trial.planned, [axis](const coordinate& planned) { return planned.parameter == axis; });
+        const parameter* const given = find_named(trial.given, name);
+        if (given != nullptr && place_in(trial.assigned, *given, range)) place_in(trial.planned, *given, range);
+    }
+    m_operations += m_history.size() + m_pending.size();
+}
+
 double tpe_model::propose(std::size_t trial, std::string_view name, const distribution& range, random_source& random) {
-    const std::uint64_t wanted = identity_of(name, range);
+    use_range(name, range);
+    const std::uint64_t wanted = fnv1a(name);
     const point& planned = m_pending[trial].planned;
     const auto uses = m_uses.find(wanted);
     if (find_in(planned, wanted) == nullptr && uses != m_uses.end() && uses->second >= m_startup) plan(trial, wanted, uses->second, random);
@@ -195,13 +240,14 @@ void tpe_model::plan(std::size_t trial, std::uint64_t wanted, std::size_t uses, 
     std::size_t usable = 0;
     point axes;
     for (const observation& each : m_history) {
+        uses -= static_cast<std::size_t>(std::count(each.outside.begin(), each.outside.end(), wanted));
         if (find_in(each.where, wanted) == nullptr) continue;
         if (points.empty()) axes = each.where;
         std::erase_if(axes, [&each](const coordinate& axis) { return find_in(each.where, axis.parameter) == nullptr; });
         points.push_back(&each.where);
         if (each.rank[0] != static_cast<double>(trial_state::failed)) ++usable;
     }
-    if (points.size() < 2) return;
+    if (points.size() < 2 || uses < m_startup) return;
     const std::size_t good_count = std::min({uses / 8 + 1, max_good, usable, points.size() / 2});
 
     std::vector<const point*> lies;
@@ -219,27 +265,34 @@ void tpe_model::plan(std::size_t trial, std::uint64_t wanted, std::size_t uses, 
         const coordinate* const known = find_in(mine.assigned, axis.parameter);
         fixed.push_back(known != nullptr ? known->unit : std::numeric_limits<double>::quiet_NaN());
     }
-    parzen_density good(axes, std::span(points).first(good_count), 4);
-    parzen_density bad(axes, std::span(points).subspan(good_count), 0);
-    parzen_density running(axes, lies, 0);
+    const focus& how = m_objectives.directions().size() > 1 ? on_front : on_optimum;
+    parzen_density good(axes, std::span(points).first(good_count), how.decay, how);
+    parzen_density bad(axes, std::span(points).subspan(good_count), 0, how);
+    parzen_density running(axes, lies, 0, how);
     running.narrow_to(good);  // repels candidates from running trials, but not from their whole region
-    const std::vector<double> best = best_candidate(good, bad, running, fixed, random);
-    m_operations += m_history.size() + candidates * (points.size() + lies.size()) * axes.size();
+    const std::vector<double> best = best_candidate(good, bad, running, fixed, how.candidates, random);
+    m_operations += m_history.size() + how.candidates * (points.size() + lies.size()) * axes.size();
     for (std::size_t i = 0; i < axes.size(); ++i) set_in(mine.planned, {axes[i].parameter, best[i], axes[i].cell, axes[i].is_choice});
 }
 
 void tpe_model::assign(std::size_t trial, const parameter& chosen) {
+    use_range(chosen.name, chosen.range);
     pending& mine = m_pending[trial];
-    set_in(mine.assigned, coordinate_of(chosen));
-    set_in(mine.planned, coordinate_of(chosen));
+    std::erase_if(mine.given, [&chosen](const parameter& each) { return each.name == chosen.name; });
+    mine.given.push_back(chosen);
+    place_in(mine.assigned, chosen, chosen.range);
+    place_in(mine.planned, chosen, chosen.range);
 }
 
 void tpe_model::observe(const trial_record& finished) {
     m_pending.erase(finished.number);
     const std::span<const direction> goals = m_objectives.directions();
-    observation added{{}, {}, {static_cast<double>(finished.state), 0, 0}, m_observed++};
-    for (const parameter& each : finished.parameters) set_in(added.where, coordinate_of(each));
-    for (const coordinate& each : added.where) ++m_uses[each.parameter];
+    observation added{finished.parameters, {}, {}, {}, {static_cast<double>(finished.state), 0, 0}, m_observed++};
+    for (const parameter& each : finished.parameters) {
+        const std::uint64_t axis = fnv1a(each.name);
+        ++m_uses[axis];
+        if (!place_in(added.where, each, m_ranges.try_emplace(axis, each.range).first->second)) added.outside.push_back(axis);
+    }
     for (std::size_t i = 0; i < finished.values.size(); ++i) added.losses.push_back(as_loss(finished.values[i], goals[i]));
     if (finished.state != trial_state::failed) {
         const bool has_step = finished.state == trial_state::pruned && !finished.reports.empty();
@@ -259,9 +312,19 @@ void tpe_model::observe(const trial_record& finished) {
         std::rotate(std::upper_bound(m_history.begin(), last, *last, is_better), last, m_history.end());
     }
     m_operations += m_history.size();
-    if (m_history.size() <= max_history) return;
-    const auto is_older = [](const observation& a, const observation& b) { return a.sequence < b.sequence; };
-    m_history.erase(std::min_element(m_history.begin() + max_good, m_history.end(), is_older));
+    if (m_history.size() > max_history) drop_oldest();
+}
+
+/// Spares the best trials, and the best of those that lie within the current ranges.
+void tpe_model::drop_oldest() {
+    auto oldest = m_history.end();
+    std::size_t inside = 0;
+    for (auto each = m_history.begin(); each != m_history.end(); ++each) {
+        const bool is_best_inside = each->outside.empty() && ++inside <= max_good;
+        if (is_best_inside || each < m_history.begin() + max_good) continue;
+        if (oldest == m_history.end() || each->sequence < oldest->sequence) oldest = each;
+    }
+    m_history.erase(oldest);
 }
 
 /// Ranks complete trials by how many others dominate them, and those on the front by the gap to their neighbours (crowding distance).

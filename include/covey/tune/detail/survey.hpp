@@ -1,0 +1,61 @@
+// Finds out how the search space has changed since the earlier runs of a study.
+#pragma once
+
+#include <covey/tune/detail/space_map.hpp>
+
+#include <utility>
+
+namespace covey::tune::detail {
+
+/// Only the program knows its space, and a trial that ran into a used-up part of it would repeat a configuration. A survey therefore
+/// starts probes: calls of the trial's function that get the values of an earlier trial, are stopped once they have nothing more to show,
+/// and are not recorded. One probe runs at a time. A state machine without I/O.
+class survey {
+public:
+    /// A survey that is not thorough checks each distinct parameter once, until it finds a change.
+    explicit survey(bool is_thorough) noexcept : m_is_thorough(is_thorough) {}
+
+    /// Includes one more trial of an earlier run.
+    void add_trial() noexcept { m_left = ++m_earlier; }
+    /// From now on, also looks for parameters that were appended, for which a probe must run until its first report. Returns false if it
+    /// already does.
+    bool deepen() noexcept { return !std::exchange(m_is_deep, true); }
+    /// Returns true if a probe is needed or running.
+    bool has_probe(space_map& space, const trial_list& trials);
+
+    /// Answers the probe. Returns true in `has_contradicted` if the question differs from that of the earlier run.
+    double answer(space_map& space, const std::string& name, const distribution& range, bool& has_contradicted);
+    /// Returns true if the probe should stop at its request for this parameter.
+    bool stops_at(std::string_view name) const noexcept;
+    /// Returns true if the probe should continue after a report.
+    bool report(space_map& space);
+    /// Ends the probe, and returns true if that contradicts the earlier run.
+    bool end(space_map& space, bool has_returned);
+
+private:
+    struct probe {
+        trial_record target;
+        trial_record answered{};  // without the parameter at which it should stop
+        space_map::path at{};
+        bool is_over = false;
+    };
+    /// What decides which trials need a probe.
+    struct scope {
+        bool is_thorough = false, is_deep = false;
+        std::size_t extended = 0;
+
+        friend bool operator==(const scope&, const scope&) = default;
+    };
+
+    scope scope_in(const space_map& space) const noexcept;
+    bool needs_probe(space_map& space, const trial_record& trial) const;
+
+    bool m_is_thorough;
+    bool m_is_deep = false;
+    std::size_t m_earlier = 0;
+    std::size_t m_left = 0;        // trials that the current pass has not looked at
+    std::optional<scope> m_scope;  // of the current pass
+    std::optional<probe> m_probe;
+};
+
+}  // namespace covey::tune::detail

@@ -1,0 +1,265 @@
+// Studies that are resumed with another search space, and the options that add, repeat and end trials.
+#include "support.hpp"
+
+#include <algorithm>
+#include <cmath>
+#include <map>
+
+namespace covey_test_tune_changes {
+
+using namespace covey_test_tune;
+using tune::parameter;
+using tune::detail::stored_trial;
+using kind = distribution::type;
+
+std::uint64_t seed_count() {
+    const std::string given = variable("COVEY_TEST_LEARNING_SEEDS");
+    return given.empty() ? 40 : std::stoull(given);
+}
+
+/// A parameter that is asked for always, or only if the first one has this value.
+struct dimension {
+    std::string name;
+    distribution range;
+    std::string condition{};
+};
+using space = std::vector<dimension>;
+using values = std::map<std::string, std::string>;
+
+std::string text_of(const parameter& given) {
+    return given.range.kind == kind::choice ? given.text() : tune::detail::format_number(given.value, 9);
+}
+
+values values_of(const trial_record& trial) {
+    values all;
+    for (const parameter& each : trial.parameters) all[each.name] = text_of(each);
+    return all;
+}
+
+bool applies(const space& in, const dimension& each, const values& known) {
+    return each.condition.empty() || known.at(in[0].name) == each.condition;
+}
+
+/// Lists the configurations by brute force.
+std::set<values> enumerate(const space& all, std::size_t points) {
+    std::set<values> found{{}};
+    for (const dimension& each : all) {
+        const distribution& range = each.range;
+        const double steps = range.kind == kind::uniform ? static_cast<double>(points) - 1 : range.high - range.low;
+        std::set<values> longer;
+        for (values known : found) {
+            for (double i = 0; i <= steps; ++i) {
+                const double value = steps == 0 ? range.low : range.low + (range.high - range.low) * i / steps;
+                if (applies(all, each, known)) known[each.name] = text_of({each.name, range, value});
+                longer.insert(known);
+            }
+        }
+        found = std::move(longer);
+    }
+    return found;
+}
+
+distribution random_range(covey::random_source& random, bool has_reals) {
+    const auto low = static_cast<double>(1 + random.below(3));
+    const auto width = static_cast<double>(random.below(3));
+    const std::uint64_t which = random.below(has_reals ? 4 : 3);
+    if (which < 2) return {which == 0 ? kind::integer : kind::log_integer, low, low + width};
+    if (which == 3) return real_range(low, low + 1 + width);
+    std::vector<tune::alternative> offered{{"1", true, 1}, {"2", true, 2}, {"3", true, 3}, {"x"}};
+    random.shuffle(std::span(offered));
+    offered.resize(static_cast<std::size_t>(width) + 1);
+    return {kind::choice, 0, width, offered};
+}
+
+/// Changes a range or the order, or adds or removes a parameter.
+void change(space& all, covey::random_source& random, bool has_reals) {
+    const auto some = all.begin() + static_cast<std::ptrdiff_t>(random.below(all.size()));
+    const bool is_conditional = std::any_of(all.begin(), all.end(), [](const dimension& each) { return !each.condition.empty(); });
+    const std::uint64_t which = random.below(6);
+    if (which == 0 && all.size() < 4) {
+        all.insert(some + (is_conditional || random.chance(0.5) ? 1 : 0), {std::to_string(random.next()), random_range(random, has_reals)});
+    } else if (which == 1 && some != all.begin()) {
+        all.erase(some);
+    } else if (which == 2 && !is_conditional) {
+        random.shuffle(std::span(all));
+    } else {
+        some->range = random_range(random, has_reals);
+    }
+}
+
+double loss_of(const trial_record& trial) {
+    double loss = 0;
+    for (const parameter& each : trial.parameters) loss += std::sin(static_cast<double>(covey::fnv1a(each.text()) % 100));
+    return loss;
+}
+
+/// Resumes a study and interleaves its trials, as the driver does. Returns all trials.
+std::vector<trial_record> resume(const tune::options& how, const space& all, const std::vector<trial_record>& earlier,
+                                 std::size_t concurrency = 1) {
+    std::vector<stored_trial> stored;
+    stored.reserve(earlier.size());
+    for (const trial_record& each : earlier) stored.push_back({each});
+    study running(how, std::move(stored));
+    covey::random_source random(how.seed);
+    struct call {
+        attempt_id attempt;
+        trial_record asked{};
+        std::size_t next = 0;
+    };
+    std::vector<call> calls;
+    for (int turns = 0; !running.is_done(); ++turns) {
+        if (turns == 100'000) FAIL("the study does not end");
+        if (const auto next = calls.size() < concurrency ? running.next() : std::nullopt) {
+            running.begin(*next);
+            calls.push_back({*next});
+        }
+        if (calls.empty()) continue;
+        const auto mine = calls.begin() + static_cast<std::ptrdiff_t>(random.below(calls.size()));
+        outcome end = returned(loss_of(mine->asked));
+        if (mine->next < all.size()) {
+            const dimension& each = all[mine->next++];
+            if (!applies(all, each, values_of(mine->asked))) continue;
+            mine->asked.parameters.push_back({each.name, each.range, running.suggest(mine->attempt, each.name, each.range).value()});
+            if (!running.is_probe(mine->attempt) || !running.stops_probe_at(each.name)) continue;
+            end = {outcome::type::stopped};
+        }
+        running.end(mine->attempt, end);
+        calls.erase(mine);
+    }
+    return records(running);
+}
+
+TEST_CASE("after random changes of a discrete space, every sampler tries exactly the untried configurations", "[tune][busy]") {
+    const tune::sampler sampler = GENERATE(tune::tpe(3), tune::random(), tune::grid());
+    const bool is_grid = sampler.kind == tune::sampler::method::grid;
+    for (std::uint64_t seed = 0; seed < seed_count(); ++seed) {
+        covey::random_source random(seed);
+        space all{{"a", random_range(random, is_grid)}, {"b", random_range(random, is_grid), random.chance(0.3) ? "2" : ""}};
+        if (random.chance(0.5)) all.push_back({"c", random_range(random, is_grid)});
+        std::vector<trial_record> trials;
+        for (int run = 0; run < 4; ++run) {
+            CAPTURE(seed, sampler.kind, run);
+            tune::options how{.seed = seed, .sample = is_grid ? tune::grid(2 + random.below(3)) : sampler};
+            std::set<values> untried = enumerate(all, how.sample.points);
+            for (const trial_record& each : trials) untried.erase(values_of(each));
+            const std::size_t before = trials.size(), added = random.chance(0.6) ? untried.size() : random.below(untried.size() + 1);
+            const bool runs_out = added == untried.size();
+            how.trials = before + added + (is_grid && runs_out ? 5 : 0);
+            trials = resume(how, all, trials, 1 + random.below(3));
+            REQUIRE(trials.size() == before + added);
+            for (std::size_t i = before; i < trials.size(); ++i) REQUIRE(untried.erase(values_of(trials[i])) == 1);
+            for (std::uint64_t changes = random.below(3); changes > 0; --changes) change(all, random, is_grid);
+        }
+    }
+}
+
+/// Describes the trials as if they had run in this space, without the values that it lacks.
+std::vector<trial_record> restated(std::vector<trial_record> trials, const space& all) {
+    for (trial_record& trial : trials) {
+        std::vector<parameter> kept;
+        for (const dimension& each : all) {
+            const distribution& range = each.range;
+            const std::string text = trial.text(each.name);
+            for (std::size_t i = 0; i < range.alternatives.size(); ++i) {
+                if (range.alternatives[i].text == text) kept.push_back({each.name, range, static_cast<double>(i)});
+            }
+            if (range.kind == kind::choice || text == "x") continue;
+            const double number = trial.real(each.name);
+            const bool is_whole = range.kind == kind::integer || range.kind == kind::log_integer;
+            if (number >= range.low && number <= range.high && (!is_whole || number == std::round(number)))
+                kept.push_back({each.name, range, number});
+        }
+        trial.parameters = std::move(kept);
+    }
+    return trials;
+}
+
+TEST_CASE("after random changes of its ranges, TPE continues as if the earlier trials had run in the new ones", "[tune][busy]") {
+    for (std::uint64_t seed = 0; seed < seed_count(); ++seed) {
+        CAPTURE(seed);
+        covey::random_source random(seed);
+        const auto random_space = [&random] {
+            const double low = 0.1 + random.uniform();
+            const distribution rate{random.chance(0.5) ? kind::uniform : kind::log_uniform, low, low + 1 + 3 * random.uniform()};
+            return space{{"rate", rate}, {"a", random_range(random, true)}, {"b", random_range(random, true)}};
+        };
+        tune::options how{.trials = 25, .seed = seed, .sample = tune::tpe(5)};
+        std::vector<trial_record> trials = resume(how, random_space(), {});
+        const space changed = random_space();
+        ++how.trials;  // only a trial can reveal the new ranges
+        trials = resume(how, changed, trials);
+        how.trials += 5;
+        const std::vector<std::string> found = summaries(resume(how, changed, trials));
+        const std::vector<std::string> expected = summaries(resume(how, changed, restated(trials, changed)));
+        REQUIRE(std::vector(found.end() - 5, found.end()) == std::vector(expected.end() - 5, expected.end()));
+    }
+}
+
+TEST_CASE("a waiting trial without progress gets its values from the changed space", "[tune]") {
+    const tune::options how{.sample = tune::grid()};
+    std::vector<trial_record> trials = resume(how, {{"a", choice_of({"x", "y"})}}, {});
+    trials[1].state = trial_state::waiting;
+    trials[1].values.clear();
+    trials = resume(how, {{"a", choice_of({"z", "x"})}}, trials);
+    REQUIRE(trials.size() == 2);
+    CHECK((trials[1].state == trial_state::complete && trials[1].text("a") == "z"));
+}
+
+TEST_CASE("logarithmic integers are spread evenly over the orders of magnitude, and are stored", "[tune]") {
+    const temporary_directory folder;
+    {
+        saved_study running({.trials = 600, .sample = tune::random()}, folder.file("study"));
+        while (!running->is_done()) {
+            const attempt_id attempt = start(*running);
+            running->suggest(attempt, "x", real_range());
+            running->end(attempt, returned(running->suggest(attempt, "n", {kind::log_integer, 10, 9999}).value()));
+        }
+        running.save();
+    }
+    std::array<int, 3> counts{};
+    const tune::results found = tune::results::load(folder.file("study"));
+    for (const trial_record& each : found.trials()) ++counts.at(std::to_string(each.integer("n")).size() - 2);
+    for (const int count : counts) CHECK(count == Approx(200).margin(45));
+    study other({});
+    CHECK_THROWS_WITH(other.suggest(start(other), "n", {kind::log_integer, 0, 5}), Contains("above 0"));
+}
+
+TEST_CASE("enqueued configurations run first, once, and count as tried", "[tune]") {
+    const space all{{"optimizer", choice_of({"sgd", "adam"})}, {"rate", real_range(0, 1)}};
+    const std::vector<tune::configuration> known{{{"rate", 1}, {"optimizer", "adam"}}, {{"rate", 0.3}}};
+    tune::options how{.trials = 1, .sample = tune::grid(2), .enqueue = &known};
+    std::vector<trial_record> trials = resume(how, all, {});
+    CHECK(values_of(trials.at(0)) == values{{"optimizer", "adam"}, {"rate", "1"}});
+    trials[0] = {0, trial_state::waiting, {trials[0].parameters[0]}};  // as after a kill between the two requests
+    how.trials = 100;
+    for (int run = 0; run < 2; ++run) trials = resume(how, all, trials);
+    REQUIRE(trials.size() == 5);
+    CHECK((trials[0].real("rate") == 1 && trials[1].real("rate") == 0.3));
+
+    const std::vector<tune::configuration> wrong{{{"rate", 2}}, {{"rte", 0.5}}}, twice{{{"rate", 0}, {"rate", 1}}};
+    study running({.enqueue = &wrong});
+    const attempt_id first = start(running);
+    CHECK_THROWS_WITH(running.suggest(first, "rate", real_range()), Contains("2 is not in the range of \"rate\""));
+    running.end(start(running), returned(1));
+    CHECK_THAT(running[1].error, Contains("never asked for the enqueued parameter \"rte\""));
+    CHECK_THROWS_WITH(study({.enqueue = &twice}), Contains("twice"));
+}
+
+TEST_CASE("retry_failed restarts a failed trial with its parameters and checkpoint", "[tune]") {
+    study running({.trials = 1, .retries = 0, .retry_failed = 2});
+    attempt_id attempt = start(running);
+    const std::optional<double> value = running.suggest(attempt, "x", real_range());
+    running.report(attempt, {1, 0.5}, "key");
+    for (const outcome& failure : {outcome{outcome::type::failed, {}, "first"}, returned(NAN)}) {
+        running.end(attempt, failure);
+        attempt = start(running);
+        CHECK((attempt.trial == 0 && running.suggest(attempt, "x", real_range()) == value && running.checkpoint_of(attempt) == "key"));
+    }
+    study succeeding = running;
+    succeeding.end(attempt, returned(1));
+    CHECK((succeeding[0].state == trial_state::complete && succeeding[0].error.empty()));
+    running.end(attempt, {outcome::type::failed, {}, "third"});
+    CHECK((running.is_done() && running[0].error == "third" && running[0].restarts == 2));
+}
+
+}  // namespace covey_test_tune_changes
