@@ -5,6 +5,7 @@
 
 // libtorch and Catch2 both define CHECK.
 #pragma push_macro("CHECK")
+#include <torch/nn/modules/batchnorm.h>
 #include <torch/nn/modules/linear.h>
 #pragma pop_macro("CHECK")
 
@@ -246,6 +247,59 @@ TEST_CASE("a restored learner continues exactly") {
         CHECK(restored.steps() == 99);
         CHECK((restored.save() == original.save() && restored.save() != saved));
     }
+}
+
+/// Has random buffers of two types, and buffers that change in training.
+struct stateful : shared_trunk {
+    stateful(std::int64_t inputs, std::int64_t outputs)
+        : shared_trunk(inputs, outputs),
+          order(register_buffer("order", at::randperm(32))),
+          keep(register_buffer("keep", at::rand({1, 32}) < 0.8)),
+          norm(register_module("norm", torch::nn::BatchNorm1d(32))) {}
+
+    at::Tensor forward(const at::Tensor& observations) { return last(norm(hidden(observations)).index_select(1, order) * keep); }
+
+    at::Tensor order, keep;
+    torch::nn::BatchNorm1d norm;
+};
+
+struct unregistered : shared_trunk {
+    using shared_trunk::shared_trunk;
+    at::Tensor forward(const at::Tensor& observations) { return shared_trunk::forward(observations + offset); }
+    at::Tensor offset = at::randn({1});
+};
+
+TEST_CASE("the buffers of a network reach its policy and its saved state") {
+    const auto make = [](bool is_dqn, std::uint64_t seed) {
+        if (is_dqn) return rl::dqn(shapes_of(true), {.seed = seed, .warmup_steps = 0, .target_interval = 3}, rl::network_of<stateful>());
+        return rl::impala(shapes_of(true), {.seed = seed}, rl::network_of<stateful>());
+    };
+    for (const bool is_dqn : {false, true}) {
+        covey::random_source random(1);
+        rl::learner original = make(is_dqn, 5), restored = make(is_dqn, 6);
+        const auto before = rl::state_dict(original.policy());
+        CHECK(!before.at("order").equal(rl::state_dict(restored.policy()).at("order")));
+        original.update(random_rollout(shapes_of(true), 32, random));
+        restored.restore(original.save());
+        CHECK((restored.save() == original.save()));
+        const auto after = rl::state_dict(restored.policy());
+        CHECK((after.at("order").equal(before.at("order")) && after.at("keep").equal(before.at("keep"))));
+        CHECK(after.at("norm.running_mean").any().item<bool>());
+        CHECK(restored.policy().best_action(shapes_of(true), std::array{1.0F, 2.0F}).size() == 1);  // fails in training mode
+    }
+    CHECK_THROWS_WITH(rl::ppo(shapes_of(true), {.seed = 1}, rl::network_of<unregistered>()), Contains("register it"));
+}
+
+TEST_CASE("the exported weights of the default network compute its actions") {
+    const rl::spaces& shapes = shapes_of(false);
+    rl::network_policy policy = rl::ppo(shapes, {.mlp = {.hidden_layers = 1, .hidden_size = 5}}).policy();
+    const auto weights = rl::state_dict(policy);
+    const std::vector<float> observation{0.3F, -0.7F};
+    const at::Tensor hidden = at::linear(tensor_of(observation, 2), weights.at("0.weight"), weights.at("0.bias")).tanh();
+    const at::Tensor action = at::linear(hidden, weights.at("2.weight"), weights.at("2.bias"));
+    CHECK(action.allclose(tensor_of(policy.best_action(shapes, observation), 2), 1e-3, 1e-7));
+    CHECK((weights.size() == 5 && weights.at("log_std").numel() == 2));
+    CHECK_THROWS_WITH(rl::state_dict({}), Contains("empty"));
 }
 
 TEST_CASE("a learner restores format 1") {

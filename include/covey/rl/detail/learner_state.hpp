@@ -13,7 +13,7 @@ struct learner_state {
     std::uint64_t steps = 0;
     std::uint64_t gradient_steps = 0;
     std::vector<std::int64_t> shapes{};  ///< for each parameter its rank and then its sizes
-    std::vector<float> parameters{};
+    std::vector<float> parameters{};     ///< followed by the bytes of the buffers
     std::vector<float> first_moments{};
     std::vector<float> second_moments{};
     std::vector<float> target_parameters{};

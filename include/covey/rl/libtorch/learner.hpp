@@ -40,7 +40,7 @@ public:
     /// Returns the number of transitions that it has been given.
     std::uint64_t steps() const noexcept;
 
-    /// Returns the parameters, the state of the optimizer, the counters and, for DQN, the target network and the replay buffer.
+    /// Returns the parameters and buffers, the state of the optimizer, the counters and, for DQN, the target network and the replay buffer.
     std::vector<std::byte> save() const;
     /// Continues from the result of `save`, with the options of this learner. Throws, and changes nothing: errc::bad_message for damaged
     /// bytes or a newer format, and errc::bad_argument for another algorithm, network or spaces.

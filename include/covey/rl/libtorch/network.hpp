@@ -6,11 +6,14 @@
 #include <ATen/core/Tensor.h>
 
 #include <concepts>
+#include <map>
+#include <string>
 
 namespace covey::rl {
 
 /// A class such as a `torch::nn::Module`, constructed from the numbers of its inputs and outputs. `forward` maps `[rows, inputs]` to
-/// `[rows, outputs]`. Its parameters are float tensors on the CPU, and are all of its state.
+/// `[rows, outputs]`. Its parameters are float tensors on the CPU. They and its `buffers()`, if it has that method, are all of its
+/// state. If it has `train(bool)`, it is in training mode only while gradients are computed.
 template <class N>
 concept network = std::constructible_from<N, std::int64_t, std::int64_t> && requires(N& module, const at::Tensor& observations) {
     { module.parameters() } -> std::convertible_to<std::vector<at::Tensor>>;
@@ -23,6 +26,9 @@ class any_network {
 public:
     virtual ~any_network() = default;
     virtual std::vector<at::Tensor> parameters() = 0;
+    virtual std::vector<at::Tensor> buffers() = 0;
+    virtual std::map<std::string, at::Tensor> named_tensors() = 0;
+    virtual void train(bool is_on) = 0;
     virtual at::Tensor forward(const at::Tensor& observations) = 0;
 };
 
@@ -35,6 +41,26 @@ public:
 
     explicit erased_network(std::shared_ptr<N> module) noexcept : m_module(std::move(module)) {}
     std::vector<at::Tensor> parameters() override { return m_module->parameters(); }
+    std::vector<at::Tensor> buffers() override {
+        std::vector<at::Tensor> all;
+        if constexpr (requires { m_module->buffers(); }) all = m_module->buffers();
+        std::erase_if(all, [](const at::Tensor& each) { return !each.defined(); });
+        return all;
+    }
+    std::map<std::string, at::Tensor> named_tensors() override {
+        std::map<std::string, at::Tensor> all;
+        if constexpr (requires { m_module->named_parameters(), m_module->named_buffers(); }) {
+            for (const auto& each : m_module->named_parameters()) all.emplace(each.key(), each.value());
+            for (const auto& each : m_module->named_buffers()) all.emplace(each.key(), each.value());
+        } else {
+            for (const at::Tensor& each : parameters()) all.emplace(std::to_string(all.size()), each);
+            for (const at::Tensor& each : buffers()) all.emplace(std::to_string(all.size()), each);
+        }
+        return all;
+    }
+    void train([[maybe_unused]] bool is_on) override {
+        if constexpr (requires { m_module->train(is_on); }) m_module->train(is_on);
+    }
     at::Tensor forward(const at::Tensor& observations) override { return m_module->forward(observations); }
 
 private:
@@ -49,5 +75,9 @@ template <network N>
 network_factory network_of() {
     return network_factory::value_type::of<&detail::erased_network<N>::make>();
 }
+
+/// Returns a copy of a policy's weights under PyTorch's names, for `libtorch::write_safetensors`. The default network is named as a
+/// `torch.nn.Sequential` of linear layers and activations. Continuous actions add "log_std".
+std::map<std::string, at::Tensor> state_dict(const network_policy& policy);
 
 }  // namespace covey::rl

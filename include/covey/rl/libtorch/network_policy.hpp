@@ -11,7 +11,8 @@ namespace covey::rl {
 
 namespace detail {
 class any_network;
-}
+struct policy_access;
+}  // namespace detail
 
 /// Names a type of network on every peer; see `network_of`. Empty means the default perceptrons.
 using network_factory = std::optional<portable_function<std::shared_ptr<detail::any_network>(std::int64_t, std::int64_t)>>;
@@ -21,7 +22,7 @@ class network_policy {
 public:
     /// Creates a policy that fits no environment, to be assigned or deserialized.
     network_policy() = default;
-    /// For `learner`. With a factory, `weights` has the parameters of that network and only the sizes of its input and output.
+    /// For `learner`. With a factory, `weights` has the parameters and buffers of that network, and only the sizes of its input and output.
     network_policy(mlp_policy weights, network_factory factory, std::uint32_t threads)
         : m_weights(std::move(weights)), m_factory(std::move(factory)), m_threads(threads) {}
 
@@ -38,6 +39,8 @@ public:
     }
 
 private:
+    friend struct detail::policy_access;
+
     mlp_policy m_weights;
     network_factory m_factory;
     std::uint32_t m_threads = 0;

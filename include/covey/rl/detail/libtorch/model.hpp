@@ -7,8 +7,10 @@
 namespace covey::rl::detail {
 
 void use_threads(std::uint32_t threads);
-/// Constructs a supplied network with that seed, and leaves libtorch's generator as it was.
+/// Constructs a supplied network in evaluation mode with that seed, and leaves libtorch's generator as it was.
 std::shared_ptr<any_network> make_network(const network_factory& factory, std::int64_t inputs, std::int64_t outputs, std::uint64_t seed);
+/// Overwrites the parameters and then the buffers of a supplied network, as `model::policy` lists them.
+void load_network(any_network& module, std::span<const float> values);
 /// Runs a supplied network and checks the shape of its result.
 at::Tensor run_network(any_network& module, const at::Tensor& observations, std::int64_t outputs);
 
@@ -35,11 +37,18 @@ public:
     /// A backward pass adds to this.
     const at::Tensor& gradient() const noexcept { return m_gradient; }
     std::vector<std::int64_t> parameter_shapes() const;
+    /// Returns the parameters, followed by the bytes of the buffers.
+    std::vector<float> state() const;
+    /// Returns whether `set_state` accepts that many values. Without those of the buffers, it leaves them as they are.
+    bool fits_state(std::size_t size) const;
+    void set_state(std::span<const float> values);
 
 private:
     void add_perceptron(std::span<const std::uint32_t> sizes, double output_gain, random_source& random);
     at::Tensor run_perceptron(std::size_t which, at::Tensor rows) const;
     void flatten();
+    std::vector<float> with_buffers(std::span<const float> parameters) const;
+    void check_copies(std::uint64_t seed) const;
 
     spaces m_spaces;
     bool m_has_critic;

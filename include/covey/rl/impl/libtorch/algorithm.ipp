@@ -66,7 +66,7 @@ learner_state algorithm::save() const {
                         m_steps,
                         m_gradient_steps,
                         m_model.parameter_shapes(),
-                        to_vector(m_model.parameters()),
+                        m_model.state(),
                         to_vector(m_first_moments),
                         to_vector(m_second_moments)};
     save_more(state);
@@ -77,11 +77,11 @@ void algorithm::restore(const learner_state& state) {
     const std::size_t size = elements(m_model.parameters()).size();
     require(state.algorithm == m_name, "restore: the state is that of another algorithm");
     require(state.spaces == m_spaces, "restore: the state is that of a learner for other spaces");
-    require(state.shapes == m_model.parameter_shapes() && state.parameters.size() == size && state.first_moments.size() == size &&
-                state.second_moments.size() == size,
+    require(state.shapes == m_model.parameter_shapes() && m_model.fits_state(state.parameters.size()) &&
+                state.first_moments.size() == size && state.second_moments.size() == size,
             "restore: the state is that of another network");
     restore_more(state);
-    std::copy_n(state.parameters.begin(), size, elements(m_model.parameters()).begin());
+    m_model.set_state(state.parameters);
     std::copy_n(state.first_moments.begin(), size, elements(m_first_moments).begin());
     std::copy_n(state.second_moments.begin(), size, elements(m_second_moments).begin());
     m_steps = state.steps;

@@ -25,7 +25,7 @@ private:
         m_replay.add(batch);
         random_source random(hash_combine(mix64(m_options.seed), steps()));
         for (std::uint64_t done = steps_due(steps()); done < steps_due(steps() + batch.size()); ++done) {
-            if (gradient_steps() % m_options.target_interval == 0) m_target.parameters().copy_(network().parameters());
+            if (gradient_steps() % m_options.target_interval == 0) m_target.set_state(network().state());
             const transitions drawn = m_replay.sample(m_options.batch_size, random);
             const at::Tensor values = network().forward(to_tensor(drawn.observations, shapes().observation_size)).head;
             const at::Tensor taken = values.gather(1, to_tensor(drawn.actions).to(at::kLong));
@@ -54,7 +54,7 @@ private:
     }
 
     void save_more(learner_state& state) const override {
-        state.target_parameters = to_vector(m_target.parameters());
+        state.target_parameters = m_target.state();
         state.replay = m_replay.contents();
     }
 
@@ -63,7 +63,7 @@ private:
         replay_buffer restored(shapes(), m_options.replay_capacity);
         restored.add(state.replay);
         m_replay = std::move(restored);
-        std::copy(state.target_parameters.begin(), state.target_parameters.end(), elements(m_target.parameters()).begin());
+        m_target.set_state(state.target_parameters);
     }
 
     dqn_options m_options;

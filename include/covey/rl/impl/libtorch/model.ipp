@@ -11,6 +11,7 @@
 #include <ATen/ops/zeros.h>
 
 #include <cmath>
+#include <cstring>
 #include <mutex>
 #include <numbers>
 
@@ -51,7 +52,39 @@ std::shared_ptr<any_network> make_network(const network_factory& factory, std::i
     require(!parameters.empty(), "the network has no parameters; register its layers");
     for (const at::Tensor& each : parameters)
         require(each.defined() && each.is_cpu() && each.scalar_type() == at::kFloat, "the network's parameters must be floats on the CPU");
+    made->train(false);
     return made;
+}
+
+constexpr const char* other_network =
+    "the network has other parameters or buffers than the learner's; its constructor must depend only on its arguments";
+
+/// Buffers may have any type, so their bytes are stored, each padded to a whole number of floats.
+inline std::size_t floats_for(const at::Tensor& buffer) { return (buffer.nbytes() + sizeof(float) - 1) / sizeof(float); }
+
+inline void append_bytes(std::vector<float>& to, const std::vector<at::Tensor>& tensors) {
+    for (const at::Tensor& each : tensors) {
+        const at::Tensor dense = each.detach().cpu().contiguous();
+        const std::size_t offset = to.size();
+        to.resize(offset + floats_for(dense));
+        if (dense.nbytes() != 0) std::memcpy(&to[offset], dense.const_data_ptr(), dense.nbytes());
+    }
+}
+
+/// Returns the values that are left.
+inline std::span<const float> load_bytes(const std::vector<at::Tensor>& tensors, std::span<const float> values) {
+    for (const at::Tensor& each : tensors) {
+        require(floats_for(each) <= values.size(), other_network);
+        const at::Tensor dense = at::empty(each.sizes(), each.scalar_type());
+        if (dense.nbytes() != 0) std::memcpy(dense.mutable_data_ptr(), values.data(), dense.nbytes());
+        each.detach().copy_(dense);
+        values = values.subspan(floats_for(each));
+    }
+    return values;
+}
+
+void load_network(any_network& module, std::span<const float> values) {
+    require(load_bytes(module.buffers(), load_bytes(module.parameters(), values)).empty(), other_network);
 }
 
 at::Tensor run_network(any_network& module, const at::Tensor& observations, std::int64_t outputs) {
@@ -82,6 +115,7 @@ model::model(const spaces& shapes, bool has_critic, const mlp_options& mlp, netw
         m_sizes = {shapes.observation_size, head_size + (has_critic ? 1 : 0)};
         m_supplied = make_network(m_factory, m_sizes[0], m_sizes[1], seed);
         m_leaves = m_supplied->parameters();
+        check_copies(seed);
     } else {
         m_sizes.assign(mlp.hidden_layers + 2, mlp.hidden_size);
         m_sizes.front() = shapes.observation_size;
@@ -96,6 +130,23 @@ model::model(const spaces& shapes, bool has_critic, const mlp_options& mlp, netw
     }
     if (!shapes.is_discrete()) m_log_std = m_leaves.emplace_back(at::zeros({head_size}, at::kFloat).requires_grad_());
     flatten();
+}
+
+/// Runners construct the network with seed 0, and then get only its parameters and buffers.
+void model::check_copies(std::uint64_t seed) const {
+    const at::NoGradGuard no_graph;
+    std::vector<float> values;
+    append_bytes(values, m_leaves);
+    append_bytes(values, m_supplied->buffers());
+    const auto outputs_of_copy = [&](std::uint64_t constructed_with) {
+        const std::shared_ptr<any_network> copy = make_network(m_factory, m_sizes[0], m_sizes[1], constructed_with);
+        load_network(*copy, values);
+        const seeded_generator seeded(1);
+        return copy->forward(empty_rows(2, m_sizes[0]).uniform_());
+    };
+    const at::Tensor own = outputs_of_copy(seed), other = outputs_of_copy(0);
+    require(!own.defined() || (own.sizes() == other.sizes() && own.allclose(other, 1e-4, 1e-6, true)),
+            "the network has random state that the runners would not get; register it as a parameter or a buffer");
 }
 
 void model::add_perceptron(std::span<const std::uint32_t> sizes, double output_gain, random_source& random) {
@@ -133,6 +184,7 @@ at::Tensor model::run_perceptron(std::size_t which, at::Tensor rows) const {
 
 model::outputs model::forward(const at::Tensor& observations) const {
     if (!m_supplied) return {run_perceptron(0, observations), m_has_critic ? run_perceptron(1, observations) : at::Tensor()};
+    m_supplied->train(at::GradMode::is_enabled());
     const at::Tensor all = run_network(*m_supplied, observations, m_sizes[1]);
     if (!m_has_critic) return {all, {}};
     const std::int64_t last = all.size(1) - 1;
@@ -168,7 +220,25 @@ at::Tensor model::entropy(const at::Tensor& head) const {
 network_policy model::policy(action_sampler sampler, std::uint32_t threads) const {
     if (m_log_std.defined()) sampler.log_std = to_vector(m_log_std);
     const std::span<const float> needed = elements(m_flat).first(m_policy_size);
-    return {{m_sizes, m_activation, {needed.begin(), needed.end()}, std::move(sampler)}, m_factory, threads};
+    return {{m_sizes, m_activation, with_buffers(needed), std::move(sampler)}, m_factory, threads};
+}
+
+std::vector<float> model::with_buffers(std::span<const float> parameters) const {
+    std::vector<float> all(parameters.begin(), parameters.end());
+    if (m_supplied) append_bytes(all, m_supplied->buffers());
+    return all;
+}
+
+std::vector<float> model::state() const { return with_buffers(elements(m_flat)); }
+
+bool model::fits_state(std::size_t size) const {
+    return size == elements(m_flat).size() || size == elements(m_flat).size() + with_buffers({}).size();
+}
+
+void model::set_state(std::span<const float> values) {
+    const std::span<float> parameters = elements(m_flat);
+    std::copy_n(values.begin(), parameters.size(), parameters.begin());
+    if (values.size() > parameters.size()) load_bytes(m_supplied->buffers(), values.subspan(parameters.size()));
 }
 
 std::vector<std::int64_t> model::parameter_shapes() const {

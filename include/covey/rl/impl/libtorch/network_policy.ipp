@@ -10,20 +10,41 @@ namespace covey::rl {
 
 namespace detail {
 
-inline void load_parameters(any_network& module, std::span<const float> values) {
-    constexpr const char* mismatch =
-        "the network has other parameters than the learner's; its constructor must depend only on its arguments";
-    const std::vector<at::Tensor> parameters = module.parameters();
-    for (const at::Tensor& each : parameters) {
-        const auto size = static_cast<std::size_t>(each.numel());
-        require(size <= values.size(), mismatch);
-        each.copy_(to_tensor(values.first(size)).view(each.sizes()));
-        values = values.subspan(size);
+struct policy_access {
+    static std::shared_ptr<any_network> make_supplied(const network_policy& of) {
+        const mlp_policy& weights = of.m_weights;
+        std::shared_ptr<any_network> made = make_network(of.m_factory, weights.sizes.at(0), weights.sizes.at(1), 0);
+        load_network(*made, weights.parameters);
+        return made;
     }
-    require(values.empty(), mismatch);
-}
+
+    static std::map<std::string, at::Tensor> state_dict(const network_policy& of) {
+        const mlp_policy& weights = of.m_weights;
+        require(weights.sizes.size() >= 2, "state_dict: the policy is empty");
+        std::map<std::string, at::Tensor> all;
+        if (of.m_factory) {
+            for (const auto& each : make_supplied(of)->named_tensors()) {
+                if (each.second.defined()) all.emplace(each.first, each.second.detach());
+            }
+        }
+        std::span<const float> left = weights.parameters;
+        for (std::size_t layer = 0; !of.m_factory && layer + 1 < weights.sizes.size(); ++layer) {
+            const std::size_t outputs = weights.sizes[layer + 1], count = weights.sizes[layer] * outputs;
+            require(count != 0 && count + outputs <= left.size(), "state_dict: the policy's parameters do not match its sizes");
+            all.emplace(std::to_string(2 * layer) + ".weight", to_tensor(left.first(count), outputs).t().contiguous());
+            all.emplace(std::to_string(2 * layer) + ".bias", to_tensor(left.subspan(count, outputs)).view({-1}));
+            left = left.subspan(count + outputs);
+        }
+        const std::vector<float>& log_std = weights.sampler.log_std;
+        require(log_std.empty() || all.emplace("log_std", to_tensor(log_std).view({-1})).second,
+                "state_dict: the network has a tensor named log_std; rename it");
+        return all;
+    }
+};
 
 }  // namespace detail
+
+std::map<std::string, at::Tensor> state_dict(const network_policy& policy) { return detail::policy_access::state_dict(policy); }
 
 void network_policy::act(const action_batch& batch) {
     if (!m_factory) return m_weights.act(batch);
@@ -34,11 +55,7 @@ void network_policy::act(const action_batch& batch) {
                     "the policy does not fit the environment; create it with the environment's spaces");
     detail::use_threads(m_threads);
     const at::NoGradGuard no_graph;
-    if (m_network == nullptr) {
-        std::shared_ptr<detail::any_network> made = detail::make_network(m_factory, sizes[0], sizes[1], 0);
-        detail::load_parameters(*made, m_weights.parameters);
-        m_network = std::move(made);
-    }
+    if (m_network == nullptr) m_network = detail::policy_access::make_supplied(*this);
     const at::Tensor outputs = detail::run_network(*m_network, detail::to_tensor(batch.observations, sizes[0]), sizes[1]);
     m_weights.sampler.choose(detail::to_vector(outputs.narrow(1, 0, head_size)), batch);
 }
