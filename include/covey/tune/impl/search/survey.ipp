@@ -16,6 +16,7 @@ bool survey::needs_probe(space_map& space, const trial_record& trial) const {
     }
     const space_map::question* const last = space.find(route.end);
     if (last == nullptr || !last->name.empty() || last->is_confirmed) return false;
+    if (route.hops.empty() && !m_is_thorough) return false;  // the next trial shows the first parameter, unless a grid has ended
     if (space.extended().contains(route.end.names)) return true;
     return m_is_deep && trial.state != trial_state::failed && !space.has_confirmed_end(route.end);
 }
