@@ -1,12 +1,12 @@
 // data_parallel: keeps the replicas of a libtorch model equal while each rank trains on its own samples.
 #pragma once
 
+#include <covey/core/function.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor_group.hpp>
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <string_view>
 #include <vector>
@@ -55,7 +55,7 @@ public:
 
     /// Returns the result of `compute`, which runs on another thread so that it can use `sync_batch_norm`. Every rank must then pass its
     /// loss to `backward`, also one without samples.
-    task<at::Tensor> forward(std::function<at::Tensor()> compute);
+    task<at::Tensor> forward(unique_function<at::Tensor()> compute);
     /// Runs the backward pass of a micro-batch without communication. The next `backward` adds `weight` times its gradient to the sum.
     void accumulate(const at::Tensor& loss, double weight);
     /// Runs the backward pass, and adds to each gradient the sum over the ranks of `weight` times their gradient. A rank without samples

@@ -139,7 +139,7 @@ public:
     }
 
     /// Runs a pass off the workers, where its layers can wait for the other ranks.
-    task<at::Tensor> run_linked(std::function<at::Tensor()> compute, double weight) {
+    task<at::Tensor> run_linked(unique_function<at::Tensor()> compute, double weight) {
         const task_context& here = co_await get_context();
         const auto all_reduce = [this, &here](const at::Tensor& tensor) {
             sync_wait(here, m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm"));
@@ -466,7 +466,7 @@ COVEY_INLINE data_parallel& data_parallel::operator=(data_parallel&& other) noex
 COVEY_INLINE data_parallel::~data_parallel() = default;
 
 COVEY_INLINE std::vector<at::Tensor> data_parallel::parameters() const { return m_state->parameters(); }
-COVEY_INLINE task<at::Tensor> data_parallel::forward(std::function<at::Tensor()> compute) {
+COVEY_INLINE task<at::Tensor> data_parallel::forward(unique_function<at::Tensor()> compute) {
     return m_state->run_linked(std::move(compute), -1);
 }
 COVEY_INLINE void data_parallel::accumulate(const at::Tensor& loss, double weight) { m_state->accumulate(loss, weight); }

@@ -23,7 +23,8 @@ struct policy_access {
         require(weights.sizes.size() >= 2, "state_dict: the policy is empty");
         std::map<std::string, at::Tensor> all;
         if (of.m_factory) {
-            for (const auto& each : make_supplied(of)->named_tensors()) {
+            const auto network = make_supplied(of);
+            for (const auto& each : network->named_tensors()) {
                 if (each.second.defined()) all.emplace(each.first, each.second.detach());
             }
         }
