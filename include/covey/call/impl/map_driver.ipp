@@ -163,7 +163,6 @@ private:
             value = one.take_result();
         } catch (...) {
             failure = std::current_exception();
-            value = call;
         }
         task<void> finishing = finish(group, index, std::move(value), std::move(failure));
         co_await std::move(finishing);
