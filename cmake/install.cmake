@@ -17,7 +17,7 @@ configure_package_config_file(cmake/covey-config.cmake.in ${PROJECT_BINARY_DIR}/
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY SameMinorVersion)
 install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake
     cmake/Findcovey_asio.cmake cmake/gpu.cmake cmake/fabric.cmake ${covey_gpu_source} ${covey_nccl_source} ${covey_fabric_source}
-    cmake/http.cmake ${covey_http_source} cmake/data.cmake
+    cmake/compiler_warning.cmake cmake/http.cmake ${covey_http_source} cmake/data.cmake
     cmake/library.cmake cmake/storage.cmake cmake/durable.cmake cmake/train.cmake cmake/libtorch.cmake cmake/tune.cmake cmake/rl.cmake
   DESTINATION ${covey_cmake_dir} COMPONENT covey)
 

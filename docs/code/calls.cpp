@@ -20,6 +20,10 @@ template struct covey::expose<square>;  // once, at global scope
 
 int factor = 0;
 
+// [price_of]
+int price_of(int item, const std::vector<int>& table) { return table.at(static_cast<std::size_t>(item)); }
+// [/price_of]
+
 // [producer]
 covey::stream<int> count_to(int n) {
     for (int i = 1; i <= n; ++i) co_yield i;
@@ -67,6 +71,13 @@ covey::task<void> calls(covey::peer& self) {
     const int total = co_await covey::map_reduce(inputs, square, 0, std::plus{});  // 30
     // [/map]
     expect(squares.at(3) == 16 && total == 30, "map");
+
+    // [shared]
+    const std::vector<int> prices{5, 8, 13, 21, 34};
+    const std::vector<int> costs = co_await covey::map(inputs, covey::fn<price_of>, prices);
+    const int bill = co_await covey::map_reduce(inputs, covey::fn<price_of>, 0, std::plus{}, {.retries = 10}, prices);  // 76
+    // [/shared]
+    expect(costs.at(0) == 8 && bill == 76, "shared arguments");
 
     // [stream]
     covey::stream<int> numbers = covey::remote_stream(covey::on(other), covey::fn<count_to>, 100);

@@ -50,8 +50,10 @@ public:
     peer& operator=(const peer&) = delete;
 
     peer_id id() const noexcept;
-    /// Where it listens.
+    /// Returns the address that others are told: `peer_config::advertise`, or else where it listens.
     endpoint address() const noexcept;
+    /// Returns where it listens.
+    endpoint bound_address() const noexcept;
     /// The program's arguments without those of the library; [0] is the program.
     std::span<const std::string> args() const noexcept;
     /// Workers that run coroutines.
@@ -59,7 +61,7 @@ public:
     /// What it runs on.
     environment& env() noexcept;
 
-    /// The live members that run this same program, this peer first: those that calls without a target go to.
+    /// The live members that run this same build (see peer_config::build_tag), this peer first: those that calls without a target go to.
     std::vector<member> members() const;
     /// All live members of the mesh, whatever they run.
     std::vector<member> mesh_members() const;

@@ -22,7 +22,7 @@ class peer;
 /// How a peer is set up. The defaults make an embedded one: a whole cluster of one, on loopback, that others may join.
 struct peer_config {
     /// Where it listens, TCP and UDP on one port; port 0: any free one. Anything but loopback needs a key or a certificate. It is also what
-    /// others are told, so it must be an address of one interface, not 0.0.0.0.
+    /// others are told, so without `advertise` it must be an address of one interface, not 0.0.0.0.
     std::string bind = "127.0.0.1:0";
     /// Members to ask for the others, one that answers is enough: "10.0.0.1:7400", "[::1]:7400", "peers.example.org:7400". They may
     /// come up later. A name stands for all its addresses; it is looked up at each attempt to join, so its addresses may change and
@@ -107,6 +107,12 @@ struct peer_config {
     bool reports_to_launcher = false;
     /// Limits of the whole process, as `set_limit` adds them: "gang_size_max=2048". They apply from this peer's start, and outlast it.
     std::vector<std::string> process_limits{};
+    /// Untargeted work goes only to peers that run the same executable and libraries. Peers with the same tag (COVEY_BUILD_TAG) and the same
+    /// remote functions count as one build instead: for other architectures, or an upgrade that keeps every result.
+    std::string build_tag{};
+    /// The address that others are told instead of `bind`, for NAT and port mapping (COVEY_ADVERTISE): "203.0.113.7:7400". Without a
+    /// port, or with port 0, the bound port is used. A name is looked up once. Empty: the bound address.
+    std::string advertise{};
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

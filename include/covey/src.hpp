@@ -36,6 +36,8 @@
 #include <covey/actor/impl/tenure.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/build.ipp>
+#include <covey/call/impl/build_claim.ipp>
+#include <covey/call/impl/byte_window.ipp>
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
 #include <covey/call/impl/captured_error.ipp>
@@ -47,8 +49,10 @@
 #include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/demand_board.ipp>
 #include <covey/call/impl/exception_table.ipp>
+#include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
+#include <covey/call/impl/left_out_peers.ipp>
 #include <covey/call/impl/link_room.ipp>
 #include <covey/call/impl/local_call.ipp>
 #include <covey/call/impl/map.ipp>
@@ -67,6 +71,7 @@
 #include <covey/call/impl/service_connect.ipp>
 #include <covey/call/impl/service_crashes.ipp>
 #include <covey/call/impl/service_host.ipp>
+#include <covey/call/impl/shared_arguments.ipp>
 #include <covey/call/impl/span_log.ipp>
 #include <covey/call/impl/statistics.ipp>
 #include <covey/call/impl/streams.ipp>
@@ -80,6 +85,7 @@
 #include <covey/core/impl/error.ipp>
 #include <covey/core/impl/id.ipp>
 #include <covey/core/impl/metrics.ipp>
+#include <covey/core/impl/option_text.ipp>
 #include <covey/core/impl/progress_bar.ipp>
 #include <covey/core/impl/progress_format.ipp>
 #include <covey/group/impl/collectives.ipp>
@@ -110,6 +116,7 @@
 #include <covey/mesh/impl/member_info.ipp>
 #include <covey/mesh/impl/message.ipp>
 #include <covey/mesh/impl/prober.ipp>
+#include <covey/mesh/impl/reach_service.ipp>
 #include <covey/mesh/impl/record.ipp>
 #include <covey/mesh/impl/rejection.ipp>
 #include <covey/mesh/impl/rejections.ipp>
@@ -133,9 +140,11 @@
 #include <covey/net/impl/link_table_core.ipp>
 #include <covey/net/impl/link_table_dial.ipp>
 #include <covey/net/impl/link_table_trust.ipp>
+#include <covey/net/impl/relay.ipp>
 #include <covey/net/impl/seal.ipp>
 #include <covey/net/impl/seal_rejection.ipp>
 #include <covey/net/impl/tls.ipp>
+#include <covey/net/impl/tunnel.ipp>
 #include <covey/object/impl/borrowings.ipp>
 #include <covey/object/impl/bringing.ipp>
 #include <covey/object/impl/budget.ipp>
@@ -144,6 +153,7 @@
 #include <covey/object/impl/content.ipp>
 #include <covey/object/impl/copies.ipp>
 #include <covey/object/impl/flow_graph.ipp>
+#include <covey/object/impl/flow_order.ipp>
 #include <covey/object/impl/flow_value.ipp>
 #include <covey/object/impl/handle.ipp>
 #include <covey/object/impl/holders.ipp>
@@ -173,6 +183,7 @@
 #include <covey/place/impl/work_finder.ipp>
 #include <covey/place/impl/work_stealer.ipp>
 #include <covey/sched/impl/blocking.ipp>
+#include <covey/sched/impl/compute_threads.ipp>
 #include <covey/sched/impl/concurrency.ipp>
 #include <covey/sched/impl/machine.ipp>
 #include <covey/sched/impl/pool.ipp>
@@ -181,6 +192,7 @@
 #include <covey/sched/impl/pool_relief.ipp>
 #include <covey/sched/impl/pool_standby.ipp>
 #include <covey/sched/impl/pool_timers.ipp>
+#include <covey/sched/impl/user_thread.ipp>
 #include <covey/serve/impl/batcher.ipp>
 #include <covey/serve/impl/client.ipp>
 #include <covey/serve/impl/controller.ipp>

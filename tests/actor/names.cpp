@@ -101,6 +101,17 @@ TEST_CASE("a peer says what happens to its actors with names", "[actor][names]")
     events = {};
 }
 
+TEST_CASE("options keep a name that was computed, as a variable and inside co_await", "[actor][names]") {
+    group peers(1);
+    const std::string bank = "accounts-of-the-bank/";
+    const actor_options ann{.name = bank + "ann"}, bob{.name = bank + "bob"};
+    const auto open = [](std::string prefix) -> task<actor<ledger>> { co_return co_await get_or_spawn<ledger>({.name = prefix + "eve"}); };
+    CHECK(peers[0].run(get_or_spawn<ledger>(ann)).name() == bank + "ann");
+    CHECK(peers[0].run(get_or_spawn<ledger>(bob)).name() == bank + "bob");
+    CHECK(peers[0].run(open(bank)).name() == bank + "eve");
+    CHECK_THROWS_WITH(peers[0].run(get_or_spawn<ledger>(std::string(300, 'x'))), Catch::Contains("at most 200 bytes"));
+}
+
 TEST_CASE("an actor is found by its name from every peer", "[actor][names]") {
     group peers(3);
     const actor<ledger> a = peers[0].run(spawn_actor<ledger>({.target = peers.id(1), .name = "books"}));

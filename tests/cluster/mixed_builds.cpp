@@ -29,6 +29,7 @@ std::string call_each_other(const std::string& caller, const std::string& server
                              "refuse: remote_error: std::invalid_argument: "}) {
         CHECK_THAT(calling.out(), Catch::Contains(line));
     }
+    CHECK_THAT(calling.err(), Catch::Contains("gets no untargeted work"));
     // Both builds are named: that of the caller, which it prints first, and another.
     const std::string own = calling.out().substr(6, calling.out().find('\n') - 6);
     CHECK_THAT(calling.out(), Catch::Contains("lambda: builds do not match"));

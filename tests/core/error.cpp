@@ -60,3 +60,22 @@ TEST_CASE("codes from the wire are checked") {
     CHECK(covey::errc_from(static_cast<std::uint16_t>(covey::last_errc) + 1, covey::errc::link_lost) == covey::errc::link_lost);
     CHECK(covey::errc_from(65535, covey::errc::protocol_error) == covey::errc::protocol_error);
 }
+
+TEST_CASE("any_error catches covey's exceptions, which keep their standard types", "[core]") {
+    const auto check = [](const auto& thrown) {
+        CHECK_THROWS_AS(throw thrown, std::exception);
+        try {
+            throw thrown;
+        } catch (const any_error& e) {
+            CHECK(std::string(e.what()) == thrown.what());
+            CHECK(typeid(e.as_exception()) == typeid(thrown));
+        }
+    };
+    check(error(errc::timed_out, "too slow"));
+    check(remote_error("int", "thrown there", {}));
+    check(basic_error<std::system_error>(ENOENT, std::generic_category(), "no file"));
+    static_assert(std::derived_from<error, std::runtime_error> && std::derived_from<remote_error, std::runtime_error>);
+    static_assert(!std::derived_from<remote_error, error> && !std::derived_from<stopped, any_error>);
+    CHECK(detail::reported_type(typeid(basic_error<std::length_error>)) == typeid(std::length_error));
+    CHECK(detail::reported_type(typeid(error)) == typeid(error));
+}

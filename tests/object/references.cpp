@@ -137,6 +137,9 @@ TEST_CASE("when a keeper is gone, or has not got it, the next one is told, and a
     all.told(sender, *thanks, {}, released);
     for (const peer_id each : {sender, second}) CHECK_FALSE(all.next(each));
     all.left(thing.id, released);
+    CHECK(all.lost() == std::vector{owner, third});  // they are told if they return
+    all.expire(at(0s));
+    all.expire(at(borrowings::owed_for));
     CHECK(all.empty());
 }
 
@@ -158,7 +161,25 @@ TEST_CASE("when the last keeper comes back it is told again", "[object][referenc
 
     all.lose(owner, {}, released);
     all.left(only.id, released);
+    CHECK(all.waiting().empty());
+    REQUIRE(all.lost() == std::vector<peer_id>{owner});  // which may still count this peer
+    if (GENERATE(false, true)) {
+        all.found(owner);
+        CHECK(all.next(owner)->left == std::vector<object_id>{only.id});
+    } else {
+        all.expire(at(0s));
+        all.expire(at(borrowings::owed_for));
+    }
     CHECK(all.lost().empty());
+}
+
+TEST_CASE("a handle that goes after a letter of unknown fate is reported as gone", "[object][references]") {
+    borrowings all;
+    borrowings::references released;
+    all.came(thing, sender, 1);
+    all.not_told(owner, *all.next(owner));
+    all.left(thing.id, released);
+    CHECK(all.next(owner)->left == std::vector{thing.id});
 }
 
 TEST_CASE("when a keeper leaves, the one to whom it gave the object is told", "[object][references]") {

@@ -125,6 +125,8 @@ TEST_CASE("flags that cannot be meant end with 2 and a line", "[peer][run]") {
     CHECK_THAT(refused({"args", "--covey-threads", "0"}), Catch::Contains("1 to 4096"));
     CHECK_THAT(refused({"args", "--covey-bind", "non sense"}), Catch::Contains("non sense"));
     CHECK_THAT(refused({"args", "--covey-bind", "0.0.0.0:0"}), Catch::Contains("insecure bind refused") && Catch::Contains("key"));
+    CHECK_THAT(refused({"args", "--covey-advertise", "0.0.0.0"}), Catch::Contains("cannot advertise 0.0.0.0"));
+    CHECK_THAT(refused({"args"}, {"COVEY_ADVERTISE=192.0.2.1:7400"}), Catch::Contains("without a cluster key"));
     CHECK_THAT(refused({"args", "--covey-key-file", "/no/such/key"}), Catch::Contains("/no/such/key"));
     CHECK_THAT(refused({"args", "--covey-label", "zone"}), Catch::Contains("\"zone\" is not a valid label"));
     CHECK_THAT(refused({"args", "--covey-resource", "seats=x"}), Catch::Contains("\"x\" is not a valid number of seats"));

@@ -176,6 +176,12 @@ TEST_CASE("what control groups grant of the memory", "[sched]") {
     groups.write("a/memory.max", "1073741824");
     groups.write("a/b/memory.max", "2147483648");
     CHECK(least("0::/a/b") == 1024);
+    groups.write("a/b/memory.high", "max");
+    CHECK(least("0::/a/b") == 1024);
+    groups.write("a/b/memory.high", "268435456");
+    CHECK(least("0::/a/b") == 256);
+    groups.write("a/memory.high", "4294967296");
+    CHECK(least("0::/a") == 1024);
     groups.write("memory/c/memory.limit_in_bytes", "536870912");
     groups.write("memory/memory.limit_in_bytes", "9223372036854771712");  // none
     CHECK(least("4:memory:/c\n3:cpu:/a") == 512);

@@ -16,8 +16,12 @@ class driven_mesh {
     const leaks_allowed m_leaks;
 
 public:
-    driven_mesh(std::uint64_t seed, std::size_t size, configure_peer configure = nullptr)
-        : sim(seed), peers(start_mesh(sim, size, covey::mesh::profile::local(), configure)) {
+    driven_mesh(
+        std::uint64_t seed, std::size_t size, configure_peer configure = nullptr,
+        covey::function_ref<void(covey::sim::network&)> prepare = [](covey::sim::network&) {})
+        : sim(seed) {
+        prepare(sim.net());
+        peers = start_mesh(sim, size, covey::mesh::profile::local(), configure);
         sim.run_for(std::chrono::seconds(3));
     }
     driven_mesh(const driven_mesh&) = delete;

@@ -38,7 +38,7 @@ TEST_CASE("what is no schedule is refused with the text that was not understood"
 }
 
 TEST_CASE("drawn schedules keep to their shape, differ, and survive printing", "[sim]") {
-    const sim::fault_shape shape{.hosts = 12, .newcomers = 3, .length = 30s, .max_busy_faults = 6};
+    const sim::fault_shape shape{.hosts = 12, .newcomers = 3, .length = 30s, .max_busy_faults = 6, .max_firewall_faults = 2};
     std::set<std::string> all;
     std::vector<std::size_t> uses(static_cast<std::size_t>(sim::fault_kind::count_));
     std::size_t of_one_kind = 0;

@@ -119,7 +119,8 @@ TEST_CASE("ranges keep the results, errors, retries and cancellation of a map", 
         seen.waiting = 0;
         seen.failing = 1;
         seen.failures = 1;
-        CHECK_THROWS_WITH(mesh.start(map(inputs, fn<counted_double>)).finish(), Catch::Contains("bad input"));
+        CHECK_THROWS_WITH(mesh.start(map(inputs, fn<counted_double>)).finish(),
+                          Catch::Contains(detail::concat({"bad input (map input at index ", seen.failing, ": ", seen.failing, ")"})));
         mesh.sim.run_for(1s);
         CHECK(seen.total() < static_cast<int>(input_count));
     }

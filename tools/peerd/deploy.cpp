@@ -170,8 +170,9 @@ std::unique_ptr<deployment> deployment::begin(const deploy_options& options, cov
     }
     config.add_label(std::string(deploy_label) + "=yes");
     const std::string directory = options.directory.empty() ? program_store::usual_directory() : options.directory;
+    const std::string bound_host = config.advertise.empty() ? "" : config.bind.substr(0, config.bind.rfind(':'));
     return std::unique_ptr<deployment>(
-        new deployment(std::make_unique<job_host>(directory, std::uint64_t{options.directory_mib} << 20, has_certificate)));
+        new deployment(std::make_unique<job_host>(directory, std::uint64_t{options.directory_mib} << 20, has_certificate, bound_host)));
 }
 
 deployment::deployment(std::unique_ptr<job_host> host) : m_host(std::move(host)) { host_here = m_host.get(); }

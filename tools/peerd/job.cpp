@@ -7,6 +7,8 @@
 #include <peerd/process.hpp>
 #include <peerd/supervisor.hpp>
 
+#include <covey/sched/compute_threads.hpp>
+#include <covey/sched/concurrency.hpp>
 #include <covey/sched/machine.hpp>
 
 #include <algorithm>
@@ -161,6 +163,7 @@ program job::peer_program(unsigned number) const {
     p.environment = {
         "COVEY_BIND",     "COVEY_JOIN",         "COVEY_LEAVE_WHEN_IDLE",      "COVEY_PEERS",
         "COVEY_READY_FD", "COVEY_SCALING_FILE", "COVEY_CLUSTER=" + m_cluster, "COVEY_NAME=" + peer_name(m_options.argv[0], number)};
+    p.environment.emplace_back("COVEY_ADVERTISE");
     p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
     if (m_options.others != nullptr) m_options.others->add_to(p.environment);
@@ -534,10 +537,12 @@ std::string peer_name(const std::string& program, unsigned number) {
 }
 
 void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle) {
-    if (threads != 0) {
-        environment.push_back("COVEY_THREADS=" + std::to_string(threads));
-    } else if (std::getenv("COVEY_THREADS") == nullptr) {
-        environment.push_back("COVEY_THREADS=" + std::to_string(std::max(1u, cpus() / count)));
+    if (threads == 0 && std::getenv("COVEY_THREADS") == nullptr) threads = std::max(1u, cpus() / count);
+    if (threads != 0) environment.push_back("COVEY_THREADS=" + std::to_string(threads));
+    if (std::none_of(environment.begin(), environment.end(),
+                     [](const std::string& each) { return each.starts_with("OMP_NUM_THREADS="); })) {
+        for (std::string& each : covey::detail::compute_thread_variables(threads != 0 ? threads : covey::default_concurrency()))
+            environment.push_back(std::move(each));
     }
     // Each has its part of the machine, and the first ones one more where that does not come out even.
     if (std::getenv("COVEY_MEMORY_MIB") == nullptr)

@@ -45,7 +45,8 @@ descriptor pidfd_of(const child& process) {
     return end;
 }
 
-program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main) {
+program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main,
+                   const std::string& bound_host) {
     program p;
     p.argv = order.argv;
     p.file = file;
@@ -53,7 +54,8 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
     p.environment.insert(p.environment.end(), order.environment.begin(), order.environment.end());
     p.environment.emplace_back(is_main ? "COVEY_ROLE=main" : "COVEY_ROLE=serve");
     if (is_main) p.environment.push_back("COVEY_PEERS=" + std::to_string(order.peers));
-    p.environment.push_back("COVEY_BIND=" + order.bind);
+    p.environment.push_back("COVEY_BIND=" + (bound_host.empty() ? order.bind : bound_host + ":0"));
+    if (!bound_host.empty()) p.environment.push_back("COVEY_ADVERTISE=" + order.bind);
     p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key));
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
     share_machine(p.environment, order.threads, index, order.count);
@@ -182,8 +184,11 @@ bool hosted_job::is_full() const {
 
 // ---- job_host
 
-job_host::job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate)
-    : m_programs(std::move(directory), bytes_max), m_wants_certificate(wants_certificate), m_wake(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+job_host::job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate, std::string bound_host)
+    : m_programs(std::move(directory), bytes_max),
+      m_wants_certificate(wants_certificate),
+      m_bound_host(std::move(bound_host)),
+      m_wake(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
     if (!m_wake) throw std::system_error(errno, std::generic_category(), "eventfd");
     m_thread = std::thread([this] { run(); });
 }
@@ -312,7 +317,7 @@ void job_host::begin(hosted_job& job) {
 
 child job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
     const bool is_main = job.m_launch.has_main && number == 0;
-    program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main);
+    program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main, m_bound_host);
     pipe_ends ready;
     if (is_main) {
         ready = make_pipe();

@@ -113,7 +113,8 @@ private:
 class job_host {
 public:
     /// `directory`, `bytes_max`: as program_store has them.
-    job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate);
+    /// `bound_host`: for a daemon that advertises another address, where its jobs listen. They advertise the address of their order.
+    job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate, std::string bound_host = {});
     ~job_host();
     job_host(const job_host&) = delete;
     job_host& operator=(const job_host&) = delete;
@@ -147,7 +148,7 @@ private:
     bool look_around();
     void begin(hosted_job& job);
     void start_peers(hosted_job& job, std::uint32_t until);
-    static child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
+    child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
     /// Gives up the peers that have not been started.
     static void forget_unstarted(hosted_job& job);
     void read_ready(hosted_job& job);
@@ -163,6 +164,7 @@ private:
 
     program_store m_programs;
     const bool m_wants_certificate;
+    const std::string m_bound_host;
     descriptor m_wake;  // an eventfd
     mutable std::mutex m_mutex;
     std::vector<std::shared_ptr<hosted_job>> m_jobs;  // guarded, as the next one

@@ -40,8 +40,9 @@ std::string variable_name(const std::string& variable) {
 
 void check_job_variable(const std::string& variable) {
     const std::string name = variable_name(variable);
-    for (const char* const reserved : {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE",
-                                       "COVEY_BIND", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
+    for (const char* const reserved :
+         {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE", "COVEY_BIND",
+          "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
         if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; it cannot be overridden");
     }
 }

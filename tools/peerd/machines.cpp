@@ -337,7 +337,7 @@ covey::task<void> machines::follow(machine on) {
 }
 
 covey::task<void> machines::pass_on(happening what) {
-    co_await m_news.send(std::move(what));
+    co_await m_news.send(covey::moved(what));
     poke();
 }
 

@@ -204,6 +204,7 @@ int run_up(const up_options& options) {
 
     covey::peer_config config;
     config.bind = options.mesh.address;
+    config.advertise = options.advertise;
     config.join = options.join;
     set_trust(config, options.mesh);
     config.name = options.name;
@@ -326,6 +327,10 @@ void add_up(command_line& line) {
         ->type_name("ADDRESS:PORT")
         ->transform(as_address())
         ->capture_default_str();
+    command
+        .add_option("--advertise", up.advertise, "Address that others are told, behind NAT or port mapping; default: the listen address")
+        ->envname("COVEY_ADVERTISE")
+        ->type_name("ADDRESS[:PORT]");
     command.add_option("--join", up.join, "Seed address of the mesh to join; may be repeated")
         ->envname("COVEY_JOIN")
         ->type_name("HOST:PORT")

@@ -60,6 +60,7 @@ struct up_options {
     deploy_options deploying;
     state_options state;
     scaling_options scaling;
+    std::string advertise;  ///< empty: the bound address
 };
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not

@@ -8,6 +8,7 @@
 #include <covey/call/result.hpp>
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/object/detail/object_id.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 
@@ -432,6 +433,7 @@ public:
     template <auto M, class... Args>
     auto call_all_with(call_options options, Args&&... args) const {
         using calls = detail::mesh_method<T, M, false>;
+        static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         return calls::run(m_members, options, typename calls::method::values(std::forward<Args>(args)...));
     }
@@ -441,6 +443,7 @@ public:
     template <auto M, class... Args>
     task<std::vector<member_result<void>>> tell_all(Args&&... args) const {
         using calls = detail::mesh_method<T, M, true>;
+        static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         return calls::run(m_members, {}, typename calls::method::values(std::forward<Args>(args)...));
     }
@@ -486,6 +489,7 @@ task<actor_mesh<T>> spawn_mesh(actor_options options, std::uint64_t n, Args&&...
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actors' class has no constructor for these arguments");
     static_assert((wire::copyable<detail::constructor_argument<Args>> && ...), "covey: each actor of a mesh gets a copy of the arguments");
+    static_assert(detail::are_not_braced<Args...>());
     return detail::make_mesh<T>(options, n, std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...));
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/id.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <cstdint>
@@ -27,12 +28,12 @@ struct actor_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
-    /// By which others find it, of at most 200 bytes. It must be there until `spawn_actor` has returned, not until that was awaited. An actor with a name lives until
+    /// By which others find it, of at most 200 bytes. An actor with a name lives until
     /// it is stopped.
-    std::string_view name{};
+    option_name name{};
     /// How often in a row it begins anew, on another peer, when its peer dies. With any, and with replicas, calls wait meanwhile.
     std::uint32_t restarts = 0;
     /// So many other peers, two at most, have its state before anybody gets an answer that depends on it. With none it begins anew from its arguments. Its
@@ -51,7 +52,7 @@ struct actor_options {
     /// It runs only where its peer has a lease of its name by these voters: there is never more than one, and none where fewer than half of them are. An odd number of
     /// peers; see lease.hpp, also for what is not promised. They must be there until `spawn_actor` has returned. When its peer dies the lease has to run out first, which
     /// takes five seconds more. `on_start(std::uint64_t token)` gets the fencing token, which is higher each time.
-    std::span<const peer_id> voters{};
+    option_list<peer_id> voters{};
     /// How many messages that were told may wait for it. Whoever tells more waits. Callers do not count: they wait themselves. A class that says
     /// `static constexpr bool refuses_when_full = true` has nobody wait: callers count, and who is one too many gets errc::overloaded; so he does who tells it on its own
     /// peer, and what others tell it then is logged there. With a name callers try again until their deadline, as after other errors of `retry_on`.

@@ -7,6 +7,7 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/id.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 
@@ -62,6 +63,7 @@ task<std::optional<actor<T>>> find(std::string name) {
 /// @{
 template <class T, class... Args>
 task<actor<T>> get_or_spawn(actor_options options, Args&&... args) {
+    static_assert(detail::are_not_braced<Args...>());
     return detail::get_or_spawn<T>(options, std::string(options.name),
                                    std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...));
 }

@@ -1,6 +1,7 @@
 // Options and statistics of an actor pool.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <chrono>
@@ -22,8 +23,8 @@ struct actor_pool_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<actor_pool_options>);

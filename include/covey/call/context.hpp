@@ -3,12 +3,14 @@
 
 #include <covey/call/trace.hpp>
 #include <covey/core/id.hpp>
+#include <covey/mesh/member.hpp>
 #include <covey/task/context.hpp>
 
 #include <cstdint>
 #include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 namespace covey {
 
@@ -40,6 +42,10 @@ public:
     net::link_role caller_role() const;
     /// The peer that this runs on.
     peer_id self() const noexcept { return m_self; }
+    /// Returns what `peer::members()` does on this peer: the live members that run this program, this peer first.
+    std::vector<member> members() const;
+    /// Returns what `peer::mesh_members()` does on this peer: all live members, whatever they run.
+    std::vector<member> mesh_members() const;
     /// When the caller stops waiting, on this peer's clock; `never` if it waits as long as it takes. Calls made from here
     /// end by then too.
     time_point deadline() const noexcept { return m_task.deadline; }

@@ -21,7 +21,7 @@ template <class E>
 class received final : public E, public received_exception {
 public:
     received(E&& thrown, const remote_error& from) : E(std::move(thrown)), received_exception{from, &typeid(E)} {}
-    const char* what() const noexcept override { return received_exception::origin.message().c_str(); }
+    const char* what() const noexcept override { return received_exception::received_what(); }
 };
 
 template <class E>
@@ -32,7 +32,10 @@ struct exception_codec {
     static_assert(!std::is_final_v<E>, "covey: an exposed exception arrives as a derived class: remove `final`");
     static_assert(!std::derived_from<E, error> && !std::derived_from<E, remote_error>,
                   "covey: this exception would be mistaken for a failure of the call: derive it from std::runtime_error instead");
-    static_assert(has_members || sizeof(E) <= (stores_message ? sizeof(std::runtime_error) : sizeof(std::exception)),
+    static constexpr std::size_t base_size = std::derived_from<E, any_error> ? sizeof(basic_error<>)
+                                             : stores_message                ? sizeof(std::runtime_error)
+                                                                             : sizeof(std::exception);
+    static_assert(has_members || sizeof(E) <= base_size,
                   "covey: this exception has members that would be lost. List them: "
                   "template <class Archive> void serialize(Archive& ar) { ar(a, b); }");
     static_assert(std::constructible_from<E, const char*> || wire::has_placeholder<E>,

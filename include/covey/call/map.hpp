@@ -1,12 +1,14 @@
 // map(inputs, f): the same function for many inputs, on all peers.
 #pragma once
 
-#include <covey/call/detail/input_queue.hpp>
+#include <covey/call/detail/map_calls.hpp>
 #include <covey/call/detail/map_source.hpp>
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/call/detail/shared_arguments.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
 #include <covey/task/on.hpp>
@@ -24,6 +26,24 @@
 
 namespace covey {
 
+namespace detail {
+
+/// Returns false for a temporary callable that GCC 12 would destroy twice inside co_await. A std::function or another class with a
+/// constructor is safe. `F` is as a forwarding reference has it.
+template <class F>
+constexpr bool callback_survives() noexcept {
+    using type = std::remove_cvref_t<F>;
+    if constexpr (closure_survives<F> || std::is_trivially_destructible_v<type>) {
+        return true;
+    } else {
+        const bool is_closure =
+            !std::is_move_assignable_v<type> && std::string_view(__PRETTY_FUNCTION__).find("<lambda(") != std::string_view::npos;
+        return !is_closure && !std::is_aggregate_v<type>;
+    }
+}
+
+}  // namespace detail
+
 /// Told how many inputs are done: a callable that lives as long as the map, which may be a lambda in the same expression as the co_await.
 class progress_callback {
 public:
@@ -33,7 +53,9 @@ public:
         requires(!std::is_same_v<std::remove_cvref_t<F>, progress_callback> && std::is_invocable_v<F&, std::size_t>)
     progress_callback(F&& f) noexcept
         : m_f(const_cast<void*>(static_cast<const void*>(&f))),
-          m_call([](void* g, std::size_t n) { (*static_cast<std::remove_reference_t<F>*>(g))(n); }) {}
+          m_call([](void* g, std::size_t n) { (*static_cast<std::remove_reference_t<F>*>(g))(n); }) {
+        static_assert(detail::callback_survives<F>(), "covey: name this closure first: GCC 12 destroys it twice");
+    }
 
     explicit operator bool() const noexcept { return m_call != nullptr; }
     void operator()(std::size_t done) const { m_call(m_f, done); }
@@ -47,7 +69,7 @@ private:
 struct map_options {
     /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
     /// and 1024, but at least two each; with a deadline, one each. That number grows with the mesh. On more than 32 peers,
-    /// small inputs are handed out in ranges, up to 32 for each thread.
+    /// small inputs are handed out in ranges, up to 32 for each thread. There are fewer while inputs or results are large.
     std::size_t in_flight = 0;
     /// How often an input is tried again when a peer or a link was lost, or after another error of `retry_on`. A map is for many inputs on
     /// many peers, one of which may well be lost; the function may then run more than once for an input. 0: such a loss ends the map.
@@ -59,19 +81,19 @@ struct map_options {
     /// Called when one has finished, by whatever thread, perhaps by several at a time.
     progress_callback progress{};
     /// Only on these peers; empty: on all. Must outlive the map, as what `resources` and `where` show.
-    std::span<const peer_id> any_of{};
+    option_list<peer_id> any_of{};
     /// What each call takes of its peer, and where it may run; see call_options. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     covey::priority priority = covey::priority::normal;  ///< as that of call_options
     /// Shows a progress_bar on standard error, with the count and rate, and the time left if the range has a `size()`.
     bool show_progress = false;
     /// The label of that bar. Must outlive the map.
-    std::string_view progress_label{};
+    option_text progress_label{};
 
     /// Of the call for one input.
     call_options for_each() const noexcept {
@@ -137,19 +159,17 @@ concept plain_inputs = !is_stream<input_of<Range>> && requires(Range& r) { std::
 /// What a map does with each result.
 enum class map_sink : std::uint8_t { stores, drops, runs_user_code };
 
+/// What errors call an input, unless they are results.
+inline constexpr std::string_view map_input_noun = "map input";
+
 /// One running map. Its lanes are coroutines that each make one call after another. With plain inputs they are control work, so they keep
 /// the mesh busy while calls hold this peer's workers; results for which user code must run then wait in a buffer.
 /// `keeps_errors`: what a call throws is its result. `take(index, result<R>)` may be called concurrently.
-template <bool keeps_errors, class R, class Range, class F, class Take>
+template <bool keeps_errors, class Range, class F, class Take>
 class map_run final : map_source {
 public:
-    map_run(Range& inputs, const F& f, const map_options& options, Take& take)
-        : m_progress(options, inputs),
-          m_size(size_of(inputs)),
-          m_inputs(std::move(inputs)),
-          m_f(f),
-          m_options(options.for_each()),
-          m_take(take) {}
+    map_run(call_service& service, Range& inputs, const F& f, const map_options& options, const map_terms& terms, Take& take)
+        : m_progress(options, inputs), m_size(size_of(inputs)), m_calls(service, std::move(inputs), f, terms), m_take(take) {}
 
     /// `options` must outlive the task.
     task<void> run_inputs(const map_options* options) {
@@ -164,10 +184,10 @@ public:
     }
 
 private:
-    using indexed_result = std::pair<std::size_t, result<R>>;
-
     using target = call_target<F, input_of<Range>>;
     using signature = typename target::signature;
+    using value = typename signature::result;
+    using outcome = map_outcome<value>;
     static constexpr bool has_ranges = plain_inputs<Range> && range_function<signature, input_of<Range>>;
 
     static std::uint64_t size_of(Range& inputs) {
@@ -181,16 +201,16 @@ private:
         if constexpr (is_stream<Range>) {
             return 0;
         } else {
-            return m_size - std::min<std::uint64_t>(m_size, m_inputs.taken());
+            return m_size - std::min<std::uint64_t>(m_size, m_calls.inputs().taken());
         }
     }
     range_support ranges() override {
         if constexpr (has_ranges) {
             if constexpr (std::is_same_v<input_of<Range>, std::string>) {
-                if (!m_inputs.all_left([](const std::string& each) { return each.size() <= max_range_string; })) return {};
+                if (!m_calls.inputs().all_left([](const std::string& each) { return each.size() <= max_range_string; })) return {};
             }
             try {
-                return {&target::entry(m_f), &call_decoder_of<signature, typename target::kept>::instance};
+                return {&target::entry(m_calls.function()), &call_decoder_of<signature, typename target::kept>::instance};
             } catch (const error&) {
                 // Each call reports that the function is not exposed.
             }
@@ -199,91 +219,92 @@ private:
     }
     bool encode_next([[maybe_unused]] std::size_t& index, [[maybe_unused]] byte_buffer& out) override {
         if constexpr (has_ranges) {
-            if (auto one = m_inputs.next()) {
+            if (auto one = m_calls.inputs().next()) {
                 index = one->first;
-                if (m_entry == nullptr) m_entry = &target::entry(m_f);
-                encode_call(out, *m_entry, target::keep(m_f), typename signature::values(std::move(one->second)));
+                if (m_entry == nullptr) m_entry = &target::entry(m_calls.function());
+                encode_call(out, *m_entry, target::keep(m_calls.function()), typename signature::values(std::move(one->second)));
                 return true;
             }
         }
         return false;
     }
-    task<void> finish([[maybe_unused]] std::size_t index, [[maybe_unused]] bytes_view value,
+    task<void> finish([[maybe_unused]] std::size_t index, [[maybe_unused]] bytes_view bytes,
                       [[maybe_unused]] std::exception_ptr failure) override {
         if constexpr (has_ranges) {
-            return finish_encoded(index, value, std::move(failure));
+            return finish_encoded(index, bytes, std::move(failure));
         } else {
             return {};
         }
     }
-    task<void> finish_encoded(std::size_t index, [[maybe_unused]] bytes_view value, std::exception_ptr failure) {
+    task<void> finish_encoded(std::size_t index, bytes_view bytes, std::exception_ptr failure) {
         const task_context& here = co_await get_context();
-        result<R> ended;
+        outcome one(index, nullptr);
         try {
             if (failure != nullptr) std::rethrow_exception(failure);
-            auto decoded = wire::make_placeholder<value_or_monostate<R>>();
-            if constexpr (!std::is_void_v<R>) wire::decode_into(value, decoded);
-            ended = std::move(decoded);
+            auto decoded = wire::make_placeholder<value_or_monostate<value>>();
+            if constexpr (!std::is_void_v<value>) wire::decode_into(bytes, decoded);
+            one.ended = std::move(decoded);
         } catch (...) {
-            if (!keeps_errors || here.stop.stop_requested()) throw;
-            ended = std::current_exception();
+            if (here.stop.stop_requested()) throw;
+            if (!keeps_errors) throw_for_call(index, failure != nullptr ? bytes : bytes_view());
+            one.ended = std::current_exception();
         }
-        m_progress.show(ended.has_value());
-        if (!m_buffer) co_return deliver(index, ended);
-        auto buffered = std::make_unique<indexed_result>(index, std::move(ended));
+        m_progress.show(one.ended.has_value());
+        if (!m_buffer) co_return deliver(one);
+        auto buffered = std::make_unique<outcome>(std::move(one));
         co_await m_buffer->send(std::move(buffered));
+    }
+    /// Throws the exception being handled, with the input of the encoded call, which may be missing.
+    [[noreturn]] void throw_for_call(std::size_t index, bytes_view call) const {
+        auto arguments = wire::make_placeholder<typename signature::values>();
+        if (!call.empty()) wire::decode_into(call.subspan(m_entry->closure_bytes), std::get<0>(arguments));
+        std::rethrow_exception(m_calls.named(std::current_exception(), index, call.empty() ? nullptr : &arguments));
     }
 
     task<void> run_lane() override {
-        const task_context& here = co_await get_context();
-        while (auto one = co_await next_input(m_inputs)) {
-            result<R> ended;
-            try {
-                if constexpr (std::is_void_v<R>) {
-                    co_await start_remote<awaited_call, F>(m_options, m_f, std::move(one->second));
-                    ended = std::monostate{};
-                } else {
-                    ended = co_await start_remote<awaited_call, F>(m_options, m_f, std::move(one->second));
-                }
-            } catch (...) {
-                // A stop request is for the whole map, not a result of this input.
-                if (!keeps_errors || here.stop.stop_requested()) throw;
-                ended = std::current_exception();
-            }
-            m_progress.show(ended.has_value());
-            if (!ended.has_value()) co_await schedule();  // a call may fail without suspending
+        for (;;) {
+            std::optional<outcome> one;
+            co_await m_calls.call_next(&one);
+            if (!one) co_return;
+            if (!keeps_errors && !one->ended) std::rethrow_exception(one->ended.error());
+            m_progress.show(one->ended.has_value());
+            if (!one->ended) co_await schedule();  // a call may fail without suspending
             if (m_buffer) {
-                auto buffered = std::make_unique<indexed_result>(one->first, std::move(ended));
+                auto buffered = std::make_unique<outcome>(std::move(*one));
                 co_await m_buffer->send(std::move(buffered));
             } else {
-                deliver(one->first, ended);
+                deliver(*one);
             }
         }
     }
     task<void> deliver_buffered() {
-        while (const auto one = co_await m_buffer->receive()) deliver((*one)->first, (*one)->second);
+        while (const auto one = co_await m_buffer->receive()) deliver(**one);
     }
-    void deliver(std::size_t index, result<R>& ended) {
-        m_take(index, std::move(ended));
+    void deliver(outcome& one) {
+        m_take(one.index, std::move(one.ended));
         m_progress.report();
     }
 
     map_progress m_progress;
     const std::uint64_t m_size;  // 0: unknown
-    input_queue<Range> m_inputs;
-    const F& m_f;
+    map_calls<Range, F> m_calls;
     const function_entry* m_entry = nullptr;  // for encode_next
-    const call_options m_options;
     Take& m_take;
-    std::optional<channel<std::unique_ptr<indexed_result>>> m_buffer;
+    std::optional<channel<std::unique_ptr<outcome>>> m_buffer;
 };
 
-template <bool keeps_errors, class R, class Range, class F, class Take>
-task<void> map_each(Range all, map_sink sink, F f, map_options options, Take take) {
+/// What the function of a map returns. `Function`: see map_function.
+template <class Range, class Function>
+using map_value = remote_result<typename Function::callable, input_of<Range>>;
+
+/// `noun`: see map_terms.
+template <bool keeps_errors, class Range, class Function, class Take>
+task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun) {
     call_service& service = calls_of(co_await get_context());
     std::size_t inputs = SIZE_MAX;
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
-    map_run<keeps_errors, R, Range, F, Take> run(all, f, options, take);
+    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun};
+    map_run<keeps_errors, Range, typename Function::callable, Take> run(service, all, function.open(service), options, terms, take);
     scheduler& control = *service.services().control_context().scheduler;
     task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);
     if (!plain_inputs<Range> || (sink != map_sink::runs_user_code && !options.progress)) {
@@ -291,47 +312,76 @@ task<void> map_each(Range all, map_sink sink, F f, map_options options, Take tak
         co_return;
     }
     constexpr std::size_t max_buffered = 65536;
-    constexpr bool is_small = std::is_trivially_copyable_v<value_or_monostate<R>> && sizeof(value_or_monostate<R>) <= 64;
+    using value = value_or_monostate<map_value<Range, Function>>;
+    constexpr bool is_small = std::is_trivially_copyable_v<value> && sizeof(value) <= 64;
     task<void> delivering = run.buffer_results(is_small || sink == map_sink::stores ? std::min(inputs, max_buffered) : 0);
     co_await when_all(std::move(calling), std::move(delivering));
 }
 
-template <bool keeps_errors, class R, class Input, class F>
-task<std::vector<result<R>>> map_all(std::vector<Input> inputs, F f, map_options options) {
-    std::vector<result<R>> results(inputs.size());
-    const auto keep = [&results](std::size_t i, result<R> ended) { results[i] = std::move(ended); };
-    co_await map_each<keeps_errors, R>(std::move(inputs), map_sink::stores, std::move(f), options, keep);
-    co_return results;
-}
-
-template <bool keeps_errors, class R, class Input, class F>
-task<std::vector<result<R>>> map_all(stream<Input> inputs, F f, map_options options) {
+template <bool keeps_errors, class Range, class Function, class R = map_value<Range, Function>>
+task<std::vector<result<R>>> map_all(Range inputs, Function function, map_options options) {
     std::mutex mutex;
     std::vector<result<R>> results;
+    if constexpr (plain_inputs<Range>) results.resize(static_cast<std::size_t>(std::size(inputs)));
     const auto keep = [&](std::size_t i, result<R> ended) {
-        const std::lock_guard lock(mutex);
-        if (i >= results.size()) results.resize(i + 1);
+        std::unique_lock lock(mutex, std::defer_lock);
+        if constexpr (!plain_inputs<Range>) {
+            lock.lock();
+            if (i >= results.size()) results.resize(i + 1);
+        }
         results[i] = std::move(ended);
     };
-    co_await map_each<keeps_errors, R>(std::move(inputs), map_sink::stores, std::move(f), options, keep);
+    co_await map_each<keeps_errors>(std::move(inputs), map_sink::stores, std::move(function), options, keep);
     co_return results;
 }
 
-template <class T>
-stream<T> taken(stream<T>& inputs) noexcept {
-    return std::move(inputs);
+template <class R>
+task<std::vector<value_or_monostate<R>>> unwrapped_results(task<std::vector<result<R>>> running) {
+    std::vector<result<R>> results = co_await std::move(running);
+    std::vector<value_or_monostate<R>> all;
+    all.reserve(results.size());
+    for (result<R>& each : results) all.push_back(std::move(*each));
+    co_return all;
 }
 
-template <class Range>
-std::vector<input_of<Range>> taken(Range& inputs) {
-    if constexpr (owns_elements<Range>) {
-        return {std::make_move_iterator(std::begin(inputs)), std::make_move_iterator(std::end(inputs))};
+/// The type of the value that an argument `Arg&&` stands for, also if it is `moved(x)`.
+template <class Arg>
+using map_argument = typename unmoved<std::decay_t<Arg>>::type;
+
+/// Copies or moves an argument, unless GCC 12 would destroy it twice.
+template <class Arg>
+map_argument<Arg> taken(Arg&& argument) {
+    static_assert(are_not_braced<Arg>());
+    if constexpr (std::is_same_v<map_argument<Arg>, std::decay_t<Arg>>) {
+        return std::forward<Arg>(argument);
     } else {
-        std::vector<input_of<Range>> all;
-        for (auto&& each : inputs) all.push_back(each);
-        return all;
+        return static_cast<map_argument<Arg>&&>(argument);
     }
 }
+
+/// The same for the inputs of a map that keeps its results. A list, set or the like becomes a vector, which needs no worker to be read.
+template <class Arg>
+auto taken_as_array(Arg&& argument) {
+    using range = map_argument<Arg>;
+    if constexpr (!plain_inputs<range> && standard_container<range>) {
+        range all = detail::taken(std::forward<Arg>(argument));
+        if constexpr (std::is_same_v<input_of<range>, typename range::value_type>) {
+            return std::vector<input_of<range>>(std::make_move_iterator(all.begin()), std::make_move_iterator(all.end()));
+        } else {
+            return all;  // its elements are proxies
+        }
+    } else {
+        return detail::taken(std::forward<Arg>(argument));
+    }
+}
+
+/// A range or a stream, as a forwarding reference has it.
+template <class Arg>
+concept map_inputs = requires { typename input_of<map_argument<Arg>>; };
+
+/// What may follow the function of a map in place of options.
+template <class T>
+concept shared_argument_type = !std::is_same_v<std::remove_cvref_t<T>, map_options>;
 
 /// For the call of each input, when the caller's own list of peers may go before the last of them ends.
 struct lasting_options {
@@ -348,31 +398,25 @@ struct lasting_options {
     std::size_t lanes(map_options how, const call_service& service) const;
 };
 
-/// What the coroutines of a map_as_completed share with who reads it, and may outlive him with.
-template <class Range, class F, class R>
+/// What the lanes of a map_as_completed share with its reader, and keep when the reader has gone.
+template <class Range, class Function>
 struct completions {
-    using item = std::pair<std::size_t, result<R>>;
+    using outcome = map_outcome<map_value<Range, Function>>;
 
-    completions(Range all, F function, const map_options& how, std::size_t lanes)
-        : inputs(std::move(all)), f(std::move(function)), options(how), left(lanes), out(lanes) {}
+    completions(call_service& service, Range all, Function f, const map_options& how, std::size_t lanes)
+        : function(std::move(f)),
+          options(how),
+          calls(service, std::move(all), function.open(service), {options.call, how.in_flight != 0, true, map_input_noun}),
+          left(lanes),
+          out(lanes) {}
 
     static task<void> work(std::shared_ptr<completions> self) {
         try {
-            while (auto next = co_await next_input(self->inputs)) {
-                item one(next->first, result<R>());
-                try {
-                    if constexpr (std::is_void_v<R>) {
-                        co_await start_remote<awaited_call, F>(self->options.call, self->f, std::move(next->second));
-                        one.second = std::monostate{};
-                    } else {
-                        one.second = co_await start_remote<awaited_call, F>(self->options.call, self->f, std::move(next->second));
-                    }
-                } catch (const stopped&) {
-                    throw;
-                } catch (...) {
-                    one.second = std::current_exception();
-                }
-                co_await self->out.send(std::move(one));
+            for (;;) {
+                std::optional<outcome> one;
+                co_await self->calls.call_next(&one);
+                if (!one) break;
+                co_await self->out.send(std::move(*one));
             }
             if (self->left.fetch_sub(1, std::memory_order_acq_rel) == 1) self->out.close();
         } catch (...) {
@@ -382,63 +426,32 @@ struct completions {
         }
     }
 
-    input_queue<Range> inputs;
-    const F f;
+    Function function;
     const lasting_options options;
+    map_calls<Range, typename Function::callable> calls;
     std::atomic<std::size_t> left;  // coroutines
     std::atomic<bool> has_failed{false};
     std::exception_ptr failure;  // written before `out` is closed
-    channel<item> out;
+    channel<outcome> out;
 };
 
-}  // namespace detail
-
-/// `std::vector<R> all = co_await map(inputs, f)`: calls f with each input, on any peer, a bounded number at a time, and gives
-/// the results in the order of the inputs (std::monostate for void). The inputs are taken by value. The first error that
-/// is not cured by retries stops the rest and is thrown. Here and below, `inputs` may be a stream, which is read as calls are made.
-template <class Range, class F = detail::overloaded_name>
-auto map(Range inputs, F f, map_options options = {})
-    -> task<std::vector<detail::value_or_monostate<remote_result<F, detail::input_of<Range>>>>> {
-    using value = remote_result<F, detail::input_of<Range>>;
-    auto results = co_await detail::map_all<false, value>(detail::taken(inputs), std::move(f), options);
-    std::vector<detail::value_or_monostate<value>> all;
-    all.reserve(results.size());
-    for (auto& r : results) all.push_back(std::move(*r));
-    co_return all;
-}
-
-/// `std::vector<result<R>> all = co_await try_map(inputs, f)`: the same, but an input that fails has its error in its place, and the others go
-/// on: `all[i].value()` or `all[i].error()`.
-template <class Range, class F = detail::overloaded_name>
-auto try_map(Range inputs, F f, map_options options = {}) -> task<std::vector<result<remote_result<F, detail::input_of<Range>>>>> {
-    return detail::map_all<true, remote_result<F, detail::input_of<Range>>>(detail::taken(inputs), std::move(f), options);
-}
-
-/// `stream<std::pair<std::size_t, R>> done = map_as_completed(inputs, f)`: the same results one by one as they come, each with the place of
-/// its input. The range is read as calls are made, so it may be of any length. Nothing happens before the first `next()`; from then on calls are
-/// made whether the next result is awaited or not, and at most `in_flight` results wait for their reader. The first error that is not cured by retries
-/// ends the stream. Destroying the stream cancels what is under way.
-template <class Range, class F = detail::overloaded_name>
-auto map_as_completed(Range inputs, F f, map_options options = {})
-    -> stream<std::pair<std::size_t, detail::value_or_monostate<remote_result<F, detail::input_of<Range>>>>> {
-    using value = remote_result<F, detail::input_of<Range>>;
-    using shared = detail::completions<Range, F, value>;
+template <class Range, class Function, class Item = std::pair<std::size_t, value_or_monostate<map_value<Range, Function>>>>
+stream<Item> map_completions(Range inputs, Function function, map_options options) {
+    using shared = completions<Range, Function>;
     // Copies, because lanes are also added when the context of the first next() is gone.
     task_context context = co_await get_context();
     const trace_context span = context.trace != nullptr ? *context.trace : trace_context{};
     if (context.trace != nullptr) context.trace = &span;
     context.stop = {};
-    call_service& service = detail::calls_of(context);
+    call_service& service = calls_of(context);
     const std::size_t lanes = options.lanes(service);
-    detail::map_progress progress(options, inputs);
-    const auto all = std::make_shared<shared>(std::move(inputs), std::move(f), options, lanes);
+    map_progress progress(options, inputs);
+    const auto all = std::make_shared<shared>(service, std::move(inputs), std::move(function), options, lanes);
     std::vector<future<void>> workers;
-    const auto start_lane = [&] {
-        workers.push_back(detail::begin_beside(service, context, shared::work(all), detail::plain_inputs<Range>, true));
-    };
+    const auto start_lane = [&] { workers.push_back(begin_beside(service, context, shared::work(all), plain_inputs<Range>, true)); };
     while (workers.size() < lanes) start_lane();
     for (std::size_t received = 1;; ++received) {
-        std::optional<typename shared::item> one = co_await all->out.receive();
+        std::optional<typename shared::outcome> one = co_await all->out.receive();
         if (!one) break;
         // The mesh may have grown.
         const bool may_grow = received % std::min<std::size_t>(lanes, 64) == 0 && !all->out.is_closed();
@@ -447,13 +460,64 @@ auto map_as_completed(Range inputs, F f, map_options options = {})
             all->left.fetch_add(1, std::memory_order_relaxed);
             start_lane();
         }
-        std::pair<std::size_t, detail::value_or_monostate<value>> each(one->first, std::move(one->second).value());
+        Item each(one->index, std::move(one->ended).value());
+        one.reset();  // the next call runs while the reader works on this result
         progress.show(true);
         progress.report();
         co_yield covey::moved(each);
     }
     if (all->failure != nullptr) std::rethrow_exception(std::exchange(all->failure, nullptr));
 }
+
+}  // namespace detail
+
+/// `std::vector<R> all = co_await map(inputs, f, shared...)`: calls `f(input, shared...)` for each input, on any peer, and returns the
+/// results in the order of the inputs (std::monostate for void). The first error that retries do not cure stops the rest, and is thrown with
+/// the input's index and value added to its what().
+///
+/// Here and in the related functions, `inputs` is any input range or a stream. It is copied or moved, and read as calls are made. The
+/// calls in flight are bounded in number and in bytes. The shared arguments are copied once, and sent once to each peer that runs a call,
+/// which must run the same program. @{
+template <detail::map_inputs Range, class F = detail::overloaded_name, class... Shared>
+auto map(Range&& inputs, F f, map_options options = {}, Shared&&... shared) {
+    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
+    return detail::unwrapped_results(
+        detail::map_all<false>(detail::taken_as_array(std::forward<Range>(inputs)), std::move(function), options));
+}
+template <detail::map_inputs Range, class F = detail::overloaded_name, detail::shared_argument_type First, class... Shared>
+auto map(Range&& inputs, F f, First&& first, Shared&&... shared) {
+    return covey::map(std::forward<Range>(inputs), f, map_options{}, std::forward<First>(first), std::forward<Shared>(shared)...);
+}
+/// @}
+
+/// `std::vector<result<R>> all = co_await try_map(inputs, f)`: the same, but an input that fails has its error in its place, and the others go
+/// on: `all[i].value()` or `all[i].error()`. @{
+template <detail::map_inputs Range, class F = detail::overloaded_name, class... Shared>
+auto try_map(Range&& inputs, F f, map_options options = {}, Shared&&... shared) {
+    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
+    return detail::map_all<true>(detail::taken_as_array(std::forward<Range>(inputs)), std::move(function), options);
+}
+template <detail::map_inputs Range, class F = detail::overloaded_name, detail::shared_argument_type First, class... Shared>
+auto try_map(Range&& inputs, F f, First&& first, Shared&&... shared) {
+    return covey::try_map(std::forward<Range>(inputs), f, map_options{}, std::forward<First>(first), std::forward<Shared>(shared)...);
+}
+/// @}
+
+/// `stream<std::pair<std::size_t, R>> done = map_as_completed(inputs, f)`: the same results one by one as they come, each with the index of
+/// its input. Nothing happens before the first `next()`; from then on calls are made whether the next result is awaited or not, and a
+/// bounded number of results and bytes waits for the reader. The first error that is not cured by retries ends the stream. Destroying the
+/// stream cancels the calls in flight. @{
+template <detail::map_inputs Range, class F = detail::overloaded_name, class... Shared>
+auto map_as_completed(Range&& inputs, F f, map_options options = {}, Shared&&... shared) {
+    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
+    return detail::map_completions(detail::taken(std::forward<Range>(inputs)), std::move(function), options);
+}
+template <detail::map_inputs Range, class F = detail::overloaded_name, detail::shared_argument_type First, class... Shared>
+auto map_as_completed(Range&& inputs, F f, First&& first, Shared&&... shared) {
+    return covey::map_as_completed(std::forward<Range>(inputs), f, map_options{}, std::forward<First>(first),
+                                   std::forward<Shared>(shared)...);
+}
+/// @}
 
 }  // namespace covey
 

@@ -5,6 +5,7 @@
 #include <covey/call/tell.hpp>
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/mesh/member.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <atomic>
@@ -99,6 +100,7 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
     static_assert(signature::template accepts<Args&&...>, "covey: an argument does not convert to the parameter type of the function");
     static_assert(!signature::reads_stream, "covey: a function that reads a stream is called on one peer at a time: use remote()");
     static_assert(!signature::gives_stream, "covey: a function that returns a stream is called on one peer at a time: use remote()");
+    static_assert(are_not_braced<Args...>());
     using values = typename signature::values;
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
     request_ptr what = request_of(options);

@@ -3,6 +3,7 @@
 
 #include <covey/call/error_set.hpp>
 #include <covey/core/id.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <cstdint>
@@ -39,8 +40,8 @@ struct call_options {
     bool (*retry_if)(const remote_error& thrown) = nullptr;
     /// The peer to run on; none: the library chooses.
     peer_id target{};
-    /// It chooses among these; empty: among all. See `on_any_of`. They must be there until `remote` has returned, not until it was awaited.
-    std::span<const peer_id> any_of{};
+    /// It chooses among these; empty: among all. See `on_any_of`. A named container must live until `remote` returns.
+    option_list<peer_id> any_of{};
     /// It does no harm if the function runs more than once: it changes nothing, or the same again. Then a call that was lost with its link
     /// or peer is made again, up to 3 times, without `retries`; the first run perhaps still goes on.
     bool idempotent = false;
@@ -55,8 +56,8 @@ struct call_options {
     double gpus = 0;
     double cores = 0;  ///< for functions that compute on other threads than the one that they are called on, as with `blocking`
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     /// A place in a gang (place/gang.hpp), which has these resources already; 0: none.
     std::uint64_t reservation = 0;
@@ -90,6 +91,12 @@ constexpr call_options on_any_of(std::span<const peer_id> ids, call_options opti
     options.target = {};
     options.any_of = ids;
     return options;
+}
+/// The same for a temporary container, of which the options keep a copy.
+template <std::convertible_to<std::span<const peer_id>> Range>
+    requires(!std::ranges::borrowed_range<Range>)
+call_options on_any_of(Range&& ids, call_options options = {}) {
+    return on_any_of(option_list<peer_id>(std::forward<Range>(ids)), options);
 }
 
 }  // namespace covey

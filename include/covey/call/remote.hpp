@@ -43,8 +43,9 @@ struct awaited_call {
 /// A call that may be made again. `what`: see request_of. `Arguments`: see call_of.
 template <class Way, class F, class Arguments>
 task<typename Way::result> remote_call(attempt_options options, request_ptr what, const function_entry& entry, boxed<F> f,
-                                       Arguments arguments) {
+                                       Arguments arguments, start_gate* gate = nullptr) {
     call_of<typename Way::signature, F, Arguments> call(f.value, arguments, Way::gives_result);
+    call.gate = gate;
     co_await make_attempts(options, what.get(), entry, call);
     if constexpr (Way::gives_result) co_return call.get_result();
 }

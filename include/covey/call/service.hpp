@@ -195,6 +195,8 @@ public:
                        const detail::locality& near);
     /// Returns true if the member is one of `among` or, if that is empty, serves this program.
     static bool is_in_reach(const mesh::member& m, std::span<const peer_id> among);
+    /// Whether it has the same code as this process, or the same functions and peer_config::build_tag.
+    static bool runs_this_build(const mesh::member& m) noexcept;
     /// All that run this program.
     std::vector<peer_id> in_reach() const;
     /// Those of them that are there for everything, and not for their GPUs only; if there are none, all.

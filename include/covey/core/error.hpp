@@ -1,13 +1,15 @@
-// Errors: codes that programs test, and the one exception type that carries them with their context.
+// Errors: codes that programs test, and the exceptions that carry them.
 #pragma once
 
 #include <covey/core/id.hpp>
 
+#include <concepts>
 #include <cstdint>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <typeinfo>
 
 namespace covey {
 
@@ -59,8 +61,35 @@ constexpr errc errc_from(std::uint16_t value, errc otherwise) noexcept {
 /// Makes errc a std::error_code wherever one is wanted.
 inline std::error_code make_error_code(errc e) noexcept { return {static_cast<int>(e), category()}; }
 
-/// The exception of this library. `what()` is one line: what, where, which peer, what to do.
-class error : public std::runtime_error {
+/// A base of every exception that covey throws for a failure: `catch (const covey::any_error& e)`. Each also derives from a standard
+/// exception. `stopped` and `std::bad_alloc` are not among them.
+class any_error {
+public:
+    /// Returns the message.
+    virtual const char* what() const noexcept = 0;
+    /// Returns the same object as a standard exception.
+    virtual const std::exception& as_exception() const noexcept = 0;
+
+protected:
+    ~any_error() = default;
+};
+
+/// A standard exception that is also an any_error. covey's exception classes derive from it.
+template <std::derived_from<std::exception> Standard = std::runtime_error>
+class basic_error : public Standard, public any_error {
+public:
+    using Standard::Standard;
+    const char* what() const noexcept override { return Standard::what(); }
+    const std::exception& as_exception() const noexcept override { return *this; }
+};
+
+namespace detail {
+/// Returns the type that a caller is told of: the standard one for a plain basic_error, otherwise the same.
+const std::type_info& reported_type(const std::type_info& thrown) noexcept;
+}  // namespace detail
+
+/// A failed operation of the runtime. `what()` is one line: what, where, which peer, what to do.
+class error : public basic_error<> {
 public:
     /// `what` says more than the code's own text, which stands before it. @{
     explicit error(errc code);
@@ -86,7 +115,7 @@ bool is_out_of_reach(const error& e) noexcept;
 }  // namespace detail
 
 /// An exception that a function threw on another peer.
-class remote_error : public std::runtime_error {
+class remote_error : public basic_error<> {
 public:
     /// For the library, which makes one of an answer.
     remote_error(std::string type_name, std::string message, peer_id peer);

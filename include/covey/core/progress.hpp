@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/config.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <cstddef>
@@ -39,7 +40,7 @@ enum class progress_style {
 
 /// Options of a progress_bar.
 struct progress_options {
-    std::string_view label{};                          ///< Name of the job. The bar copies it.
+    option_text label{};                               ///< Name of the job.
     std::optional<std::uint64_t> total{};              ///< Number of items, if known.
     progress_style style = progress_style::automatic;  ///< How updates are written.
     duration interval{};                               ///< Time between updates. Zero: 100 ms for `terminal`, 5 s for `lines`.

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/exception.hpp>
+#include <covey/core/error.hpp>
 
 #include <cstdint>
 #include <stdexcept>
@@ -22,12 +23,12 @@ struct bad_record {
 };
 
 /// Thrown for bad input, an invalid plan or failed I/O. The caller catches it as this type, whichever peer threw it.
-class data_error : public std::runtime_error {
+class data_error : public basic_error<> {
 public:
     /// An error that has no place in the input.
-    explicit data_error(const std::string& cause) : std::runtime_error(cause), m_where{.cause = cause} {}
+    explicit data_error(const std::string& cause) : basic_error(cause), m_where{.cause = cause} {}
     /// An error in a file.
-    explicit data_error(bad_record where) : std::runtime_error(where.text()), m_where(std::move(where)) {}
+    explicit data_error(bad_record where) : basic_error(where.text()), m_where(std::move(where)) {}
 
     /// Returns the file, position and cause.
     const bad_record& where() const noexcept { return m_where; }

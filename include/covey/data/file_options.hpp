@@ -1,6 +1,7 @@
 // Options for reading and writing files.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/data/csv_options.hpp>
 
 #include <cstdint>
@@ -30,8 +31,8 @@ enum class bad_input : std::uint8_t {
 /// Options of the `read` functions, which copy the strings.
 struct read_options {
     bad_input on_bad_input = bad_input::fail;  ///< whether bad input is skipped
-    std::string_view column_types{};           ///< types of CSV, JSON and Hive columns, such as "zip=string,price=double"
-    std::string_view path_column{};            ///< if set, a column of this name holds each row's file
+    option_text column_types{};                ///< types of CSV, JSON and Hive columns, such as "zip=string,price=double"
+    option_text path_column{};                 ///< if set, a column of this name holds each row's file
     bool hive_partitions = true;               ///< folders named `key=value` become columns
     csv_read_options csv{};                    ///< overrides what is detected in CSV files
 };

@@ -1,6 +1,7 @@
 // Options for running a dataset's plan, and what a run reports.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 #include <covey/data/error.hpp>
 #include <covey/data/file_options.hpp>
@@ -48,15 +49,15 @@ static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
-    bool overwrite = false;          ///< replaces an existing dataset when the new one is complete
-    bool resume = false;             ///< keeps finished partitions after a failure, and skips them in the next run
-    std::string_view compression{};  ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
-    csv_write_options csv{};         ///< for `write_csv`
-    run_options run{};               ///< budget, progress and statistics
+    bool overwrite = false;     ///< replaces an existing dataset when the new one is complete
+    bool resume = false;        ///< keeps finished partitions after a failure, and skips them in the next run
+    option_text compression{};  ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};    ///< for `write_csv`
+    run_options run{};          ///< budget, progress and statistics
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 
-/// Options of `map_batches`, which copies the strings. All but the first apply only to a class.
+/// Options of `map_batches`. All but the first apply only to a class.
 struct batch_options {
     std::uint32_t batch_size = 1024;  ///< the max number of rows in one call
     std::uint32_t min_instances = 1;  ///< started before the run, and kept until it ends
@@ -65,8 +66,8 @@ struct batch_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<batch_options>);

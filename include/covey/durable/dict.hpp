@@ -4,6 +4,7 @@
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/options.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -30,17 +31,25 @@ public:
     }
 
     /// Returns the value, or nothing if the key is absent.
-    task<std::optional<Value>> get(const Key& key) const { return value_of(m_items.call({.what = op::get, .key = detail::encode(key)})); }
+    task<std::optional<Value>> get(checked_argument<Key> key) const {
+        return value_of(m_items.call({.what = op::get, .key = detail::encode<Key>(key)}));
+    }
     /// Sets the value, replacing any other.
-    task<void> put(const Key& key, const Value& value) const { return detail::reply_ignored(write(op::put, key, value, std::nullopt)); }
+    task<void> put(checked_argument<Key> key, checked_argument<Value> value) const {
+        return detail::reply_ignored(write(op::put, key, value, std::nullopt));
+    }
     /// Sets the value if the key is absent, and returns whether it did.
-    task<bool> insert(const Key& key, const Value& value) const { return detail::reply_ok(write(op::exchange, key, value, std::nullopt)); }
+    task<bool> insert(checked_argument<Key> key, checked_argument<Value> value) const {
+        return detail::reply_ok(write(op::exchange, key, value, std::nullopt));
+    }
     /// Sets the value if it is `expected`, and returns whether it did.
-    task<bool> replace(const Key& key, const Value& expected, const Value& value) const {
-        return detail::reply_ok(write(op::exchange, key, value, detail::encode(expected)));
+    task<bool> replace(checked_argument<Key> key, checked_argument<Value> expected, checked_argument<Value> value) const {
+        return detail::reply_ok(write(op::exchange, key, value, detail::encode<Value>(expected)));
     }
     /// Removes the key, and returns whether it was present.
-    task<bool> erase(const Key& key) const { return detail::reply_ok(m_items.call({.what = op::erase, .key = detail::encode(key)})); }
+    task<bool> erase(checked_argument<Key> key) const {
+        return detail::reply_ok(m_items.call({.what = op::erase, .key = detail::encode<Key>(key)}));
+    }
     /// Returns the number of keys.
     task<std::uint64_t> size() const { return detail::reply_number(m_items.call({.what = op::size})); }
     /// Returns all entries, in no particular order. They are read in pages of 1 MiB, between which other operations may run.

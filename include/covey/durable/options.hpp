@@ -1,6 +1,7 @@
-// Options of covey::durable. The text that they view is copied by the function that takes them.
+// Options of covey::durable.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <cstddef>
@@ -14,7 +15,7 @@ namespace covey::durable {
 /// Where and how a workflow, state, dictionary or queue is stored.
 struct open_options {
     /// A directory or s3://bucket/prefix. Empty: the folder and the fencing token of the job, under `peerd submit`.
-    std::string_view location{};
+    option_text location{};
     /// A fencing token. One that is lower than the journal has seen is refused. 0: none, which is never refused.
     std::uint64_t token = 0;
     /// How often a failed write is repeated, after pauses that double from 10 ms up to 5 s.
@@ -41,8 +42,8 @@ struct step_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     /// Counts as part of the function. Raise it when a change of the body makes recorded results invalid.
     std::uint32_t version = 0;
@@ -56,9 +57,9 @@ static_assert(std::is_trivially_destructible_v<step_options>);
 /// Options of a volume.
 struct volume_options {
     /// A directory or s3://bucket/prefix. Empty: the storage of the cluster and the fencing token of the job, under `peerd submit`.
-    std::string_view location{};
+    option_text location{};
     /// The local directory in which the mount creates its folder. Empty: that for temporary files.
-    std::string_view scratch{};
+    option_text scratch{};
 };
 static_assert(std::is_trivially_destructible_v<volume_options>);
 

@@ -4,6 +4,7 @@
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/options.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -40,7 +41,7 @@ public:
     }
 
     /// Appends an item. Throws errc::overloaded if the queue has reached its capacity.
-    task<void> push(const T& value) const { return detail::push_to(m_items, detail::encode(value), m_capacity); }
+    task<void> push(checked_argument<T> value) const { return detail::push_to(m_items, detail::encode<T>(value), m_capacity); }
 
     /// Waits for an item, and hides it. It is delivered again unless it is acknowledged within `visibility`.
     task<message<T>> pop(duration visibility = default_visibility) const {

@@ -4,6 +4,7 @@
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/options.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -44,11 +45,16 @@ public:
     /// A default value that cannot be committed.
     state() = default;
 
-    /// Loads the last committed value, or else `initial`. Throws `suspended` if the value was stored as another type.
-    static task<state> open(std::string_view name, const open_options& options = {}, T initial = {}) {
-        return load(
-            state(detail::cell(detail::locate(options, detail::folder_of("states", name)), wire::type_schema<T>()), std::move(initial)));
+    /// Loads the last committed value, or else `initial`. Throws `suspended` if the value was stored as another type. @{
+    template <std::convertible_to<T> Initial = T>
+    static task<state> open(std::string_view name, const open_options& options, Initial&& initial) {
+        static_assert(check_arguments<Initial>());
+        return load(state(cell_of(name, options), std::forward<Initial>(initial)));
     }
+    static task<state> open(std::string_view name, const open_options& options = {}) {
+        return load(state(cell_of(name, options), {}));  // GCC 12 would destroy the members of a default argument twice
+    }
+    /// @}
 
     /// Gives access to the value in memory. @{
     T& operator*() noexcept { return m_value; }
@@ -63,6 +69,9 @@ public:
 private:
     state(detail::cell cell, T value) : m_cell(std::move(cell)), m_value(std::move(value)) {}
 
+    static detail::cell cell_of(std::string_view name, const open_options& options) {
+        return detail::cell(detail::locate(options, detail::folder_of("states", name)), wire::type_schema<T>());
+    }
     static task<state> load(state result) {
         const std::optional<std::string> stored = co_await result.m_cell.open();
         if (stored) result.m_value = detail::decode<T>(*stored);

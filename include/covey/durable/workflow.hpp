@@ -5,6 +5,7 @@
 #include <covey/durable/error.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/durable/step_context.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
 
 #include <concepts>
@@ -45,6 +46,7 @@ public:
     task<step_result<Fn>> step(std::string_view name, const step_options& options, Fn /*function*/, Args&&... args) const {
         using function = detail::step_function<Fn::function>;
         static_assert(function::arity == sizeof...(Args), "covey: step() is called with the wrong number of arguments for this function");
+        static_assert(check_arguments<Args...>());
         detail::step_request request = function::request(name, options);
         request.inputs.push_back(function::encode_arguments(std::forward<Args>(args)...));
         return run_step<step_result<Fn>>(m_steps, std::move(request));
@@ -57,12 +59,13 @@ public:
 
     /// Runs a step for each input, on all peers, and returns the results in order. Each result is recorded by itself.
     template <class Range, named_function Fn>
-        requires requires(const Range& inputs) { inputs.begin() != inputs.end(); }
-    task<map_result<Fn>> map(std::string_view name, const Range& inputs, Fn /*function*/, const step_options& options = {}) const {
+        requires requires(const std::remove_reference_t<Range>& inputs) { inputs.begin() != inputs.end(); }
+    task<map_result<Fn>> map(std::string_view name, Range&& inputs, Fn /*function*/, const step_options& options = {}) const {
+        static_assert(check_arguments<Range>());
         using function = detail::step_function<Fn::function>;
         static_assert(function::arity == 1, "covey: the function of a map takes one input");
         detail::step_request request = function::request(name, options);
-        for (const auto& input : inputs) request.inputs.push_back(function::encode_arguments(input));
+        for (const auto& input : std::as_const(inputs)) request.inputs.push_back(function::encode_arguments(input));
         return run_map<Fn>(m_steps, std::move(request));
     }
 
@@ -105,11 +108,12 @@ task<int> exit_code_of(task<void> body);
 /// Opens a workflow and awaits `body(workflow, args...)`, which returns task<void> or task<int>. Returns the exit code for main: 0 or the
 /// result of the body, or `exit_suspended` after printing why the job is suspended. Other exceptions pass through.
 template <class Body, class... Args>
-    requires std::invocable<Body&, workflow&, Args&...>
-task<int> run(const open_options& options, Body body, Args... args) {
-    return workflow::supervise(workflow::open(options), [body = std::move(body), ... args = std::move(args)](workflow& w) mutable {
-        return detail::exit_code_of(body(w, args...));
-    });
+    requires std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...>
+task<int> run(const open_options& options, Body&& body, Args&&... args) {
+    static_assert(check_closure<Body>() && check_arguments<Args...>());
+    return workflow::supervise(workflow::open(options),
+                               [body = std::forward<Body>(body), ... args = argument_value<std::decay_t<Args>>(std::forward<Args>(args))](
+                                   workflow& w) mutable { return detail::exit_code_of(body(w, args...)); });
 }
 
 }  // namespace covey::durable

@@ -5,6 +5,7 @@
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/reduction.hpp>
+#include <covey/task/moved.hpp>
 
 #include <cstddef>
 #include <memory>
@@ -70,8 +71,9 @@ public:
 
     /// Every rank has, in each place, the sum (or what `how` makes) of what all had there: to the bit the same on all.
     template <detail::contiguous R, class Reduction>
-    task<void> all_reduce(R&& all, Reduction how) const {
-        return reduce<element<R>>(detail::collective::all_reduce, &detail::all_reduce, span_of(all), std::move(how));
+    task<void> all_reduce(R&& all, Reduction&& how) const {
+        static_assert(check_closure<Reduction>());
+        return reduce<element<R>>(detail::collective::all_reduce, &detail::all_reduce, span_of(all), std::forward<Reduction>(how));
     }
     /// The part of `all` that belongs to this rank: all parts have the same size, or differ by one element.
     template <detail::contiguous R>
@@ -82,8 +84,9 @@ public:
     }
     /// As all_reduce, but only `part(all)` has the result; the other elements are undefined then.
     template <detail::contiguous R, class Reduction>
-    task<void> reduce_scatter(R&& all, Reduction how) const {
-        return reduce<element<R>>(detail::collective::reduce_scatter, &detail::reduce_scatter, span_of(all), std::move(how));
+    task<void> reduce_scatter(R&& all, Reduction&& how) const {
+        static_assert(check_closure<Reduction>());
+        return reduce<element<R>>(detail::collective::reduce_scatter, &detail::reduce_scatter, span_of(all), std::forward<Reduction>(how));
     }
     /// Each rank gives its `part(all)`, and has all parts.
     template <detail::contiguous R>

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/endpoint.hpp>
+#include <covey/core/error.hpp>
 #include <covey/task/stream.hpp>
 
 #include <optional>
@@ -75,10 +76,10 @@ private:
 };
 
 /// A handler on any peer throws this to answer with a status and the body `{"error": message}`.
-class status_error : public std::runtime_error {
+class status_error : public basic_error<> {
 public:
     /// A status outside 400 to 599 becomes 500.
-    explicit status_error(int status = 500, const std::string& message = {}) : std::runtime_error(message), m_status(status) {}
+    explicit status_error(int status = 500, const std::string& message = {}) : basic_error(message), m_status(status) {}
 
     /// Returns the HTTP status.
     int status() const noexcept { return m_status >= 400 && m_status <= 599 ? m_status : 500; }

@@ -1,6 +1,7 @@
 // The settings and limits of an HTTP server.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <cstddef>
@@ -28,19 +29,19 @@ struct server_limits {
     duration drain_timeout = std::chrono::seconds(20);        ///< A stopping server cancels its handlers after this (503).
 };
 
-/// The options of `start` and `listen`, which copy the strings.
+/// The options of `start` and `listen`.
 struct server_options {
     /// The IP address and port. Port 0 picks a free one. Outside loopback, `token` or `allow_unauthenticated` is required.
-    std::string_view bind = "127.0.0.1:8000";
+    option_text bind = "127.0.0.1:8000";
     /// Clients must send `Authorization: Bearer TOKEN`. At least 16 characters; the default is the variable COVEY_HTTP_TOKEN.
-    std::string_view token{};
+    option_text token{};
     /// Allows any address and any Host header without a token.
     bool allow_unauthenticated = false;
     /// Comma-separated names to accept in the Host header, besides localhost and IP addresses.
-    std::string_view allowed_hosts{};
+    option_text allowed_hosts{};
     /// PEM files with the certificate chain and its unencrypted key. They turn on TLS 1.2 and 1.3. @{
-    std::string_view certificate_file{};
-    std::string_view private_key_file{};
+    option_text certificate_file{};
+    option_text private_key_file{};
     /// @}
     /// A listening TCP socket to use instead of `bind`. The server duplicates it and makes it non-blocking; the caller still owns it.
     int listening_socket = -1;

@@ -1,6 +1,7 @@
 // The options of one route.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <string_view>
@@ -21,8 +22,8 @@ struct route_options {
     bool allow_missing_fields = false;
     /// JSON keys that name no field are ignored.
     bool allow_unknown_fields = false;
-    /// A description for the OpenAPI document. It is copied.
-    std::string_view summary{};
+    /// A description for the OpenAPI document.
+    option_text summary{};
 };
 
 }  // namespace covey::http

@@ -1,6 +1,8 @@
 // The tensors and model descriptions of the Open Inference Protocol.
 #pragma once
 
+#include <covey/core/error.hpp>
+
 #include <concepts>
 #include <cstdint>
 #include <stdexcept>
@@ -26,7 +28,7 @@ struct tensor {
         requires std::constructible_from<tensor_data, std::vector<T>>
     const std::vector<T>& values() const {
         if (const auto* const found = std::get_if<std::vector<T>>(&data)) return *found;
-        throw std::logic_error("tensor::values: \"" + name + "\" has another element type; use the declared datatype");
+        throw basic_error<std::logic_error>("tensor::values: \"" + name + "\" has another element type; use the declared datatype");
     }
 };
 

@@ -88,7 +88,8 @@ private:
     }
 
     void report_fault(const fatal_signals::fault& fault) {
-        report({.peer = m_self.id(), .number = fault.signal, .unmapped_address = fault.unmapped_address}, fault.call);
+        const std::uint64_t address = fault.is_stack_overflow ? crash_report::stack_overflow : fault.unmapped_address;
+        report({.peer = m_self.id(), .number = fault.signal, .unmapped_address = address}, fault.call);
         print(format_stack(m_signals.unwind(), fatal_signals::stack_timeout));
         m_signals.finish();
     }

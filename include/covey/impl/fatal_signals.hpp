@@ -4,6 +4,7 @@
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
 #include <covey/impl/stack_trace.hpp>
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/task/work.hpp>
 
 #include <array>
@@ -30,6 +31,7 @@ public:
         int signal = 0;
         std::uintptr_t unmapped_address = 0;
         std::uint64_t call = 0;  ///< see running_calls
+        bool is_stack_overflow = false;
     };
 
     fatal_signals() {
@@ -97,13 +99,26 @@ private:
         return m_stage.load() >= wanted;
     }
 
-    static void handle(int number, siginfo_t* info, void* /*context*/) {
+    static bool has_overflowed_stack(const siginfo_t& info, [[maybe_unused]] const ucontext_t& context) noexcept {
+        const auto address = reinterpret_cast<std::uintptr_t>(info.si_addr);
+#if defined(__x86_64__)
+        const auto stack_pointer = static_cast<std::uintptr_t>(context.uc_mcontext.gregs[REG_RSP]);
+#elif defined(__aarch64__)
+        const auto stack_pointer = static_cast<std::uintptr_t>(context.uc_mcontext.sp);
+#else
+        const std::uintptr_t stack_pointer = address;
+#endif
+        return info.si_signo == SIGSEGV && info.si_code > 0 && monitored_thread::is_stack_overflow(address, stack_pointer);
+    }
+
+    static void handle(int number, siginfo_t* info, void* context) {
         fatal_signals* const self = instance().exchange(nullptr);
         if (self == nullptr) {
             wait_for_death();
         } else if (self->m_pid == ::getpid()) {  // a forked child has no reporting thread
             const bool is_unmapped = number == SIGSEGV && info->si_code == SEGV_MAPERR;
-            self->m_fault = {number, is_unmapped ? reinterpret_cast<std::uintptr_t>(info->si_addr) : 0, this_thread_state().call};
+            self->m_fault = {number, is_unmapped ? reinterpret_cast<std::uintptr_t>(info->si_addr) : 0, this_thread_state().call,
+                             has_overflowed_stack(*info, *static_cast<const ucontext_t*>(context))};
             self->m_stage.store(stage::caught);
             self->wake();
             const bool is_reported = self->wait_for(stage::reported, report_timeout);

@@ -6,6 +6,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/detail/process_fault.hpp>
+#include <covey/core/error.hpp>
 #include <covey/peer.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/event.hpp>
@@ -151,7 +152,7 @@ private:
     /// Gives how it ended, in words. `has_exited`: by itself, and its GPU has not failed.
     std::string run_once(process& it, bool& has_exited) {
         int ends[2];
-        if (::pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) throw std::system_error(errno, std::generic_category(), "pipe");
+        if (::pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) throw basic_error<std::system_error>(errno, std::generic_category(), "pipe");
         const descriptor told(ends[0]);
         descriptor tells(ends[1]);
         pid_t pid = 0;
@@ -182,15 +183,17 @@ private:
 
     pid_t start(std::size_t number, int report) {
         const member here = m_self.mesh_view()->members.front();
-        endpoint any_port = m_self.address();
-        any_port.port = 0;
+        const endpoint bound = m_self.bound_address(), any_port{bound.address, 0}, advertised{m_self.address().address, 0};
+        const endpoint parent =
+            bound.is_unspecified() ? endpoint::parse(concat({bound.is_v4() ? "127.0.0.1:" : "[::1]:", bound.port})) : bound;
         const std::string suffix = concat({"/gpu", number});
         const std::string name = here.name().substr(0, mesh::description::name_bytes_max - suffix.size()) + suffix;
         std::vector<std::string> changes{
             concat({gpu_process_variable, "=", ::getpid(), "/", to_string(m_self.id())}),
             concat({"CUDA_VISIBLE_DEVICES=", m_shares.devices[number]}),
             concat({"COVEY_BIND=", to_string(any_port)}),
-            concat({"COVEY_JOIN=", to_string(m_self.address())}),
+            concat({"COVEY_ADVERTISE=", advertised != any_port ? to_string(advertised) : ""}),
+            concat({"COVEY_JOIN=", to_string(parent)}),
             concat({"COVEY_NAME=", name}),
             concat({"COVEY_MEMORY_MIB=", m_shares.memory_mib}),
             "COVEY_GPUS=1",
@@ -229,7 +232,7 @@ private:
         const int failure =
             ::posix_spawn(&pid, "/proc/self/exe", &files.all, &apart, pointers_to(arguments).data(), pointers_to(variables).data());
         ::posix_spawnattr_destroy(&apart);
-        if (failure != 0) throw std::system_error(failure, std::generic_category(), "posix_spawn");
+        if (failure != 0) throw basic_error<std::system_error>(failure, std::generic_category(), "posix_spawn");
         return pid;
     }
 
@@ -274,6 +277,7 @@ inline std::optional<std::string> begin_gpu_process() {
 inline void describe_gpu_process(peer_config& config, const std::string& parent) {
     const peer_config told = peer_config::from_environment();
     config.bind = told.bind;
+    config.advertise = told.advertise;
     config.join = told.join;
     config.name = told.name;
     config.role = told.role;

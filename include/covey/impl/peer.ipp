@@ -25,6 +25,7 @@ namespace covey {
 COVEY_INLINE peer::peer(peer_config config) : peer(std::move(config), [](peer&) {}) {}
 
 COVEY_INLINE peer::peer(peer_config config, function_ref<void(peer&)> before_joining) {
+    detail::apply_process_limits(config);  // the workers' stacks follow one of them
     auto runtime = std::make_unique<state::own_runtime>();
     runtime->workers = std::make_unique<pool>(
         pool_options{.threads = config.threads, .busy_poll = config.busy_poll, .standby_thread = true, .skip_pauses = true});
@@ -55,7 +56,9 @@ COVEY_INLINE peer::~peer() {
 }
 
 COVEY_INLINE peer_id peer::id() const noexcept { return m_state->id; }
-COVEY_INLINE endpoint peer::address() const noexcept { return m_state->bound; }
+COVEY_INLINE endpoint peer::address() const noexcept { return m_state->advertised; }
+
+COVEY_INLINE endpoint peer::bound_address() const noexcept { return m_state->bound; }
 COVEY_INLINE std::span<const std::string> peer::args() const noexcept { return m_state->config.args; }
 COVEY_INLINE unsigned peer::threads() const noexcept { return m_state->env.concurrency(); }
 COVEY_INLINE environment& peer::env() noexcept { return m_state->env; }
@@ -68,6 +71,8 @@ COVEY_INLINE call_service& service_of<call_service>(peer& self) noexcept {
 COVEY_INLINE void peer::request_stop() noexcept { m_state->stop.request_stop(); }
 COVEY_INLINE std::vector<member> peer::members() const { return m_state->select(true); }
 COVEY_INLINE std::vector<member> peer::mesh_members() const { return m_state->select(false); }
+COVEY_INLINE std::vector<member> context::members() const { return detail::calls_of(m_task).root_context().peer->members(); }
+COVEY_INLINE std::vector<member> context::mesh_members() const { return detail::calls_of(m_task).root_context().peer->mesh_members(); }
 COVEY_INLINE std::shared_ptr<const mesh::view> peer::mesh_view() const { return m_state->membership->members(); }
 COVEY_INLINE stream<membership_change> peer::changes() { return m_state->membership->changes(); }
 COVEY_INLINE stream<membership_change> peer::changes(std::uint64_t after) { return m_state->membership->changes(after); }
@@ -216,7 +221,7 @@ COVEY_INLINE task<std::vector<mesh::member_keys>> peer::change_keys(mesh::key_ch
 }
 
 COVEY_INLINE task<mesh::view> peer::view_at(endpoint of) {
-    if (of == m_state->bound) co_return *m_state->membership->members(std::chrono::seconds(1));
+    if (of == m_state->bound || of == m_state->advertised) co_return *m_state->membership->members(std::chrono::seconds(1));
     co_return co_await m_state->views->ask(*m_state->links, of);
 }
 

@@ -51,11 +51,13 @@ COVEY_INLINE peer_config peer_config::from_environment(peer_config defaults) {
     c.reports_to_launcher = true;
     detail::warn_of_misspelt_variables();
     if (const char* text = std::getenv("COVEY_BIND")) c.bind = text;
+    if (const char* text = std::getenv("COVEY_ADVERTISE")) c.advertise = text;
     if (const char* text = std::getenv("COVEY_JOIN")) c.join = detail::split_list(text);
     if (const char* text = std::getenv("COVEY_KEY_FILE")) c.key_file = text;
     if (const char* text = std::getenv("COVEY_CERTIFICATE_FILE")) c.certificate_file = text;
     if (const char* text = std::getenv("COVEY_PRIVATE_KEY_FILE")) c.private_key_file = text;
     if (const char* text = std::getenv("COVEY_AUTHORITY_FILE")) c.authority_file = text;
+    if (const char* text = std::getenv("COVEY_BUILD_TAG")) c.build_tag = text;
     if (const char* text = std::getenv("COVEY_CLUSTER")) c.cluster = text;
     if (const char* text = std::getenv("COVEY_NAME")) c.name = text;
     if (const char* text = std::getenv("COVEY_THREADS")) c.threads = detail::parse_threads(text);

@@ -8,11 +8,13 @@
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/setting_text.hpp>
+#include <covey/impl/advertised_address.hpp>
 #include <covey/impl/report_ready.hpp>
 #include <covey/impl/timed_drain.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_seal.hpp>
 #include <covey/mesh/detail/key_service.hpp>
+#include <covey/mesh/detail/reach_service.hpp>
 #include <covey/mesh/detail/view_service.hpp>
 #include <covey/mesh/driver.hpp>
 #include <covey/mesh/seeds.hpp>
@@ -54,7 +56,7 @@ struct peer::state final : net::link_events {
     };
 
     state(peer& self, std::unique_ptr<own_runtime> runtime, environment& e, peer_config&& c)
-        : owned(std::move(runtime)), env(e), config(std::move(c)) {
+        : owned(std::move(runtime)), env(e), config(std::move(c)), build(config.build_tag) {
         function_table::instance().freeze();
         do {
             id = peer_id{env.random()};
@@ -89,6 +91,7 @@ struct peer::state final : net::link_events {
             seal->set_keys(changed);
             if (of_links) links->set_keys(changed);
         });
+        advertised = detail::advertised_address(env, config.advertise, wanted, !ring.empty() || certificate);
         const cluster_id cluster = cluster_id::from_name(config.cluster);
         const unsigned thread_count = env.concurrency();
 
@@ -96,7 +99,7 @@ struct peer::state final : net::link_events {
         hello.cluster = cluster;
         hello.id = id;
         hello.epoch = 1;
-        hello.address = wanted;
+        hello.address = advertised;
         hello.name = config.name;
         hello.build_id = build_id();
         hello.table_digest = function_table::instance().digest();
@@ -108,7 +111,7 @@ struct peer::state final : net::link_events {
         info.id = id;
         info.name = config.name;
         info.role = config.role;
-        info.build_hash = fnv1a(build_id());
+        info.build_hash = detail::build_claim::current();
         info.table_digest = hello.table_digest;
         const bool is_isolated = config.isolate && config.role == member_role::main;
         info.threads = static_cast<std::uint16_t>(config.for_gpus_only || is_isolated ? 0 : std::min(thread_count, 65535u));
@@ -117,7 +120,7 @@ struct peer::state final : net::link_events {
         if (!is_isolated) info.gpus = config.gpus;
         info.memory_mib = config.memory_mib;
         check_description(info);
-        const mesh::config numbers = config.membership_numbers(wanted);
+        const mesh::config numbers = config.membership_numbers(advertised);
 
         detail::rdma_setup rdma;
         if (config.role != member_role::observer && dynamic_cast<asio_environment*>(&env) != nullptr)  // a simulated peer has no card
@@ -132,7 +135,8 @@ struct peer::state final : net::link_events {
                 links->set_keys(ring);
             }
             bound = links->listen(wanted);
-            info.address = bound;
+            info.address = hello.address == wanted ? bound : hello.address;
+            if (info.address.port == 0) info.address.port = bound.port;
             std::unique_ptr<mesh::datagram_seal> sealing;
             if (!ring.empty()) {
                 // The id is new in each life, so the counter may start anywhere that leaves it room.
@@ -147,6 +151,10 @@ struct peer::state final : net::link_events {
             callbacks.send_stream = [this](const endpoint& to, byte_buffer message) { send_mesh_message(to, std::move(message)); };
             callbacks.current_load = [this] { return current_load(); };
             callbacks.on_joined = [this] { changes->changed(); };
+            callbacks.on_callback_request = [this](bytes_view request) {
+                if (ready.load(std::memory_order_acquire)) reach->on_request(request);
+            };
+            callbacks.on_suspected = [this] { reach->on_suspected(); };
             membership.emplace(env, numbers, info, cluster, std::move(callbacks), std::move(sealing));
             try {
                 membership->open(bound);
@@ -157,6 +165,8 @@ struct peer::state final : net::link_events {
                 links.reset();
             }
         }
+        advertised = info.address;
+        reach.emplace(env, *links, *membership, cluster, id, numbers);
         views.emplace([this] { return membership->members(std::chrono::seconds(1)); });
         calls.emplace(env, *links, root, id, config.call_credit, [this] { return membership->members(); });
         if (config.spans_max == 0 && !config.trace_file.empty()) config.spans_max = peer_config::spans_ordinary;
@@ -172,7 +182,7 @@ struct peer::state final : net::link_events {
     void begin() {
         try {
             if (config.on_start != nullptr) {
-                if (config.reports_to_launcher) detail::report_ready(bound);  // so that the job's peers run their hooks in parallel
+                if (config.reports_to_launcher) detail::report_ready(advertised);  // so that the job's peers run their hooks in parallel
                 config.on_start(*root.peer);
             }
             ready.store(true, std::memory_order_release);
@@ -184,8 +194,9 @@ struct peer::state final : net::link_events {
         }
         if (!config.join.empty()) membership->join(config.join);
         work->begin();
-        if (config.reports_to_launcher) detail::report_ready(bound);
-        env.log(log_level::info, detail::concat({"peer ", to_string(id), " (", config.name, ") listens on ", to_string(bound)}));
+        if (config.reports_to_launcher) detail::report_ready(advertised);
+        const std::string alias = advertised != bound ? " and advertises " + to_string(advertised) : std::string();
+        env.log(log_level::info, detail::concat({"peer ", to_string(id), " (", config.name, ") listens on ", to_string(bound), alias}));
     }
 
     /// Null: there is none. It decides about the id and the role of this peer.
@@ -230,12 +241,28 @@ struct peer::state final : net::link_events {
             link->abort(errc::shut_down, "this peer is starting");
             return;
         }
+        if (const std::string why = detail::loopback_refusal(*link, *membership->members()); !why.empty()) {
+            link->close(errc::bad_address, why);
+            return refused_address(*link, why);
+        }
         if (!link->is_for_membership()) calls->on_link_up(link);
+    }
+
+    /// One of the two sides advertises loopback. That ends this peer's attempt to join, or is logged once for each other peer.
+    void refused_address(const net::link& link, const std::string& why) {
+        if (!membership->has_joined()) return refused(error(errc::bad_address, why));
+        if (last_refused.exchange(link.peer().value) != link.peer().value) env.log(log_level::warning, why);
+    }
+
+    bool on_dial_unanswered(const net::unanswered_dial& dial) override {
+        return ready.load(std::memory_order_acquire) && reach->on_dial_unanswered(dial);
     }
     void on_frame(net::link& link, const wire::frame_header& h, bytes_view body) override {
         if (!ready.load(std::memory_order_acquire)) return;
         if (h.kind == wire::frame_kind::mesh && link.remote_role() != net::link_role::peer) {
             answer_caller(link, body);
+        } else if (h.kind == wire::frame_kind::mesh && detail::reach_service::is_message(body)) {
+            reach->on_message(link, body);
         } else if (h.kind == wire::frame_kind::mesh && mesh::is_key_message(body)) {
             keys->on_message(link, body);
         } else if (h.kind == wire::frame_kind::mesh && mesh::is_view_message(body)) {
@@ -270,8 +297,10 @@ struct peer::state final : net::link_events {
         calls->on_link_down(link, static_cast<errc>(why.value()), text);
         keys->on_link_down(*link, text);
         views->on_link_down(*link, text);
+        reach->on_link_down(*link);
+        if (why == errc::bad_address) refused_address(*link, text);
         // A connection that broke without a goodbye: if its port refuses us now, the process is gone.
-        if (why == errc::link_lost) knock(link->peer(), link->address());
+        if (why == errc::link_lost && !link->is_relayed()) knock(link->peer(), link->address());
     }
     void knock(peer_id who, const endpoint& where) {
         if (closing.load(std::memory_order_acquire)) return;
@@ -317,15 +346,23 @@ struct peer::state final : net::link_events {
                 l->abort(errc::link_lost, "this peer was declared dead and is rejoining");
             const std::shared_ptr<const mesh::view> view = membership->members();
             for (const member& other : view->members) links->heard_of(other.address());
+            reach->on_suspected();
         } else if (event.kind == what::joined || event.kind == what::rejoined || event.kind == what::alive_again) {
             links->heard_of(m.address());
         }
         if (m.role() == member_role::main && m.is_live() && m.table_digest() == function_table::instance().digest()) {
             const bool is_here = membership->members()->find(m.id()) != nullptr;  // else it has left again already
             const std::lock_guard lock(mutex);
-            if (is_here || !main_seen) main_seen = m.id();
+            // A stale worker ends with the job that left it out, but the main peer of another build never replaces one of this build.
+            const bool is_this_build = call_service::runs_this_build(m);
+            if (!main_seen || (is_this_build ? is_here || !is_main_of_this_build : is_here && !is_main_of_this_build)) {
+                main_seen = m.id();
+                is_main_of_this_build = is_this_build;
+            }
         }
+        if (ready.load(std::memory_order_acquire) && config.role != member_role::observer) calls->records().left_out.on_member(env, m);
         if (ready.load(std::memory_order_acquire)) work->on_members_changed();
+        if (ready.load(std::memory_order_acquire)) reach->on_members_changed();
         env.log(log_level::info, detail::concat({"member ", to_string(m.id()), " (", m.name(), ") ", to_string(event.kind)}));
         changes->changed();
     }
@@ -360,7 +397,7 @@ struct peer::state final : net::link_events {
                 } catch (const error& e) {
                     if (e.code() == errc::auth_failed || e.code() == errc::wrong_cluster) {
                         refused(e);
-                    } else {
+                    } else if (e.code() != errc::bad_address || link == nullptr) {  // else see refused_address
                         membership->on_stream_failed(to);
                         knock_at(to);
                     }
@@ -385,7 +422,7 @@ struct peer::state final : net::link_events {
         const std::shared_ptr<const mesh::view> view = membership->members();
         for (const member& m : view->members) {
             if (m.role() == member_role::observer) continue;
-            if (!same_program || m.table_digest() == function_table::instance().digest()) result.push_back(m);
+            if (!same_program || call_service::runs_this_build(m)) result.push_back(m);
         }
         return result;
     }
@@ -454,6 +491,7 @@ struct peer::state final : net::link_events {
         membership->close();
         changes->close();
         links->close();
+        reach->close();
         // Callbacks that hold `alive` at this moment finish; later ones see that it is gone.
         std::weak_ptr<int> watch = alive;
         alive.reset();
@@ -464,22 +502,27 @@ struct peer::state final : net::link_events {
     std::unique_ptr<own_runtime> owned;
     environment& env;
     peer_config config;
+    const detail::build_claim build;
     std::optional<detail::object_budget> budget;
     peer_id id;
     endpoint bound;
+    endpoint advertised;
+    std::atomic<std::uint64_t> last_refused{0};  // the id of a peer; see refused_address
     stop_source stop;
     task_context root;
     std::atomic<bool> ready{false};
     std::atomic<bool> closing{false};
     std::shared_ptr<int> alive = std::make_shared<int>();
     const std::shared_ptr<detail::change_list> changes = std::make_shared<detail::change_list>();  // waiters may outlive the peer
-    mutable std::mutex mutex;                                                                      // guards the next two
+    mutable std::mutex mutex;                                                                      // guards the next three
     std::optional<error> refusal;
     std::optional<peer_id> main_seen;
+    bool is_main_of_this_build = false;
     std::optional<call_service> calls;
     place::placement* work = nullptr;  // a part of them
     std::optional<detail::key_service> keys;
     std::optional<detail::view_service> views;
+    std::optional<detail::reach_service> reach;
     detail::key_seal* seal = nullptr;  // owned by the driver; null: no key
     std::optional<mesh::driver> membership;
     std::optional<net::link_table> links;

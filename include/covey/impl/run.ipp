@@ -7,6 +7,9 @@
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
+#include <covey/sched/compute_threads.hpp>
+#include <covey/sched/concurrency.hpp>
+#include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
@@ -115,11 +118,13 @@ private:
 
 inline constexpr const char* flags_help =
     "  --covey-bind A:P          listen address (default 127.0.0.1:0); non-loopback needs a key\n"
+    "  --covey-advertise A[:P]   address that others are told, behind NAT or port mapping (default: the listen address)\n"
     "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join\n"
     "  --covey-key-file FILE     the cluster key (peerd keygen FILE)\n"
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
     "                            authenticate links with certificates (peerd certs)\n"
     "  --covey-cluster NAME      peers of other clusters are refused (default covey)\n"
+    "  --covey-build-tag TEXT    share untargeted work with other builds that have this tag\n"
     "  --covey-name NAME         display name\n"
     "  --covey-threads N         worker threads\n"
     "  --covey-busy-poll         workers never sleep: lower latency, one full CPU each\n"
@@ -172,10 +177,10 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
             std::exit(0);
         }
         constexpr std::string_view with_value[] = {
-            "--covey-bind",           "--covey-join",    "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
-            "--covey-authority-file", "--covey-cluster", "--covey-name",       "--covey-threads",          "--covey-label",
-            "--covey-resource",       "--covey-gpus",    "--covey-memory-mib", "--covey-profile",          "--covey-membership",
-            "--covey-limit"};
+            "--covey-bind",           "--covey-join",      "--covey-key-file",   "--covey-certificate-file", "--covey-private-key-file",
+            "--covey-authority-file", "--covey-cluster",   "--covey-name",       "--covey-threads",          "--covey-label",
+            "--covey-resource",       "--covey-gpus",      "--covey-memory-mib", "--covey-profile",          "--covey-membership",
+            "--covey-limit",          "--covey-build-tag", "--covey-advertise"};
         const bool known = std::find(std::begin(with_value), std::end(with_value), flag) != std::end(with_value);
         if (!known && !argument.starts_with("--covey-")) {  // only that exact prefix is reserved
             config.args.emplace_back(argument);
@@ -185,12 +190,14 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (equals == std::string_view::npos && i + 1 == argc) throw error(errc::bad_argument, detail::concat({flag, " needs a value"}));
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
+        if (flag == "--covey-advertise") config.advertise = value;
         if (flag == "--covey-join") config.join = split_list(value);
         if (flag == "--covey-key-file") config.key_file = value;
         if (flag == "--covey-certificate-file") config.certificate_file = value;
         if (flag == "--covey-private-key-file") config.private_key_file = value;
         if (flag == "--covey-authority-file") config.authority_file = value;
         if (flag == "--covey-cluster") config.cluster = value;
+        if (flag == "--covey-build-tag") config.build_tag = value;
         if (flag == "--covey-name") config.name = value;
         if (flag == "--covey-threads") config.threads = parse_threads(value);
         if (flag == "--covey-label") config.add_label(value);
@@ -327,6 +334,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
     launcher_socket launcher = launcher_socket::inherit();
+    const monitored_thread main_thread;
     std::optional<fatal_signals> faults;
     std::optional<peer> self;
     std::optional<crash_monitor> monitor;
@@ -344,6 +352,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         config.log_refusal = false;                                         // it ends the program with the same words
         if (serves) flush_output_by_line();
         const bool enforces_deadlines = serves && config.isolate;
+        share_compute_threads(config.threads != 0 ? config.threads : default_concurrency());
         faults.emplace();
         signals.emplace();
         self.emplace(std::move(config), [&launcher, &scaling](peer& made) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/function.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor_group.hpp>
 
@@ -33,7 +34,7 @@ struct data_parallel_options {
     /// Whether each rank keeps the optimizer state of only its share of the parameters.
     bool shard_optimizer = false;
     /// The model's name in checkpoints.
-    std::string_view name = "model";
+    option_text name = "model";
 };
 
 /// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.

@@ -32,6 +32,10 @@ struct driver_callbacks {
     unique_function<load()> current_load{};
     /// `has_joined()` has turned true.
     unique_function<void()> on_joined{};
+    /// An authentic datagram that asks for a connection; see detail/callback_request.hpp.
+    unique_function<void(bytes_view)> on_callback_request{};
+    /// This peer has refuted a suspicion: somebody may be unable to reach it.
+    unique_function<void()> on_suspected{};
 };
 
 /// Owns the datagram socket and one timer, and runs a `machine` on what they bring. Thread-safe. The environment must
@@ -64,6 +68,8 @@ public:
 
     /// A message that the `send_stream` of another peer sent; `from`: where that peer listens.
     void on_stream_message(const endpoint& from, bytes_view message);
+    /// Sends a datagram that is no part of the protocol through its socket and seal.
+    void send(const endpoint& to, byte_buffer datagram);
     /// See machine::answer_onlooker.
     byte_buffer answer_onlooker(bytes_view message);
     /// As machine's functions of these names. @{

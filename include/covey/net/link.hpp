@@ -30,6 +30,14 @@ struct part_room {
     std::shared_ptr<void> owner;  ///< keeps the memory until the link is done with it
 };
 
+/// A dial that has had no answer for a while, or has failed; see link_table::report_unanswered_dials.
+struct unanswered_dial {
+    endpoint to;              ///< what is dialled
+    unsigned round = 1;       ///< counts the reports of this dial, whose intervals double
+    bool has_failed = false;  ///< this is the last report
+    bool is_awaited = false;  ///< a caller of `connect` waits for it
+};
+
 /// What happens to links. Calls for one link come one at a time, in the order up, frames, down, and without any lock of the
 /// link held, so that all of its members may be called from inside. Calls for different links may be concurrent.
 class link_events {
@@ -48,6 +56,8 @@ public:
     virtual void on_link_down(const std::shared_ptr<link>& l, std::error_code why, const std::string& text) = 0;
     /// Exactly once for every link that was started and never came up.
     virtual void on_link_failed(const std::shared_ptr<link>&, std::error_code, const std::string&) {}
+    /// Returns true if a link to that peer may come up another way. The callers of a dial that failed at once then wait a moment.
+    virtual bool on_dial_unanswered(const unanswered_dial&) { return false; }
 };
 
 /// What whoever takes a link's events keeps for it: found without a look-up, destroyed with the link.
@@ -63,6 +73,7 @@ struct link_setup {
     peer_id expected{};                      ///< whom the dialling side wants; none: anybody
     std::shared_ptr<const tls_context> tls;  ///< none: not encrypted
     bool initiated_by_us = false;            ///< this side has dialled
+    bool is_relayed = false;                 ///< its bytes go through a third peer
 };
 
 /// States: handshaking, up, closing (our goodbye is on its way), down. All members are thread-safe. The environment keeps a
@@ -149,6 +160,10 @@ public:
     endpoint address() const noexcept { return remote().id ? remote().address : m_socket_remote; }
     /// Whether this side has dialled.
     bool initiated_by_us() const noexcept { return m_setup.initiated_by_us; }
+    /// Returns true if its bytes go through a third peer.
+    bool is_relayed() const noexcept { return m_setup.is_relayed; }
+    /// Returns true if the connection is between two hosts, going by the addresses of its ends.
+    bool crosses_hosts() const { return !m_socket_remote.is_loopback() && m_socket_remote.address != m_socket->local().address; }
     /// By its certificate; without certificates everybody may do all. Constant from on_link_up on.
     link_role remote_role() const noexcept { return m_remote_role; }
     /// What both proved it by; constant from on_link_up on. The certificate is this side's. Both empty: it is not encrypted. @{

@@ -46,6 +46,14 @@ public:
     /// used for calls, though one for calls is for the membership.
     void connect(const endpoint& to, peer_id expected, duration timeout, connected done, link_use use = link_use::calls);
 
+    /// Dials for a peer that could not connect to this one, unless a link for calls exists. Ignores the backoff. Nobody waits for it.
+    void call_back(const endpoint& to, duration timeout);
+    /// Makes a link of a stream that goes through a third peer.
+    void add_relayed(std::unique_ptr<stream_socket> socket, bool initiated_by_us);
+    /// Calls link_events::on_dial_unanswered for dials that fail or take longer than `delay`. From then on a link that the other side
+    /// makes also ends the wait of `connect`. Call it before the first dial.
+    void report_unanswered_dials(duration delay);
+
     /// The link to use for calls to a peer; nullptr: there is none. Both sides prefer the one that the lower peer id initiated.
     std::shared_ptr<link> find(peer_id peer) const;
     /// All links that are up, ordered by peer.

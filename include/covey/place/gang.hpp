@@ -4,6 +4,7 @@
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/place/gang_plan.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
@@ -25,8 +26,8 @@ struct gang_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<gang_options>);
@@ -88,10 +89,12 @@ task<result<R>> result_of(task<R> t) {
 /// `std::vector<result<R>> each = co_await on_every(g, f, args...)`: calls f once at each place, all at the same time. Who
 /// fails hurts nobody else. Where f is to know its place: `remote(g.at(i), f, i, args...)`.
 template <class F, class... Args>
-auto on_every(const gang& g, const F& f, const Args&... args) {
-    using value = remote_result<F, Args...>;
+auto on_every(const gang& g, const F& f, Args&&... args) {
+    static_assert(detail::are_not_braced<Args...>());
+    using value = remote_result<F, argument_value<Args>...>;
     std::vector<task<result<value>>> calls;
-    for (std::size_t i = 0; i < g.size(); ++i) calls.push_back(detail::result_of<value>(remote(g.at(i), f, args...)));
+    for (std::size_t i = 0; i < g.size(); ++i)
+        calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...)));
     return when_all(std::move(calls));
 }
 

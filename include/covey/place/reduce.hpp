@@ -11,21 +11,25 @@
 
 namespace covey {
 
-/// `co_await for_each(inputs, f)`: calls f with each input, on any peer, as `map` does, and drops what it gives. The range is read as calls are
-/// made, so it may be of any length, and computed: only `in_flight` inputs are kept.
-template <class Range, class F = detail::overloaded_name>
-task<void> for_each(Range inputs, F f, map_options options = {}) {
-    using value = remote_result<F, detail::input_of<Range>>;
-    const auto drop = [](std::size_t, const result<value>&) {};
-    return detail::map_each<false, value>(std::move(inputs), detail::map_sink::drops, std::move(f), options, drop);
+/// `co_await for_each(inputs, f, shared...)`: calls f with each input, on any peer, as `map` does, and drops the results. The range may
+/// have any length. @{
+template <detail::map_inputs Range, class F = detail::overloaded_name, class... Shared>
+task<void> for_each(Range&& inputs, F f, map_options options = {}, Shared&&... shared) {
+    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
+    const auto drop = [](std::size_t, const auto&) {};
+    return detail::map_each<false>(detail::taken(std::forward<Range>(inputs)), detail::map_sink::drops, std::move(function), options, drop);
 }
+template <detail::map_inputs Range, class F = detail::overloaded_name, detail::shared_argument_type First, class... Shared>
+task<void> for_each(Range&& inputs, F f, First&& first, Shared&&... shared) {
+    return covey::for_each(std::forward<Range>(inputs), f, map_options{}, std::forward<First>(first), std::forward<Shared>(shared)...);
+}
+/// @}
 
-/// `std::size_t words = co_await map_reduce(files, fn<count>, std::size_t{0}, add)`: calls f with each input, on any peer, and combines what it gives
-/// here, as it comes: `add(sum, one)` changes `sum`, or gives the new one. So the order is any, and `add` has to bear that; it is called by one thread
-/// at a time. The range may be of any length, as for `for_each`. Throws as `map` does.
-template <class Range, class F, class T, class Combine>
-task<T> map_reduce(Range inputs, F f, T initial, Combine combine, map_options options = {}) {
-    using value = remote_result<F, detail::input_of<Range>>;
+namespace detail {
+
+template <class Range, class Function, class T, class Combine>
+task<T> map_and_combine(Range inputs, Function function, T initial, Combine combine, map_options options, std::string_view noun) {
+    using value = map_value<Range, Function>;
     static_assert(!std::is_void_v<value>, "covey: map_reduce() needs a function that returns a value: use for_each()");
     std::mutex mutex;
     const auto add = [&](std::size_t, result<value> one) {
@@ -36,11 +40,34 @@ task<T> map_reduce(Range inputs, F f, T initial, Combine combine, map_options op
             initial = combine(std::move(initial), std::move(*one));
         }
     };
-    co_await detail::map_each<false, value>(std::move(inputs), detail::map_sink::runs_user_code, std::move(f), options, add);
+    co_await map_each<false>(std::move(inputs), map_sink::runs_user_code, std::move(function), options, add, noun);
     co_return initial;
 }
 
+}  // namespace detail
+
+/// `std::size_t words = co_await map_reduce(files, fn<count>, std::size_t{0}, add, shared...)`: calls f with each input, on any peer, and
+/// combines the results here as they come: `add(sum, one)` changes `sum`, or returns the new one. The order is arbitrary, and `add` is
+/// called by one thread at a time. The range may have any length. Throws as `map` does. @{
+template <detail::map_inputs Range, class F, class T, class Combine, class... Shared>
+task<detail::map_argument<T>> map_reduce(Range&& inputs, F f, T&& initial, Combine&& combine, map_options options = {},
+                                         Shared&&... shared) {
+    static_assert(detail::callback_survives<Combine>(), "covey: name this closure first: GCC 12 destroys it twice");
+    auto function = detail::map_function<detail::input_of<detail::map_argument<Range>>>(f, std::forward<Shared>(shared)...);
+    return detail::map_and_combine(detail::taken(std::forward<Range>(inputs)), std::move(function), detail::taken(std::forward<T>(initial)),
+                                   std::forward<Combine>(combine), options, detail::map_input_noun);
+}
+template <detail::map_inputs Range, class F, class T, class Combine, detail::shared_argument_type First, class... Shared>
+task<detail::map_argument<T>> map_reduce(Range&& inputs, F f, T&& initial, Combine&& combine, First&& first, Shared&&... shared) {
+    return covey::map_reduce(std::forward<Range>(inputs), f, std::forward<T>(initial), std::forward<Combine>(combine), map_options{},
+                             std::forward<First>(first), std::forward<Shared>(shared)...);
+}
+/// @}
+
 namespace detail {
+
+/// A piece ends early once its elements have so many bytes.
+inline constexpr std::size_t max_piece_bytes = std::size_t{4} << 20;
 
 /// Elements of a range, so many at a time.
 template <class Range>
@@ -53,9 +80,10 @@ public:
         std::vector<input_of<Range>>& operator*() const noexcept { return m_from->m_piece; }
         iterator& operator++() {
             m_from->m_piece.clear();
-            while (m_from->m_piece.size() < m_from->m_size) {
+            for (std::size_t bytes = 0; m_from->m_piece.size() < m_from->m_size && bytes < max_piece_bytes;) {
                 auto one = m_from->m_all.next();
                 if (!one) break;
+                bytes += size_in_memory(one->second);
                 m_from->m_piece.push_back(std::move(one->second));
             }
             return *this;
@@ -88,11 +116,38 @@ private:
 template <class T>
 stream<std::vector<T>> stream_pieces(stream<T> values, std::size_t size) {
     std::vector<T> piece;
+    std::size_t bytes = 0;
     while (std::optional<T> each = co_await values.next()) {
+        bytes += size_in_memory(*each);
         piece.push_back(std::move(*each));
-        if (piece.size() >= size) co_yield std::exchange(piece, std::vector<T>());
+        if (piece.size() < size && bytes < max_piece_bytes) continue;
+        bytes = 0;
+        co_yield std::exchange(piece, std::vector<T>());
     }
     if (!piece.empty()) co_yield std::move(piece);
+}
+
+template <class Range, class T, class Combine>
+task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options options, std::size_t pieces_of) {
+    using element = input_of<Range>;
+    const auto fold = [combine](std::vector<element> some) {
+        T all_of_them(std::move(some.front()));
+        for (std::size_t i = 1; i < some.size(); ++i) all_of_them = combine(std::move(all_of_them), std::move(some[i]));
+        return all_of_them;
+    };
+    const auto start = [&](auto pieces) {
+        return map_and_combine(std::move(pieces), map_function<std::vector<element>>(fold), std::move(initial), combine, options,
+                               "piece of a reduction");
+    };
+    if constexpr (is_stream<Range>) {
+        task<T> running = start(stream_pieces(std::move(values), pieces_of));
+        co_return co_await std::move(running);
+    } else {
+        const std::optional<std::uint64_t> elements = options.show_progress ? known_size(values) : std::nullopt;
+        input_queue<Range> all(std::move(values));
+        task<T> running = start(in_pieces<Range>(all, pieces_of != 0 ? pieces_of : 1, elements));
+        co_return co_await std::move(running);
+    }
 }
 
 }  // namespace detail
@@ -100,23 +155,11 @@ stream<std::vector<T>> stream_pieces(stream<T> values, std::size_t size) {
 /// `double sum = co_await reduce(values, 0.0, std::plus{})`: combines all elements of a range with `combine(a, b)`, which gives a value of the type of
 /// `initial`, on all peers: `pieces_of` elements at a time go to one, and what that gives is combined here. `combine` is associative and commutative, and a
 /// function object without state or with plain values. For elements that take long to combine, or are many; `parallel_reduce` is for this machine.
-/// Progress is counted in pieces.
-template <class Range, class T, class Combine>
-task<T> reduce(Range values, T initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
-    using element = detail::input_of<Range>;
-    const auto fold = [combine](std::vector<element> some) {
-        T all_of_them(std::move(some.front()));
-        for (std::size_t i = 1; i < some.size(); ++i) all_of_them = combine(std::move(all_of_them), std::move(some[i]));
-        return all_of_them;
-    };
-    if constexpr (detail::is_stream<Range>) {
-        co_return co_await map_reduce(detail::stream_pieces(std::move(values), pieces_of), fold, std::move(initial), combine, options);
-    } else {
-        const std::optional<std::uint64_t> elements = options.show_progress ? detail::known_size(values) : std::nullopt;
-        detail::input_queue<Range> all(std::move(values));
-        detail::in_pieces<Range> pieces(all, pieces_of != 0 ? pieces_of : 1, elements);
-        co_return co_await map_reduce(std::move(pieces), fold, std::move(initial), combine, options);
-    }
+/// A piece also ends at 4 MiB. Progress is counted in pieces.
+template <detail::map_inputs Range, class T, class Combine>
+task<detail::map_argument<T>> reduce(Range&& values, T&& initial, Combine combine, map_options options = {}, std::size_t pieces_of = 4096) {
+    return detail::reduce_in_pieces(detail::taken(std::forward<Range>(values)), detail::taken(std::forward<T>(initial)), combine, options,
+                                    pieces_of);
 }
 
 }  // namespace covey

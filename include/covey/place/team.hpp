@@ -5,9 +5,11 @@
 #include <covey/call/expose.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/group/cpu_group.hpp>
 #include <covey/object/object.hpp>
 #include <covey/place/detail/team_leader.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/wire/schema.hpp>
 
 #include <algorithm>
@@ -39,8 +41,8 @@ struct team_options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     /// How many other peers have a copy of a state before it counts as committed, if so many can be reached: 0 to 3. The peer that leads the team needs
     /// none for what it has itself, for the team ends with it.
@@ -124,11 +126,13 @@ public:
     /// same time; only rank 0's state is looked at. Both must stay until this is awaited. If others are to take part, it throws errc::group_broken at all
     /// ranks, which the function should not catch: then it is called again, with them.
     template <class Group, class T>
-    task<void> commit(const Group& peers, const T& state) {
+    task<void> commit(const Group& peers, T&& state) {
+        static_assert(detail::are_not_braced<T>());
+        const argument_value<T>& value = state;
         if constexpr (requires { peers.host(); }) {
-            return commit_with(peers.host(), state);
+            return commit_with(peers.host(), value);
         } else {
-            return commit_with(peers, state);
+            return commit_with(peers, value);
         }
     }
 
@@ -268,6 +272,7 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     using function = detail::team_function<decltype(F)>;
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
+    static_assert(detail::are_not_braced<Args...>());
     detail::request_ptr what = detail::request_of_team(options);
     return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
 }

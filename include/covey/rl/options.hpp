@@ -1,6 +1,8 @@
 // Options and results of runners.
 #pragma once
 
+#include <covey/core/option_text.hpp>
+
 #include <cstdint>
 #include <string_view>
 #include <type_traits>
@@ -14,12 +16,12 @@ struct runner_options {
     std::uint32_t environments = 8;            ///< in all runners together; from 1 to 1,048,576
     std::uint64_t seed = 0;                    ///< determines the seed of every episode and the randomness of every action
     std::uint32_t replay_steps_max = 100'000;  ///< a longer episode is abandoned instead of replayed when its runner is lost
-    /// Resources and labels of each runner; see call_options. The strings must live until `spawn_runners` has been awaited. @{
+    /// Resources and labels of each runner; see call_options. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<runner_options>);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/environment.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/detail/asio_fwd.hpp>
 #include <covey/sched/memory_watch.hpp>
@@ -18,7 +19,7 @@ struct pool_options {
     /// Names the threads "name-0", "name-1", …; at most 11 characters are kept.
     const char* name = "covey";
     /// Where worker i is pinned: CPU `cpus[i % cpus.size()]`; empty: the kernel decides. Read by the constructor alone.
-    std::span<const unsigned> cpus = {};
+    option_list<unsigned> cpus = {};
     /// A thread of its own waits for sockets and timers. By default idle workers do, and what becomes ready goes on on the
     /// thread that saw it; this is for programs whose workers compute for milliseconds without an await.
     bool io_thread = false;

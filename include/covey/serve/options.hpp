@@ -1,6 +1,7 @@
 // Options and status of a deployment.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
 
 #include <chrono>
@@ -12,9 +13,9 @@
 /// Scaled, batched services.
 namespace covey::serve {
 
-/// Options of `deploy`, which copies the strings.
+/// Options of `deploy`.
 struct options {
-    std::string_view name{};               ///< for `find` and metrics: up to 128 letters, digits and `._-`; empty: generated
+    option_text name{};                    ///< for `find` and metrics: up to 128 letters, digits and `._-`; empty: generated
     std::uint32_t min_instances = 1;       ///< kept even when idle; 0 scales to zero
     std::uint32_t max_instances = 0;       ///< at most 4,096; 0: `min_instances`, or 1 if that is 0
     std::uint32_t max_concurrency = 0;     ///< requests that an instance accepts at a time; 0: two batches, or 8 without batching
@@ -25,8 +26,8 @@ struct options {
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
     std::uint32_t max_batch_size = 32;                       ///< requests in one call of a batched method
     duration max_batch_wait = std::chrono::milliseconds(2);  ///< how long a request waits for its batch to fill

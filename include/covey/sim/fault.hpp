@@ -36,6 +36,8 @@ enum class fault_kind : std::uint8_t {
     hostile,       ///< a[0] gets `amount` datagrams a second from somebody who holds no key
     mixed_digest,  ///< from the beginning: a has another function table
     busy,          ///< user code holds the worker of a[0]
+    firewall,      ///< connections to a[0] time out; it gets only datagrams that answer its own within `amount` seconds
+    reject,        ///< the same, but connections to it are refused
     count_         ///< not a kind
 };
 
@@ -79,6 +81,8 @@ struct fault_shape {
     std::uint32_t without = 0;
     /// The maximum number of `busy` faults, which are drawn in addition to the others. They affect only worlds that run user code.
     std::size_t max_busy_faults = 0;
+    /// The maximum number of `firewall` and `reject` faults, also drawn in addition. In a fleet they affect only datagrams.
+    std::size_t max_firewall_faults = 0;
 };
 
 /// For fault_shape::without.

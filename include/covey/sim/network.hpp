@@ -67,6 +67,9 @@ public:
     rule_id isolate(host_index h);
     /// What is sent between the two before `until` arrives only after it.
     rule_id clog(host_index a, host_index b, time_point until);
+    /// Puts the host behind a stateful firewall, which admits no new connection: attempts time out or, with `refuses`, are refused.
+    /// A datagram is admitted for `reply_window` after the host has sent one to its sender. Established connections continue.
+    rule_id firewall(host_index h, duration reply_window, bool refuses = false);
     /// Lifts one rule; lifting it twice is harmless.
     void heal(rule_id rule);
     /// Lifts every rule. Faults stay.
@@ -74,6 +77,11 @@ public:
 
     /// Whether a rule stops packets from one to the other.
     bool blocked(host_index from, host_index to) const noexcept;
+
+    /// What firewalls do with an attempt to connect.
+    enum class admission : std::uint8_t { accepted, dropped, refused };
+    /// Returns what they do with one between these hosts.
+    admission connection(host_index from, host_index to) const noexcept;
 
     /// What becomes of one datagram: delay[i] for each of its copies.
     struct fate {
@@ -102,6 +110,16 @@ private:
         bool covers(host_index from, host_index to) const noexcept;
     };
 
+    struct inbound_filter {
+        rule_id id = 0;
+        host_index host = 0;
+        duration reply_window{};
+        bool refuses = false;
+        std::vector<time_point> open_until;  // by sender
+    };
+
+    /// Notes the datagram at its sender's firewalls, and returns whether those of its receiver admit it.
+    bool passes_firewalls(host_index from, host_index to, time_point now);
     const faults& between(host_index from, host_index to) const noexcept;
     duration draw_delay(const faults& f);
     /// How long until the packet has left the sender's line. It takes the line, unless that is full and it may be dropped.
@@ -113,6 +131,7 @@ private:
     faults m_everywhere;
     std::vector<std::optional<faults>> m_own;
     std::vector<rule> m_rules;
+    std::vector<inbound_filter> m_firewalls;
     std::vector<time_point> m_line_free;
     rule_id m_next_rule = 1;
 };

@@ -1,14 +1,16 @@
 // The exceptions of covey::storage. A caller catches them as these types, whichever peer threw them.
 #pragma once
 
+#include <covey/core/error.hpp>
+
 #include <stdexcept>
 
 namespace covey::storage {
 
 /// Thrown when an operation on a store fails. The message names the operation, the key and the cause.
-class storage_error : public std::runtime_error {
+class storage_error : public basic_error<> {
 public:
-    using std::runtime_error::runtime_error;
+    using basic_error::basic_error;
 };
 
 /// Thrown for a blob that is truncated or altered, or a file that no store wrote.

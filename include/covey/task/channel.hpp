@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/detail/waiters.hpp>
+#include <covey/task/moved.hpp>
 
 #include <concepts>
 #include <cstddef>
@@ -129,7 +130,15 @@ public:
 
     /// `co_await c.send(v)`: waits for room and gives true, or false if the channel is or gets closed. `v` is moved from
     /// only when it was sent: after false and after `stopped` it is still there.
-    send_awaiter send(T&& value) noexcept { return send_awaiter(*this, value); }
+    send_awaiter send(T&& value) noexcept {
+        static_assert(detail::are_not_braced<T>());
+        return send_awaiter(*this, value);
+    }
+    /// The same for `moved(v)`.
+    send_awaiter send(detail::moved_value<T> value) noexcept {
+        T&& target = value;
+        return send_awaiter(*this, target);
+    }
     /// The same with a copy.
     send_copy_awaiter send(const T& value)
         requires std::copy_constructible<T>

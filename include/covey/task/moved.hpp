@@ -10,7 +10,7 @@ namespace detail {
 
 // There it destroys the members of a braced closure or struct twice. No template can tell a braced temporary from what was moved, or a function's
 // result, which would be fine: all of them are refused, for an error says what to do and a string that is freed twice does not.
-#if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13
+#if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13 && !defined(COVEY_NO_ARGUMENT_CHECKS)
 /// `F` as a forwarding reference has it.
 template <class F>
 inline constexpr bool closure_survives = std::is_lvalue_reference_v<F> || std::is_trivially_copyable_v<std::remove_cvref_t<F>>;
@@ -55,6 +55,19 @@ struct unmoved<moved_value<T>> {
     using type = T;
 };
 
+/// A `const T&` parameter that refuses temporaries. The name shows in the compiler's message for a braced list.
+template <class T>
+class name_this_struct_first {
+public:
+    constexpr name_this_struct_first(const T& value) noexcept : m_value(value) {}
+    constexpr name_this_struct_first(moved_value<T> value) noexcept : m_value(static_cast<T&&>(value)) {}
+    constexpr name_this_struct_first(T&& value) noexcept : m_value(value) { static_assert(are_not_braced<T>()); }
+    constexpr operator const T&() const noexcept { return m_value; }
+
+private:
+    const T& m_value;
+};
+
 }  // namespace detail
 
 /// `co_await remote(f, moved(q))`, `co_yield covey::moved(row)`: as std::move, for a struct without constructors that is large, where GCC 12 is to
@@ -71,5 +84,20 @@ template <class... Args>
 constexpr bool check_arguments() noexcept {
     return detail::are_not_braced<Args...>();
 }
+
+/// The same for a function object that is taken as `F&&`.
+template <class F>
+constexpr bool check_closure() noexcept {
+    static_assert(detail::closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
+    return true;
+}
+
+/// The same for a parameter of a known type: it is `const T&`, or converts to it and refuses those temporaries.
+template <class T>
+using checked_argument = std::conditional_t<detail::value_survives<T>, const T&, detail::name_this_struct_first<T>>;
+
+/// The type that an argument `Arg&&` stands for, also if it is `moved(x)`.
+template <class Arg>
+using argument_value = typename detail::unmoved<std::remove_cvref_t<Arg>>::type;
 
 }  // namespace covey

@@ -1,6 +1,8 @@
 // metrics: logs scalars to the terminal, CSV, TensorBoard and an SVG learning curve.
 #pragma once
 
+#include <covey/core/option_text.hpp>
+
 #include <chrono>
 #include <concepts>
 #include <cstdint>
@@ -15,7 +17,7 @@ namespace covey::train {
 /// Where metrics go.
 struct metrics_options {
     /// The directory for metrics.csv, metrics.svg and TensorBoard's event files. It is created if necessary. Empty means no files.
-    std::string_view directory{};
+    option_text directory{};
     /// Whether to print lines to standard error.
     bool terminal = true;
     /// The minimum time between those lines. A line has the latest value of each name that was logged since the previous line.

@@ -1,6 +1,8 @@
 // plot: line, step and scatter charts as SVG.
 #pragma once
 
+#include <covey/core/option_text.hpp>
+
 #include <string>
 #include <string_view>
 #include <vector>
@@ -9,13 +11,13 @@ namespace covey::train {
 
 /// The labels, scales and size of a plot.
 struct plot_options {
-    std::string_view title{};    ///< shown above the plot
-    std::string_view x_label{};  ///< shown below the horizontal axis
-    std::string_view y_label{};  ///< shown beside the vertical axis
-    bool log_x = false;          ///< makes the horizontal axis logarithmic
-    bool log_y = false;          ///< makes the vertical axis logarithmic
-    int width = 640;             ///< in pixels, from 200 to 10,000
-    int height = 360;            ///< in pixels, from 150 to 10,000; a legend adds to it
+    option_text title{};    ///< shown above the plot
+    option_text x_label{};  ///< shown below the horizontal axis
+    option_text y_label{};  ///< shown beside the vertical axis
+    bool log_x = false;     ///< makes the horizontal axis logarithmic
+    bool log_y = false;     ///< makes the vertical axis logarithmic
+    int width = 640;        ///< in pixels, from 200 to 10,000
+    int height = 360;       ///< in pixels, from 150 to 10,000; a legend adds to it
 };
 
 /// A chart of one or more series. Named series appear in a legend. Points that are not finite, or not positive on a logarithmic axis,

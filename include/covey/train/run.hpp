@@ -2,8 +2,11 @@
 #pragma once
 
 #include <covey/call/portable_function.hpp>
+#include <covey/core/error.hpp>
+#include <covey/core/option_text.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/place/team.hpp>
+#include <covey/task/moved.hpp>
 #include <covey/train/session.hpp>
 
 #include <chrono>
@@ -20,7 +23,7 @@ struct run_options {
     /// The number of ranks and the resources of each.
     team_options team{};
     /// A directory that all ranks share, or "s3://bucket/prefix". Empty means no checkpoints.
-    std::string_view checkpoints{};
+    option_text checkpoints{};
     /// Which checkpoints are kept.
     retention keep{};
     /// Where rank 0 records metrics.
@@ -31,9 +34,9 @@ struct run_options {
 static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Thrown when ranks have waited for `stall_timeout`. The message names the rank, process and host that they waited for.
-class stalled : public std::runtime_error {
+class stalled : public basic_error<> {
 public:
-    using std::runtime_error::runtime_error;
+    using basic_error::basic_error;
 };
 
 namespace detail {
@@ -83,6 +86,7 @@ template <auto F, class... Args>
     requires trains_with<F, Args&&...>
 auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&... args) {
     using function = detail::training_function<decltype(F)>;
+    static_assert(check_arguments<Args...>());
     const typename function::arguments arguments(std::forward<Args>(args)...);
     const auto run_rank = detail::rank_function::of<&function::template run_rank<F>>();
     return function::unpack(detail::run_packed(options, run_rank, packed::from(arguments)));

@@ -1,14 +1,16 @@
 // The exception for problems with a study's files.
 #pragma once
 
+#include <covey/core/error.hpp>
+
 #include <stdexcept>
 
 namespace covey::tune {
 
 /// A study or one of its checkpoints cannot be used: it is in use, damaged, newer than this library, or has other objectives.
-class study_error : public std::runtime_error {
+class study_error : public basic_error<> {
 public:
-    using std::runtime_error::runtime_error;
+    using basic_error::basic_error;
 };
 
 }  // namespace covey::tune

@@ -1,6 +1,7 @@
 // The options of a study: objectives, sampler, scheduler, resources and files.
 #pragma once
 
+#include <covey/core/option_text.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/core/time.hpp>
 
@@ -106,7 +107,7 @@ struct setting {
 /// Values for some or all parameters of one trial.
 using configuration = std::vector<setting>;
 
-/// Options of `tune::run`, which copies the strings and the configurations.
+/// Options of `tune::run`, which copies the configurations.
 struct options {
     std::size_t trials = 100;              ///< Number of trials, including those of earlier runs, and pruned and failed ones.
     std::size_t concurrency = 0;           ///< Most trials at a time. Zero: as many as the peers have resources for.
@@ -116,19 +117,19 @@ struct options {
     double gpus = 0;
     double cores = 1;
     std::uint32_t memory_mib = 0;
-    std::string_view resources{};
-    std::string_view where{};
+    option_text resources{};
+    option_text where{};
     /// @}
-    std::size_t ranks = 1;           ///< Peers per trial, for a function that takes a `team&`.
-    sampler sample = tpe();          ///< Chooses the parameters.
-    scheduler prune{};               ///< Stops or redirects trials. By default all run to their end.
-    duration timeout{};              ///< A trial fails if one attempt takes longer. Zero: no limit.
-    std::uint32_t retries = 3;       ///< How often a trial restarts from its last commit after losing its process.
-    bool use_main = false;           ///< Run trials on this peer even if there are workers. A crash there ends the program.
-    std::string_view study{};        ///< The SQLite file to create or resume. Empty: the study is kept in memory.
-    std::string_view checkpoints{};  ///< A directory or `s3://bucket/prefix` that all peers reach. Empty: this peer stores the states.
-    std::string_view report{};       ///< An HTML file to write at the end.
-    bool quiet = false;              ///< Do not show the live table.
+    std::size_t ranks = 1;      ///< Peers per trial, for a function that takes a `team&`.
+    sampler sample = tpe();     ///< Chooses the parameters.
+    scheduler prune{};          ///< Stops or redirects trials. By default all run to their end.
+    duration timeout{};         ///< A trial fails if one attempt takes longer. Zero: no limit.
+    std::uint32_t retries = 3;  ///< How often a trial restarts from its last commit after losing its process.
+    bool use_main = false;      ///< Run trials on this peer even if there are workers. A crash there ends the program.
+    option_text study{};        ///< The SQLite file to create or resume. Empty: the study is kept in memory.
+    option_text checkpoints{};  ///< A directory or `s3://bucket/prefix` that all peers reach. Empty: this peer stores the states.
+    option_text report{};       ///< An HTML file to write at the end.
+    bool quiet = false;         ///< Do not show the live table.
     progress_style style = progress_style::automatic;  ///< Whether the table is redrawn in place.
     std::FILE* output = nullptr;                       ///< Receives the table. Null: standard error.
     /// The first new trials get these values, unless an earlier trial had them. The sampler chooses the parameters that they leave out.

@@ -8,6 +8,8 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <map>
+#include <optional>
 #include <string>
 #include <unordered_map>
 #include <vector>
@@ -67,6 +69,11 @@ public:
     /// Between a holder's death and the first restart, and between the chances of one keeper and the next.
     static constexpr duration patience = std::chrono::milliseconds(300);
 
+    /// How long a missing holder is remembered, so that an actor which ended meanwhile does not come back with it.
+    static constexpr duration absent_for = std::chrono::hours(24);
+
+    /// Sets whether this peer sees most of the mesh. If not, a missing holder may well be healthy, and is not given up for good.
+    void set_majority(bool has_majority) noexcept { m_has_majority = has_majority; }
     /// These are the members from now on, and those of them that may keep names.
     void see(std::vector<peer_id> members, std::vector<peer_id> keepers, time_point now);
     void see(const std::vector<peer_id>& members, time_point now) { see(members, members, now); }
@@ -81,7 +88,7 @@ public:
     claim_answer claim(const std::string& name, const tenure& wanted, const tenure& after, time_point now);
     /// Cancels a claim that was granted here.
     void withdraw(const std::string& name, const tenure& wanted);
-    /// Records that the actor has ended. Its record may still be in flight.
+    /// Records that the actor has ended. Its record may still be in flight. An empty `held` ends only the instances on missing peers.
     void end(const std::string& name, const tenure& held, std::string why, time_point now);
     name_answer find(const std::string& name, time_point now) const;
 
@@ -100,7 +107,7 @@ public:
     void forget(const std::string& name, const tenure& held);
     /// Forgets what is over.
     void forget(time_point now);
-    std::size_t size() const noexcept { return m_all.size(); }
+    std::size_t size() const noexcept { return m_all.size() + m_absent.size(); }
 
 private:
     struct entry {
@@ -114,21 +121,36 @@ private:
         bool is_stopped = false;
     };
 
+    /// An instance whose peer went missing, and may return with it.
+    struct absentee {
+        tenure held;
+        time_point missed{};
+        time_point returned = never;
+        std::optional<std::string> why_ended;
+    };
+
+    void note_absence(const name_record& r, time_point now);
+    /// The instances up to that tenure, or all for an empty one, end if they return.
+    void end_absentees(const std::string& name, const tenure& held, const std::string& why);
+    /// A holder speaks of its name. Returns the answer if its actor has ended while it was away.
+    std::optional<name_answer> meet(const std::string& name, const tenure& holder);
     bool is_member(peer_id who) const noexcept;
     entry& enter(const std::string& name);
     /// Whether its holder is missed, and since when.
-    void look_for_holder(entry& e, time_point now) const noexcept;
+    void look_for_holder(entry& e, time_point now);
     /// What a holder hears who speaks of his name.
     name_answer answer_to(const tenure& holder, const entry& e) const noexcept;
     name_answer answer(const entry& e, time_point now) const noexcept;
     static bool is_claimed(const entry& e, time_point now) noexcept { return e.claimed > e.record.held && after(e.seen, wanted_for) > now; }
-    bool is_due(entry& e, peer_id self, time_point now) const;
+    bool is_due(entry& e, peer_id self, time_point now);
 
     std::vector<peer_id> m_members;   // in ascending order
     std::vector<peer_id> m_may_keep;  // the same
     time_point m_changed{};
     bool m_has_some_to_watch = false;  // whose holder may be gone
+    bool m_has_majority = true;
     std::unordered_map<std::string, entry> m_all;
+    std::multimap<std::string, absentee> m_absent;  // at most actor_names_max
 };
 
 }  // namespace covey::detail

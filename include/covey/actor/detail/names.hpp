@@ -137,6 +137,8 @@ private:
 
     /// Adds the name to m_acquiring once this peer neither hosts nor is acquiring it. Throws errc::name_taken.
     static task<void> start_acquiring(std::shared_ptr<names> self, std::string name);
+    /// Tells the keepers that an actor whose peer is missing has been stopped; see name_keeper::end.
+    static task<void> end_absent(std::shared_ptr<names> self, std::string name, tenure held);
     static task<tenure> claim_new(std::shared_ptr<names> self, std::string name);
     static task<void> begin(std::shared_ptr<names> self, name_record about, bool is_new, std::shared_ptr<resource_place> resources);
     static task<void> give_up(std::shared_ptr<names> self, std::shared_ptr<named_actor> actor);

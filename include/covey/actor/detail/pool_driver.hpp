@@ -87,11 +87,14 @@ private:
         peer_id target;  // none: not placed yet
         std::shared_ptr<const pooled_actor> actor;
         bool is_lost = false;
+        bool has_ended = false;  // as its peer has confirmed
         event retired;
     };
 
     static task<void> run(std::shared_ptr<pool_driver> self);
     static task<void> run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state);
+    /// Stops an instance that could not be reached, if its peer returns. Other handles would keep it and its resources.
+    static task<void> stop_on_return(std::shared_ptr<pool_driver> self, std::shared_ptr<const pooled_actor> instance);
     task<void> start_and_watch(pool_policy::id number, instance_state* state);
     task<std::shared_ptr<const pooled_actor>> spawn(instance_state* state);
     peer_id choose_peer(call_service& calls, const resource_request& request, instance_state& state);
@@ -115,6 +118,7 @@ private:
     std::vector<peer_id> m_lost;  // the peers of the lost instances that have not been replaced
     bool m_has_crashed = false;   // an instance may have crashed its process
     bool m_has_failed_to_start = false;
+    std::atomic<std::uint64_t> m_abandoned{0};  // instances given to stop_on_return so far
     // The last failure to start. Each caller gets its own copy.
     std::optional<error> m_error;
     std::optional<captured_error> m_exception;

@@ -29,12 +29,46 @@ COVEY_INLINE name_keeper::entry& name_keeper::enter(const std::string& name) {
     return made;
 }
 
-COVEY_INLINE void name_keeper::look_for_holder(entry& e, time_point now) const noexcept {
+COVEY_INLINE void name_keeper::look_for_holder(entry& e, time_point now) {
     // One that has just spoken lives, whether this peer has heard of him or not.
     const bool is_missed =
         e.record.vacant != name_record::vacancy::none || (!is_member(e.record.held.holder) && after(e.seen, patience) <= now);
-    if (is_missed && !e.is_gone) e.gone = now;
+    if (is_missed && !e.is_gone) {
+        e.gone = now;
+        if (e.record.vacant == name_record::vacancy::none) note_absence(e.record, now);
+    }
     e.is_gone = is_missed;
+}
+
+// ---- holders that may return
+
+COVEY_INLINE void name_keeper::note_absence(const name_record& r, time_point now) {
+    const auto [first, last] = m_absent.equal_range(r.name);
+    const auto known = std::find_if(first, last, [&r](const auto& each) { return each.second.held == r.held; });
+    if (known == last && m_absent.size() < process_limits::actor_names_max.get())
+        m_absent.emplace(r.name, absentee{r.held, now, never, {}});
+}
+
+COVEY_INLINE void name_keeper::end_absentees(const std::string& name, const tenure& held, const std::string& why) {
+    for (auto [at, last] = m_absent.equal_range(name); at != last; ++at) {
+        if (!held || at->second.held <= held) at->second.why_ended = why;
+    }
+}
+
+COVEY_INLINE std::optional<name_answer> name_keeper::meet(const std::string& name, const tenure& holder) {
+    const auto [first, last] = m_absent.equal_range(name);
+    const auto known = std::find_if(first, last, [&holder](const auto& each) { return holder.is_earlier_of(each.second.held); });
+    if (known == last) return std::nullopt;
+    if (known->second.why_ended) return name_answer{name_answer::state::over, holder, true, *known->second.why_ended};
+    const auto at = m_all.find(name);
+    if (at == m_all.end() || at->second.record.held != holder) return std::nullopt;
+    if (at->second.is_over && !at->second.is_stopped && at->second.record.vacant == name_record::vacancy::none) {
+        at->second.is_over = false;  // a minority had given it up
+        m_has_some_to_watch = true;
+    }
+    m_absent.erase(known);
+    at->second.is_gone = false;
+    return std::nullopt;
 }
 
 // ---- the holder
@@ -48,6 +82,7 @@ COVEY_INLINE name_answer name_keeper::answer_to(const tenure& holder, const entr
 }
 
 COVEY_INLINE name_answer name_keeper::put(name_record r, time_point now) {
+    if (std::optional<name_answer> ended = meet(r.name, r.held)) return std::move(*ended);
     entry& e = enter(r.name);
     const tenure held = r.held;
     const name_answer answer = answer_to(held, e);
@@ -63,6 +98,7 @@ COVEY_INLINE name_answer name_keeper::put(name_record r, time_point now) {
 }
 
 COVEY_INLINE name_answer name_keeper::confirm(const name_stamp& s, time_point now) {
+    if (std::optional<name_answer> ended = meet(s.name, s.held)) return std::move(*ended);
     const auto at = m_all.find(s.name);
     if (at == m_all.end()) return {};
     entry& e = at->second;
@@ -88,6 +124,9 @@ COVEY_INLINE claim_answer name_keeper::claim(const std::string& name, const tenu
         // Of what came before that this peer may have missed the end.
         if (e.is_over || (has_holder && !e.is_gone && e.record.held.holder != wanted.holder)) return refuse();
     }
+    // A peer that claims the name does not have an earlier instance any more.
+    for (auto [at, end] = m_absent.equal_range(name); at != end;)
+        at = at->second.held.holder == wanted.holder ? m_absent.erase(at) : std::next(at);
     e.claimed = wanted;
     e.seen = now;
     m_has_some_to_watch = true;
@@ -112,6 +151,8 @@ COVEY_INLINE void name_keeper::withdraw(const std::string& name, const tenure& w
 }
 
 COVEY_INLINE void name_keeper::end(const std::string& name, const tenure& held, std::string why, time_point now) {
+    end_absentees(name, held, why);
+    if (!held) return;
     if (m_all.size() >= process_limits::actor_names_max.get() && !m_all.contains(name)) return;
     entry& e = enter(name);
     const bool is_before_its_record = e.record.held < held && (!e.record.held || e.is_over || e.claimed == held);
@@ -146,13 +187,14 @@ COVEY_INLINE name_answer name_keeper::find(const std::string& name, time_point n
 
 // ---- to go on without the holder
 
-COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) const {
+COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) {
     if (!e.is_gone || e.is_over || e.next_try > now) return false;
     const actor_plan& plan = e.record.plan;
     const bool has_left = e.record.vacant == name_record::vacancy::left;
     if (!e.record.may_go_on()) {
         // One whose holder died may come back with him; one that could not begin does not.
         if (e.record.vacant == name_record::vacancy::failed || after(e.gone, held_for) <= now) e.is_over = true;
+        if (e.is_over && m_has_majority) end_absentees(e.record.name, e.record.held, "its peer was declared dead for too long");
         return false;
     }
     const std::vector<peer_id> best = keepers_of(e.record.name, m_may_keep, keepers_most + 1);
@@ -222,6 +264,10 @@ COVEY_INLINE void name_keeper::forget(const std::string& name, const tenure& hel
 }
 
 COVEY_INLINE void name_keeper::forget(time_point now) {
+    for (auto& [name, each] : m_absent) each.returned = is_member(each.held.holder) ? std::min(each.returned, now) : never;
+    std::erase_if(m_absent, [now](const auto& each) {
+        return std::min(after(each.second.missed, absent_for), after(each.second.returned, held_for)) <= now;
+    });
     std::erase_if(m_all, [&](const auto& each) {
         const entry& e = each.second;
         if (e.is_over) return !is_claimed(e, now) && after(e.gone, e.is_stopped ? held_for + term_grace : held_for) <= now;

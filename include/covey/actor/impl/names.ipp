@@ -135,6 +135,7 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     if (std::exchange(m_epoch, epoch) < epoch && !m_members.empty()) m_unsure_until = after(now(), unsure_for);
     if (m_unsure_until > now()) missed = std::max(missed, m_missed);
     m_keeper.see(all, may_keep, now());
+    m_keeper.set_majority(may_keep.size() > missed);
     // Whoever has come may have what an actor waits for.
     const auto is_new = [this](peer_id who) { return !std::binary_search(m_members.begin(), m_members.end(), who); };
     if (std::any_of(all.begin(), all.end(), is_new)) std::erase_if(m_placing, [](const auto& each) { return each.second != never; });
@@ -189,8 +190,19 @@ COVEY_INLINE std::vector<std::shared_ptr<named_actor>> names::all_here() const {
 
 // ---- as a keeper
 
+/// Returns the answer to a holder whose name an actor of this peer has under a later tenure. The keeper here does not know that for
+/// long, because a holder does not confirm its names to itself.
+inline std::optional<name_answer> find_later_holder(const names& all, const std::string& name, const tenure& held) {
+    const std::shared_ptr<named_actor> here = all.find_here(name);
+    if (here == nullptr || here->is_over()) return std::nullopt;
+    const tenure own = here->record()->held;
+    if (own <= held) return std::nullopt;
+    return name_answer{name_answer::state::held, own, true, {}};
+}
+
 COVEY_INLINE name_answer names::put(name_record r) {
     see_members(*m_calls);
+    if (std::optional<name_answer> later = find_later_holder(*this, r.name, r.held)) return std::move(*later);
     const std::lock_guard lock(m_mutex);
     name_answer said = m_keeper.put(std::move(r), now());
     look_later();
@@ -232,9 +244,10 @@ COVEY_INLINE void names::has_ended(const std::string& name, const tenure& held, 
 
 COVEY_INLINE std::vector<std::pair<std::uint32_t, name_answer>> names::confirm(const std::vector<name_stamp>& all) {
     std::vector<std::pair<std::uint32_t, name_answer>> wrong;
-    const std::lock_guard lock(m_mutex);
     for (std::size_t i = 0; i < all.size(); ++i) {
-        name_answer known = m_keeper.confirm(all[i], now());
+        std::optional<name_answer> later = find_later_holder(*this, all[i].name, all[i].held);
+        const std::lock_guard lock(m_mutex);
+        name_answer known = later ? std::move(*later) : m_keeper.confirm(all[i], now());
         if (known.is == name_answer::state::held && known.held == all[i].held) continue;
         wrong.emplace_back(static_cast<std::uint32_t>(i), std::move(known));
     }

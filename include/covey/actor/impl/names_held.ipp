@@ -289,11 +289,30 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
 
 // ---- its end
 
+COVEY_INLINE task<void> names::end_absent(std::shared_ptr<names> self, std::string name, tenure held) {
+    std::vector<peer_id> keepers;
+    {
+        const std::lock_guard lock(self->m_mutex);
+        // A minority cannot know whether the actor has restarted on the other side.
+        if (held ? !self->m_sees_half : self->m_missed == 0) co_return;
+        keepers = self->others_keeping(name);
+    }
+    const std::string why = "it was stopped";
+    self->has_ended(name, held, why);
+    const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
+    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), name, held, why);
+}
+
 COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name) {
+    constexpr int attempts_for_restart = 10;
     call_service& calls = calls_of(co_await get_context());
     for (int attempt = 1;; ++attempt) {
         const name_answer known = co_await locate(self, name);
-        if (known.has_ended() || (known.is == name_answer::state::unknown && known.is_settled)) co_return;
+        if (known.has_ended() || (known.is == name_answer::state::unknown && known.is_settled)) {
+            if (known.is != name_answer::state::over) co_await end_absent(self, name, tenure());
+            co_return;
+        }
+        if (known.is == name_answer::state::vacant && attempt >= attempts_for_restart) co_await end_absent(self, name, known.held);
         if (known.is == name_answer::state::held) {
             try {
                 const bool is_stopped = co_await remote(on(known.held.holder), fn<end_held>, name);

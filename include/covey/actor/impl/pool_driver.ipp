@@ -300,9 +300,32 @@ COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, ins
         dispatch();
         m_changed.set();
     }
-    static_cast<void>(co_await state->actor->terminated());
+    const actor_end end = co_await state->actor->terminated();
     const std::lock_guard lock(m_mutex);
+    state->has_ended = end.why != actor_end::reason::unreachable;
     note_loss(*state);
+}
+
+COVEY_INLINE task<void> pool_driver::stop_on_return(std::shared_ptr<pool_driver> self, std::shared_ptr<const pooled_actor> instance) {
+    constexpr std::uint64_t max_watched = 256;  // older ones end with their last handle
+    call_service& calls = calls_of(co_await get_context());
+    const std::uint64_t number = ++self->m_abandoned;
+    const std::weak_ptr<pool_driver> pool = std::exchange(self, nullptr);
+    const time_point limit = after(calls.env().now(), std::chrono::hours(24));
+    for (;;) {
+        co_await schedule_after(std::chrono::milliseconds(500));
+        self = pool.lock();
+        if (self == nullptr || self->m_is_detached || self->m_abandoned - number >= max_watched) co_return;
+        self = nullptr;
+        if (calls.is_closed() || calls.env().now() >= limit) co_return;
+        if (calls.members()->find(instance->where()) == nullptr) continue;
+        try {
+            co_await instance->stop();
+            co_return;
+        } catch (const error&) {
+            // Its peer is not reachable yet.
+        }
+    }
 }
 
 COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state) {
@@ -315,6 +338,7 @@ COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> s
             task<void> stopping = state->actor->stop();
             if (state->actor->where() == calls.self()) stopping = starts_on(*calls.root_context().scheduler, std::move(stopping));
             co_await std::move(stopping);
+            state->has_ended = true;
         }
     } catch (const error& e) {
         failure = e;
@@ -324,6 +348,8 @@ COVEY_INLINE task<void> pool_driver::run_instance(std::shared_ptr<pool_driver> s
         exception = captured_error::current(calls.self());
     }
     const std::shared_ptr<const pooled_actor> ended = state->actor;  // destroyed without the mutex
+    if (ended != nullptr && !state->has_ended && ended->where() != calls.self() && !self->m_is_detached && !calls.is_closed())
+        calls.services().spawn_control(stop_on_return(self, ended));
     const bool has_failed = ended == nullptr && (failure || exception);
     if (has_failed)
         calls.env().log(log_level::warning, concat({"an actor pool could not start an instance: ",

@@ -12,6 +12,7 @@ namespace covey::detail {
 /// Serializable. A launcher and a program of different releases exchange it, so its layout is fixed.
 struct crash_report {
     static constexpr std::size_t max_name_size = 1024;
+    static constexpr std::uint64_t stack_overflow = UINT64_MAX - 1;  ///< as `unmapped_address`; no process maps it
 
     peer_id peer{};  ///< none: the process ended before it had a peer
     crash_cause cause = crash_cause::signal;

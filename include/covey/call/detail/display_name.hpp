@@ -26,10 +26,11 @@ inline std::string display_name(std::string_view name) {
         bool is_second;           // which argument names the user's code
         std::string_view before, after;
     };
-    static constexpr std::array<wrapper, 10> wrappers{{{"::member_function<", false, "", ""},
+    static constexpr std::array<wrapper, 11> wrappers{{{"::member_function<", false, "", ""},
                                                        {"::named_function<", false, "", ""},
                                                        {"::putting<", false, "", ""},
                                                        {"::flow_runner<", false, "", ""},
+                                                       {"::sharing_runner<", false, "", ""},
                                                        {"::lambda_entry<", false, "", ""},
                                                        {"::serve_method<", true, "", ""},
                                                        {"::mesh_method<", true, "", ""},

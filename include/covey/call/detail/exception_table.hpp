@@ -36,6 +36,9 @@ struct exception_entry {
 struct received_exception {
     remote_error origin;
     const std::type_info* exposed_type;
+    std::string extended_what{};  ///< replaces the message in what(), unless it is empty
+
+    const char* received_what() const noexcept { return (extended_what.empty() ? origin.message() : extended_what).c_str(); }
 };
 
 /// Returns the record of the exception being handled; empty if memory is exhausted.

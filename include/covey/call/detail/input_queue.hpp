@@ -14,8 +14,22 @@
 
 namespace covey::detail {
 
+/// Finds `begin` and `end` as a range-based for loop does, also where they are free functions.
+namespace range_access {
+using std::begin;
+using std::end;
 template <class Range>
-std::decay<decltype(*std::begin(std::declval<Range&>()))> input_type(Range&);
+auto first(Range& all) -> decltype(begin(all)) {
+    return begin(all);
+}
+template <class Range>
+auto last(Range& all) -> decltype(end(all)) {
+    return end(all);
+}
+}  // namespace range_access
+
+template <class Range>
+std::decay<decltype(*range_access::first(std::declval<Range&>()))> input_type(Range&);
 template <class T>
 std::decay<T> input_type(stream<T>&);
 template <class Range>
@@ -31,19 +45,19 @@ class input_queue {
 public:
     using input = input_of<Range>;
 
-    explicit input_queue(Range all) : m_all(std::move(all)), m_next(std::begin(m_all)) {}
+    explicit input_queue(Range all) : m_all(std::move(all)), m_next(range_access::first(m_all)) {}
 
     /// The next one and its place; none: there are no more.
     std::optional<std::pair<std::size_t, input>> next() {
         const std::lock_guard lock(m_mutex);
-        if (m_next == std::end(m_all)) return std::nullopt;
+        if (!advance()) return std::nullopt;
         std::optional<std::pair<std::size_t, input>> one;
         if constexpr (owns_elements<Range>) {
             one.emplace(m_count++, std::move(*m_next));
         } else {
             one.emplace(m_count++, *m_next);
         }
-        ++m_next;
+        m_is_taken = true;
         return one;
     }
     /// Returns how many have been taken.
@@ -55,16 +69,29 @@ public:
     template <class Predicate>
     bool all_left(Predicate holds) {
         const std::lock_guard lock(m_mutex);
+        if (!advance()) return true;
         auto each = m_next;
-        while (each != std::end(m_all) && holds(*each)) ++each;
-        return each == std::end(m_all);
+        while (each != range_access::last(m_all) && holds(*each)) ++each;
+        return each == range_access::last(m_all);
     }
 
 private:
+    /// Returns false at the end. An increment may block or throw, so it waits until the next input is wanted.
+    bool advance() {
+        if (std::exchange(m_is_taken, false)) {
+            m_is_broken = true;
+            ++m_next;
+            m_is_broken = false;
+        }
+        return !m_is_broken && !(m_next == range_access::last(m_all));
+    }
+
     std::mutex m_mutex;
     Range m_all;
-    decltype(std::begin(std::declval<Range&>())) m_next;
+    decltype(range_access::first(std::declval<Range&>())) m_next;
     std::size_t m_count = 0;
+    bool m_is_taken = false;   // the element at m_next
+    bool m_is_broken = false;  // an increment has thrown
 };
 
 /// The same for a stream, whose `next` is awaited.

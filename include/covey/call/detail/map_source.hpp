@@ -91,7 +91,8 @@ public:
     virtual range_support ranges() = 0;
     /// Takes an input, sets `index` and appends the encoded call, which may throw. Returns false if no input is left.
     virtual bool encode_next(std::size_t& index, byte_buffer& out) = 0;
-    /// Takes the encoded result of an input, which must outlive the task, or its final error. Throws what ends the map.
+    /// Takes the encoded result of an input, or its final error and, if there is one, its encoded call. The bytes must outlive the task.
+    /// Throws what ends the map.
     virtual task<void> finish(std::size_t index, bytes_view value, std::exception_ptr failure) = 0;
 
 protected:

@@ -16,9 +16,9 @@ public:
 };
 
 /// An exception of which only this is known any more. Arrives at the caller as if it were thrown there.
-class carried_exception : public std::runtime_error {
+class carried_exception : public basic_error<> {
 public:
-    carried_exception(std::string type, std::string record) : runtime_error(record), m_type(std::move(type)), m_record(std::move(record)) {}
+    carried_exception(std::string type, std::string record) : basic_error(record), m_type(std::move(type)), m_record(std::move(record)) {}
     const std::string& type() const noexcept { return m_type; }
     /// See exception_table.hpp.
     const std::string& record() const noexcept { return m_record; }

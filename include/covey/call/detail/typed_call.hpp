@@ -7,6 +7,7 @@
 #include <covey/call/detail/locality.hpp>
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/call/detail/start_gate.hpp>
 #include <covey/call/options.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/task.hpp>
@@ -45,6 +46,7 @@ public:
 
     /// What has run here, if that was the last attempt.
     std::unique_ptr<function_run> ran;
+    start_gate* gate = nullptr;  ///< optional
 
 protected:
     typed_call(bool awaited, bool keeps, bool large) noexcept : is_awaited(awaited), keeps_arguments(keeps), has_large_arguments(large) {}

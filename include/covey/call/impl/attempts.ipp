@@ -302,6 +302,14 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
                     step = wait_in_queue(self.service, *self.m_pending, terms.deadline);
                     co_await self.as_control(step);
                 }
+                if (call.gate != nullptr && !call.gate->try_start()) {
+                    self.m_pending->runs_function = false;
+                    self.m_pending.reset();
+                    step = call.gate->wait();
+                    co_await self.as_control(step);
+                    may_retry = true;
+                    continue;
+                }
             } else if (!self.is_pinned() && terms.needs != nullptr && terms.needs->reservation == 0) {
                 step = self.reserve();  // a one-way call cannot be returned to its caller
                 co_await self.as_control(step);

@@ -42,9 +42,9 @@ inline int read_build_id(dl_phdr_info* info, std::size_t, void* result) {
     return 1;
 }
 
-inline std::string hash_program_file() {
+inline std::string hash_file(const char* path) {
     std::uint64_t hash = fnv1a("");
-    if (std::FILE* file = std::fopen("/proc/self/exe", "rb")) {
+    if (std::FILE* file = std::fopen(path, "rb")) {
         char block[4096];
         while (const std::size_t n = std::fread(block, 1, sizeof block, file)) hash = fnv1a({block, n}, hash);
         std::fclose(file);
@@ -58,7 +58,7 @@ COVEY_INLINE const std::string& build_id() {
     static const std::string id = [] {
         std::string text;
         dl_iterate_phdr(&detail::read_build_id, &text);
-        return text.empty() ? detail::hash_program_file() : text;
+        return text.empty() ? detail::hash_file("/proc/self/exe") : text;
     }();
     return id;
 }

@@ -15,7 +15,10 @@ COVEY_INLINE std::string describe_crash(const crash_report& report) {
     if (report.cause == crash_cause::deadline) return concat({report.function, " ignored its deadline"});
     std::string text = concat({"signal ", report.number, " (", static_cast<const char*>(::strsignal(report.number)), ")"});
     if (report.cause == crash_cause::out_of_memory) text += ", out of memory";
-    return report.function.empty() ? text : concat({text, " in ", report.function});
+    if (!report.function.empty()) text.append(" in ").append(report.function);
+    if (report.unmapped_address == crash_report::stack_overflow)
+        text += ": stack overflow (end the recursion, or raise stack_bytes with --covey-limit)";
+    return text;
 }
 
 inline bool is_mapped_here(std::uint64_t address) noexcept {

@@ -29,7 +29,7 @@ inline const exception_entry* find_exception_entry(std::string_view name) noexce
 
 inline std::string exception_record(const std::exception& thrown) {
     const auto* const received = dynamic_cast<const received_exception*>(&thrown);
-    const std::type_info& type = received != nullptr ? *received->exposed_type : typeid(thrown);
+    const std::type_info& type = received != nullptr ? *received->exposed_type : reported_type(typeid(thrown));
     const exception_entry* entry = first_exception_entry.load();
     while (entry != nullptr && entry->type != type) entry = entry->next;
     std::string record = thrown.what();

@@ -163,6 +163,7 @@ private:
             value = one.take_result();
         } catch (...) {
             failure = std::current_exception();
+            value = call;
         }
         task<void> finishing = finish(group, index, std::move(value), std::move(failure));
         co_await std::move(finishing);

@@ -99,7 +99,7 @@ COVEY_INLINE std::string current_exception_type() noexcept {
         type = e.exposed_type;
     } catch (...) {}
     try {
-        return type != nullptr ? demangle(type->name()) : "unknown exception";
+        return type != nullptr ? demangle(reported_type(*type).name()) : "unknown exception";
     } catch (const std::exception&) {
         return {};
     }

@@ -1,6 +1,7 @@
 // Who runs a call that names nobody.
 #pragma once
 
+#include <covey/call/build.hpp>
 #include <covey/call/detail/resource_request.hpp>
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
@@ -21,7 +22,11 @@ COVEY_INLINE std::shared_ptr<std::atomic<int>> call_service::load_of(peer_id pee
 
 COVEY_INLINE bool call_service::is_in_reach(const member& m, std::span<const peer_id> among) {
     if (!among.empty()) return std::find(among.begin(), among.end(), m.id()) != among.end();
-    return m.table_digest() == function_table::instance().digest() && m.role() != member_role::observer;
+    return runs_this_build(m) && m.role() != member_role::observer;
+}
+
+COVEY_INLINE bool call_service::runs_this_build(const member& m) noexcept {
+    return m.build_hash() == detail::build_claim::current() && m.table_digest() == function_table::instance().digest();
 }
 
 namespace detail {

@@ -44,10 +44,12 @@ inline constinit limit lineage_bytes_max{"lineage_bytes_max", 256 << 20, 0, any_
 inline constinit limit lineage_steps_max{"lineage_steps_max", 64, 0, 1024};  // a chain is freed recursively
 inline constinit limit metric_series_max{"metric_series_max", 10'000};
 inline constinit limit memory_links_max{"memory_links_max", 64, 0, memory_link_slots};
+inline constinit limit option_bytes_max{"option_bytes_max", 256 << 20, 0, any_size};
+inline constinit limit stack_bytes{"stack_bytes", 0, 256 << 10, any_size};  // 0: follow the stack limit of the process
 
 inline constexpr std::array all{&once_calls_max,    &once_callers_max,  &once_total_max,         &once_reply_bytes_max, &queued_calls_max,
                                 &actor_names_max,   &actor_callers_max, &mesh_actors_max,        &leases_max,           &gang_size_max,
                                 &group_size_max,    &sent_handles_max,  &lineage_call_bytes_max, &lineage_bytes_max,    &lineage_steps_max,
-                                &metric_series_max, &memory_links_max};
+                                &metric_series_max, &memory_links_max,  &option_bytes_max,       &stack_bytes};
 
 }  // namespace covey::detail::process_limits

@@ -12,9 +12,11 @@ namespace covey::detail {
 
 /// The variables that users set, without COVEY_.
 inline constexpr std::string_view known_variables[] = {"ADDRESS",
+                                                       "ADVERTISE",
                                                        "ALLOW_UNENCRYPTED_RDMA",
                                                        "AUTHORITY_FILE",
                                                        "BIND",
+                                                       "BUILD_TAG",
                                                        "BUSY_POLL",
                                                        "CERTIFICATE_FILE",
                                                        "CLUSTER",

@@ -53,10 +53,10 @@ COVEY_INLINE const std::error_category& category() noexcept {
     return instance;
 }
 
-COVEY_INLINE error::error(errc code) : std::runtime_error(make_error_code(code).message()), m_code(code), m_peer() {}
+COVEY_INLINE error::error(errc code) : basic_error(make_error_code(code).message()), m_code(code), m_peer() {}
 
 COVEY_INLINE error::error(errc code, const std::string& what, peer_id peer)
-    : std::runtime_error(detail::concat({make_error_code(code).message(), ": ", what})), m_code(code), m_peer(peer) {}
+    : basic_error(detail::concat({make_error_code(code).message(), ": ", what})), m_code(code), m_peer(peer) {}
 
 COVEY_INLINE std::string detail::without_code(const std::error_code& code, std::string_view what) {
     const std::string prefix = concat({code.message(), ": "});
@@ -68,9 +68,18 @@ COVEY_INLINE bool detail::is_out_of_reach(const error& e) noexcept {
 }
 
 COVEY_INLINE remote_error::remote_error(std::string type_name, std::string message, peer_id peer)
-    : std::runtime_error(detail::concat({"peer ", to_string(peer), ": ", type_name, ": ", message})),
+    : basic_error(detail::concat({"peer ", to_string(peer), ": ", type_name, ": ", message})),
       m_type(std::move(type_name)),
       m_message(std::move(message)),
       m_peer(peer) {}
+
+COVEY_INLINE const std::type_info& detail::reported_type(const std::type_info& thrown) noexcept {
+    if (thrown == typeid(basic_error<>)) return typeid(std::runtime_error);
+    if (thrown == typeid(basic_error<std::system_error>)) return typeid(std::system_error);
+    if (thrown == typeid(basic_error<std::logic_error>)) return typeid(std::logic_error);
+    if (thrown == typeid(basic_error<std::invalid_argument>)) return typeid(std::invalid_argument);
+    if (thrown == typeid(basic_error<std::length_error>)) return typeid(std::length_error);
+    return thrown;
+}
 
 }  // namespace covey

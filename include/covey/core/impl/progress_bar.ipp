@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/core/error.hpp>
 #include <covey/core/progress.hpp>
 
 #include <atomic>
@@ -97,7 +98,7 @@ struct progress_bar::state {
 
 COVEY_INLINE progress_bar::progress_bar(const progress_options& options) : m_state(std::make_unique<state>(options)) {
     if (options.interval < duration::zero() || options.interval > std::chrono::hours(24)) {
-        throw std::invalid_argument("progress_bar: the interval must be between 0 and 24 hours");
+        throw basic_error<std::invalid_argument>("progress_bar: the interval must be between 0 and 24 hours");
     }
     m_state->drawer = std::thread([s = m_state.get()] { s->draw_until_finished(); });
 }

@@ -5,6 +5,7 @@
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/layer_link.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/compute_threads.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/train/session.hpp>
@@ -451,7 +452,7 @@ private:
 COVEY_INLINE task<data_parallel> data_parallel::create(train::session& run, torch::nn::Module& model, const data_parallel_options& options,
                                                        std::shared_ptr<tensor_group> group) {
     // NOLINTNEXTLINE(concurrency-mt-unsafe): covey does not change the environment
-    if (std::getenv("OMP_NUM_THREADS") == nullptr) at::set_num_threads(static_cast<int>(run.cores()));
+    if (!has_user_set_openmp_threads()) at::set_num_threads(static_cast<int>(run.cores()));
     return synchronize(std::make_unique<state>(run, model, options, std::move(group)));
 }
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/mesh/detail/callback_request.hpp>
 #include <covey/mesh/detail/change_log.hpp>
 #include <covey/mesh/driver.hpp>
 #include <covey/mesh/seeds.hpp>
@@ -68,6 +69,12 @@ public:
             m.join(now, m_seeds.addresses(machine::seeds_max, m_random), seeds_known());
         });
     }
+    void send(const endpoint& to, byte_buffer datagram) {
+        act([&](machine&, time_point) {
+            if (m_datagrams.size() < side_queue_max) m_datagrams.emplace_back(send_datagram{to, std::move(datagram)});
+        });
+    }
+
     std::string seed_faults() const {
         const std::lock_guard lock(m_mutex);
         return m_seeds.faults();
@@ -171,7 +178,7 @@ private:
     };
 
     void on_datagram(const endpoint& from, bytes_view bytes) {
-        if (m_seal == nullptr) return act([&](machine& m, time_point now) { m.on_datagram(now, from, bytes); });
+        if (m_seal == nullptr) return on_authentic(from, bytes);
         byte_buffer plain;
         std::optional<net::seal_rejection> why;
         if (bytes.size() > m_packet_bytes_max) {
@@ -180,7 +187,14 @@ private:
             why = m_seal->open(bytes, plain);
         }
         if (why) return reject(from, *why);
-        act([&](machine& m, time_point now) { m.on_datagram(now, from, plain); });
+        on_authentic(from, plain);
+    }
+
+    void on_authentic(const endpoint& from, bytes_view bytes) {
+        act([&](machine& m, time_point now) {
+            if (!detail::is_callback_request(bytes)) return m.on_datagram(now, from, bytes);
+            if (m_requests.size() < side_queue_max) m_requests.emplace_back().append(bytes);
+        });
     }
 
     /// Counts; and says so now and then, for a peer with a wrong key would otherwise be silence.
@@ -236,6 +250,23 @@ private:
             if (std::optional<output> o = m_machine.next_output()) {
                 lock.unlock();
                 carry_out(*o);
+                lock.lock();
+            } else if (!m_datagrams.empty()) {
+                output datagram = std::move(m_datagrams.front());
+                m_datagrams.pop_front();
+                lock.unlock();
+                carry_out(datagram);
+                lock.lock();
+            } else if (!m_requests.empty()) {
+                const byte_buffer request = std::move(m_requests.front());
+                m_requests.pop_front();
+                lock.unlock();
+                if (m_callbacks.on_callback_request) m_callbacks.on_callback_request(request);
+                lock.lock();
+            } else if (m_refutations != m_machine.stats().refutations) {
+                m_refutations = m_machine.stats().refutations;
+                lock.unlock();
+                if (m_callbacks.on_suspected) m_callbacks.on_suspected();
                 lock.lock();
             } else if (!m_lines.empty()) {
                 const std::string line = std::move(m_lines.front());
@@ -321,6 +352,7 @@ private:
 
     static constexpr duration log_interval = std::chrono::minutes(1);
     static constexpr unsigned look_ups_at_once = 4;
+    static constexpr std::size_t side_queue_max = 256;
     struct rejected {
         std::atomic<std::uint64_t> count{0};
         time_point next_line{};  // touched by the socket's serialised callbacks only
@@ -343,7 +375,10 @@ private:
     std::uint64_t m_looked_up_in = 0;  // of machine::seed_rounds
     std::size_t m_next_name = 0;
     unsigned m_looking_up = 0;
-    std::deque<std::string> m_lines;  // to be logged; one for each look-up that has just ended
+    std::deque<std::string> m_lines;     // to be logged; one for each look-up that has just ended
+    std::deque<output> m_datagrams;      // of `send`; side_queue_max
+    std::deque<byte_buffer> m_requests;  // for on_callback_request; side_queue_max
+    std::uint64_t m_refutations = 0;     // that on_suspected was called for
     mutable std::shared_ptr<const view> m_view;
     mutable time_point m_view_made{};
     covey::detail::change_log m_changes;
@@ -384,6 +419,8 @@ COVEY_INLINE void driver::leave(unique_function<void()> done) { m_core->leave(st
 COVEY_INLINE void driver::on_stream_message(const endpoint& from, bytes_view message) {
     m_core->act([&](machine& m, time_point now) { m.on_stream_message(now, from, message); });
 }
+
+COVEY_INLINE void driver::send(const endpoint& to, byte_buffer datagram) { m_core->send(to, std::move(datagram)); }
 
 COVEY_INLINE byte_buffer driver::answer_onlooker(bytes_view message) {
     byte_buffer answer;

@@ -55,6 +55,9 @@ COVEY_INLINE void machine::see_reachable(const member& m) {
 
 COVEY_INLINE void machine::see_stream_only(time_point now, const member& m) {
     ++m_stats.probes_stream_only;
+    // A peer that gets no datagrams hears no gossip, not even a suspicion of itself.
+    const bool is_deaf = m_stats.packets_in == 0 || (m_config.health_max > 1 && health() + 1 >= m_config.health_max);
+    if (is_deaf) open_exchange(m.address());
     const peer_id id = m.id();
     if (!m_table.mark_unreachable(id, true)) return;
     event(membership_event::what::unreachable, *m_table.find(id));

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/net/detail/tunnel_message.hpp>
 #include <covey/net/link.hpp>
 
 #include <algorithm>
@@ -221,7 +222,10 @@ COVEY_INLINE void link::handle(const wire::frame_header& h, bytes_view body) {
         return refuse(errc::protocol_error,
                       covey::detail::concat({"a frame of kind ", static_cast<unsigned>(h.kind), " before the hello"}));
     }
-    if ((h.kind == kind::ping || h.kind == kind::mesh) && talks_too_much()) {
+    // The window of a tunnel bounds what a member relays.
+    const bool is_talk =
+        h.kind == kind::ping || (h.kind == kind::mesh && !(m_remote_role == link_role::peer && detail::is_tunnel_traffic(body)));
+    if (is_talk && talks_too_much()) {
         return refuse(errc::overloaded, covey::detail::concat({"more than ", m_setup.config.talk_per_second_max,
                                                                " pings and messages of the membership in a second"}));
     }

@@ -60,12 +60,24 @@ COVEY_INLINE void link_table::core::accept(std::unique_ptr<stream_socket> socket
     fresh->start();
 }
 
+COVEY_INLINE void link_table::core::add_relayed(std::unique_ptr<stream_socket> socket, bool ours) {
+    std::shared_ptr<link> fresh;
+    {
+        const std::lock_guard lock(m_mutex);
+        if (m_closed || link_count() >= m_limits.links_max) return;
+        fresh = make_link(std::move(socket), ours, m_config.handshake_timeout, link_use::calls, true);
+        m_greeting.push_back(fresh);
+    }
+    fresh->start();
+}
+
 /// With the mutex held.
 COVEY_INLINE std::shared_ptr<link> link_table::core::make_link(std::unique_ptr<stream_socket> socket, bool ours, duration handshake_timeout,
-                                                               link_use use) {
+                                                               link_use use, bool is_relayed) {
     link_setup setup{.config = m_config, .self = m_self, .expected = {}, .tls = m_tls, .initiated_by_us = ours};
     setup.self.body_bytes_max = m_config.body_bytes_max;
     setup.self.for_membership = use == link_use::membership;
+    setup.is_relayed = is_relayed;
     setup.config.handshake_timeout = handshake_timeout;
     return std::make_shared<link>(m_env, std::move(setup), std::move(socket), shared_from_this());
 }
@@ -102,12 +114,23 @@ COVEY_INLINE std::shared_ptr<link> link_table::core::preferred(peer_id peer) con
     for (const up_link& candidate : all->second) {
         const link& l = *candidate.l;
         if (!l.is_up() || l.is_for_membership() || candidate.end != never) continue;
-        const bool better =
-            best == nullptr || l.remote().epoch > best->l->remote().epoch ||
-            (l.remote().epoch == best->l->remote().epoch && l.initiated_by_us() == ours_first && best->l->initiated_by_us() != ours_first);
+        // Between a direct and a relayed link the older one stays, so that calls keep their order.
+        const bool better = best == nullptr || l.remote().epoch > best->l->remote().epoch ||
+                            (l.remote().epoch == best->l->remote().epoch && l.is_relayed() == best->l->is_relayed() &&
+                             l.initiated_by_us() == ours_first && best->l->initiated_by_us() != ours_first);
         if (better) best = &candidate;
     }
     return best != nullptr ? best->l : nullptr;
+}
+
+/// With the mutex held.
+COVEY_INLINE std::shared_ptr<link> link_table::core::direct(const endpoint& to) const {
+    for (const auto& [peer, all] : m_up) {
+        for (const up_link& u : all) {
+            if (u.end == never && u.l->is_up() && u.l->address() == to && !u.l->is_for_membership() && !u.l->is_relayed()) return u.l;
+        }
+    }
+    return nullptr;
 }
 
 /// With the mutex held: a live link that `connect` may hand out.
@@ -152,9 +175,12 @@ COVEY_INLINE void link_table::core::on_link_up(const std::shared_ptr<link>& l) {
             m_failures.erase(d->first.first);
             waiters = take_waiters(d);
         }
+        if (l->is_up()) {
+            for (waiter& w : take_bypassed(*l)) waiters.push_back(std::move(w));
+        }
         std::vector<up_link>& all = m_up[l->peer()];
         all.push_back({l, ++m_links_ever, 0, 0, is_outdated(*l) ? after(m_env.now(), m_limits.replace_within) : never});
-        if (all.size() > 1 || all.back().end != never || (l->is_for_membership() && l->initiated_by_us())) arm_timer();
+        if (all.size() > 1 || all.back().end != never || l->is_relayed() || (l->is_for_membership() && l->initiated_by_us())) arm_timer();
     }
     for (waiter& w : waiters) {
         if (w.expected && w.expected != l->peer()) {
@@ -277,7 +303,7 @@ COVEY_INLINE void link_table::core::close() {
     std::vector<waiter> waiters;
     std::vector<std::shared_ptr<link>> all;
     std::map<peer_id, std::vector<up_link>> up;
-    std::shared_ptr<core> timer_self;
+    std::shared_ptr<core> timer_self, dial_timer_self;
     {
         const std::lock_guard lock(m_mutex);
         all = every_link();
@@ -288,6 +314,7 @@ COVEY_INLINE void link_table::core::close() {
         up.swap(m_up);
         m_greeting.clear();
         if (m_timer_self && m_env.cancel(m_timer)) timer_self = std::move(m_timer_self);
+        if (m_dial_timer_self && m_env.cancel(m_dial_timer)) dial_timer_self = std::move(m_dial_timer_self);
     }
     for (const auto& [peer, links] : up) {
         for (const up_link& u : links) m_user.on_link_down(u.l, make_error_code(errc::shut_down), text);
@@ -322,6 +349,7 @@ COVEY_INLINE std::uint64_t link_table::core::newest_for_membership() const noexc
 COVEY_INLINE void link_table::core::on_timer() noexcept {
     std::shared_ptr<core> self;
     std::vector<std::shared_ptr<link>> unused, overdue;
+    std::vector<endpoint> relayed;
     bool has_certificate = false;
     {
         const std::lock_guard lock(m_mutex);
@@ -333,7 +361,15 @@ COVEY_INLINE void link_table::core::on_timer() noexcept {
         for (auto& [peer, all] : m_up) {
             const std::shared_ptr<link> best = preferred(peer);
             for (up_link& u : all) {
-                const bool is_wanted = u.l == best || u.number == newest || !u.l->initiated_by_us();
+                bool is_wanted = u.l == best || u.number == newest || !u.l->initiated_by_us();
+                // A relayed link gives way to a direct one once it is quiet.
+                if (u.l == best && best->is_relayed()) {
+                    again = true;
+                    is_wanted = direct(best->address()) == nullptr;
+                    if (is_wanted) relayed.push_back(best->address());
+                } else if (best != nullptr && best->is_relayed() && u.l == direct(best->address())) {
+                    is_wanted = true;
+                }
                 if ((u.end == never && is_wanted) || !u.l->is_up()) continue;
                 again = true;
                 const link_statistics s = u.l->statistics();
@@ -353,6 +389,7 @@ COVEY_INLINE void link_table::core::on_timer() noexcept {
     for (const std::shared_ptr<link>& l : unused)
         l->close(l->is_for_membership() ? errc::shut_down : errc::link_lost, "this link is not needed any more");
     for (const std::shared_ptr<link>& l : overdue) l->close(errc::link_lost, "this link's key or authority is not accepted any more");
+    for (const endpoint& each : relayed) call_back(each, m_config.handshake_timeout);
     if (has_certificate) look_at_certificate();
 }
 
@@ -385,6 +422,14 @@ COVEY_INLINE endpoint link_table::listen(const endpoint& local) { return m_core-
 COVEY_INLINE void link_table::connect(const endpoint& to, peer_id expected, duration timeout, connected done, link_use use) {
     m_core->connect(to, expected, timeout, std::move(done), use);
 }
+COVEY_INLINE void link_table::call_back(const endpoint& to, duration timeout) { m_core->call_back(to, timeout); }
+
+COVEY_INLINE void link_table::add_relayed(std::unique_ptr<stream_socket> socket, bool initiated_by_us) {
+    m_core->add_relayed(std::move(socket), initiated_by_us);
+}
+
+COVEY_INLINE void link_table::report_unanswered_dials(duration delay) { m_core->report_unanswered_dials(delay); }
+
 COVEY_INLINE std::shared_ptr<link> link_table::find(peer_id peer) const { return m_core->find(peer); }
 COVEY_INLINE std::vector<std::shared_ptr<link>> link_table::links() const { return m_core->links(); }
 COVEY_INLINE void link_table::heard_of(const endpoint& to) { m_core->heard_of(to); }

@@ -43,6 +43,12 @@ public:
         }
     }
     void drop(peer_id peer, errc why, const std::string& text);
+    void call_back(const endpoint& to, duration timeout);
+    void add_relayed(std::unique_ptr<stream_socket> socket, bool ours);
+    void report_unanswered_dials(duration delay) {
+        const std::lock_guard lock(m_mutex);
+        m_report_after = delay;
+    }
     void set_epoch(epoch_t epoch) {
         const std::lock_guard lock(m_mutex);
         m_self.epoch = epoch;
@@ -72,6 +78,11 @@ private:
         time_point until{};      // when the first caller's patience ends
         bool once_more = false;  // if it reaches nobody; see heard_of
         bool repeated = false;
+        unsigned reports = 0;
+        time_point next_report = never;
+        bool is_bypassed = false;  // its callers got a link that came up another way
+        errc why{};                // set: it has failed, and ends at `next_report` unless that happens
+        std::string text;
     };
     struct failure {
         time_point until{};
@@ -92,6 +103,12 @@ private:
         core* owner;
     };
 
+    struct dial_watch : timer {
+        explicit dial_watch(core& c) noexcept : timer(&dial_watch::fired), owner(&c) {}
+        static void fired(timer& t) noexcept { static_cast<dial_watch&>(t).owner->on_dial_timer(); }
+        core* owner;
+    };
+
     static constexpr std::size_t logged_max = 256;  // (reason, address) pairs remembered; more are counted, not logged
     static constexpr duration log_interval = std::chrono::seconds(60);
 
@@ -108,6 +125,7 @@ private:
     void fail_dial(const target& to, errc why, const std::string& text, bool is_hearsay = false);
     void reject(errc why, endpoint from, const std::string& text, const char* what = "incoming connection dropped");
     void on_timer() noexcept;
+    void on_dial_timer() noexcept;
 
     void replace_outdated();
     void look_at_certificate();
@@ -116,7 +134,13 @@ private:
     bool is_outdated(const link& l) const;
     std::size_t caller_count() const noexcept;
     std::shared_ptr<link> make_link(std::unique_ptr<stream_socket> socket, bool ours, duration handshake_timeout,
-                                    link_use use = link_use::calls);
+                                    link_use use = link_use::calls, bool is_relayed = false);
+    dial& add_dial(const target& to, duration timeout);
+    void arm_dial_timer();
+    /// Returns the callers of dials that `l` makes unnecessary.
+    std::vector<waiter> take_bypassed(const link& l);
+    /// Returns the oldest usable link for calls that is not relayed, or null.
+    std::shared_ptr<link> direct(const endpoint& to) const;
     std::vector<waiter> take_waiters(std::map<target, dial>::iterator d);
     void remember_failure(const endpoint& to, errc why, const std::string& text);
     std::shared_ptr<link> preferred(peer_id peer) const;
@@ -157,6 +181,9 @@ private:
     link_table_statistics m_counts;
     watch m_timer{*this};
     std::shared_ptr<core> m_timer_self;  // set while the timer is armed
+    duration m_report_after{};           // zero: dials are not reported
+    dial_watch m_dial_timer{*this};
+    std::shared_ptr<core> m_dial_timer_self;
 };
 
 }  // namespace covey::net

@@ -41,7 +41,12 @@ COVEY_INLINE void link_table::core::connect(const endpoint& where, peer_id expec
             refuse(errc::overloaded,
                    covey::detail::concat({"not connecting to ", to_string(where), ": ", m_waiting, " callers wait already (waiting_max)"}));
         } else if (dial_under_way != m_dials.end()) {
-            dial_under_way->second.waiters.push_back({expected, std::move(done)});
+            dial& d = dial_under_way->second;
+            if (d.waiters.empty() && d.reports != 0 && d.why == errc{}) {  // the earlier reports were for nobody
+                d.reports = 0;
+                d.next_report = now;
+            }
+            d.waiters.push_back({expected, std::move(done)});
             ++m_waiting;
             return;
         } else if (failed != m_failures.end() && now < failed->second.until) {
@@ -50,17 +55,85 @@ COVEY_INLINE void link_table::core::connect(const endpoint& where, peer_id expec
             refuse(errc::overloaded, covey::detail::concat({"not connecting to ", to_string(where), ": there are ", m_limits.links_max,
                                                             " links already (links_max)"}));
         } else {
-            dial& d = m_dials[to];
-            d.timeout = timeout;
-            d.until = after(now, timeout);
-            d.waiters.push_back({expected, std::move(done)});
+            add_dial(to, timeout).waiters.push_back({expected, std::move(done)});
             ++m_waiting;
-            ++m_counts.dials;
         }
     }
     if (live) return done(std::move(live), {}, {});
     if (why != errc{}) return done(nullptr, make_error_code(why), std::move(text));
     start_dial(to, timeout);
+}
+
+COVEY_INLINE void link_table::core::call_back(const endpoint& where, duration timeout) {
+    const target to(where, link_use::calls);
+    {
+        const std::lock_guard lock(m_mutex);
+        if (m_closed || m_dials.contains(to) || direct(where) != nullptr || link_count() >= m_limits.links_max) return;
+        add_dial(to, timeout);
+    }
+    start_dial(to, timeout);
+}
+
+/// With the mutex held.
+COVEY_INLINE link_table::core::dial& link_table::core::add_dial(const target& to, duration timeout) {
+    const time_point now = m_env.now();
+    dial& d = m_dials[to];
+    d.timeout = timeout;
+    d.until = after(now, timeout);
+    d.next_report = after(now, m_report_after);
+    ++m_counts.dials;
+    arm_dial_timer();
+    return d;
+}
+
+/// With the mutex held.
+COVEY_INLINE void link_table::core::arm_dial_timer() {
+    if (m_report_after == duration{} || m_dial_timer_self || m_closed || m_dials.empty()) return;
+    m_dial_timer_self = shared_from_this();
+    m_env.arm(m_dial_timer, after(m_env.now(), m_report_after / 2));
+}
+
+COVEY_INLINE void link_table::core::on_dial_timer() noexcept {
+    std::shared_ptr<core> self;
+    std::vector<unanswered_dial> slow;
+    std::vector<std::tuple<target, errc, std::string>> failed;
+    {
+        const std::lock_guard lock(m_mutex);
+        self = std::move(m_dial_timer_self);
+        const time_point now = m_env.now();
+        for (auto& [to, d] : m_dials) {
+            if (now < d.next_report || (d.made && d.why == errc{})) continue;
+            if (d.why != errc{}) {
+                d.next_report = never;
+                failed.emplace_back(to, d.why, d.text);
+            } else {
+                d.next_report = after(now, m_report_after * (1 << std::min(d.reports, 3u)));
+                slow.push_back({to.first, ++d.reports, false, !d.waiters.empty()});
+            }
+        }
+        arm_dial_timer();
+    }
+    for (const auto& [to, why, text] : failed) fail_dial(to, why, text);
+    const detail::event_gate::pass pass(m_gate);
+    if (!pass) return;
+    for (const unanswered_dial& each : slow) m_user.on_dial_unanswered(each);
+}
+
+/// With the mutex held.
+COVEY_INLINE std::vector<link_table::core::waiter> link_table::core::take_bypassed(const link& l) {
+    std::vector<waiter> waiters;
+    if (m_report_after == duration{}) return waiters;
+    for (const link_use use : {link_use::calls, link_use::membership}) {
+        const auto d = m_dials.find({l.address(), use});
+        if (d == m_dials.end() || d->second.made || (use == link_use::calls && l.is_for_membership())) continue;
+        std::vector<waiter> others;
+        for (waiter& w : d->second.waiters) (!w.expected || w.expected == l.peer() ? waiters : others).push_back(std::move(w));
+        d->second.is_bypassed =
+            d->second.is_bypassed || (others.size() != d->second.waiters.size() && !l.initiated_by_us()) || l.is_relayed();
+        d->second.waiters = std::move(others);
+    }
+    m_waiting -= waiters.size();
+    return waiters;
 }
 
 COVEY_INLINE void link_table::core::start_dial(const target& to, duration timeout) {
@@ -101,6 +174,9 @@ COVEY_INLINE void link_table::core::on_connected(const target& to, duration time
         const std::lock_guard lock(m_mutex);
         const auto d = m_dials.find(to);
         if (m_closed || d == m_dials.end()) return;
+        // A second link could take over in the middle of a sequence of calls.
+        if (m_report_after != duration{} && d->second.waiters.empty() && direct(to.first) != nullptr)
+            return static_cast<void>(take_waiters(d));
         const duration left = std::max<duration>(d->second.until - m_env.now(), std::chrono::milliseconds(1));
         fresh = make_link(std::move(socket), true, std::min(left, m_config.handshake_timeout), to.second);
         d->second.made = fresh;
@@ -114,22 +190,47 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
     if (!pass) return;  // `close` answers those who wait
     std::vector<waiter> waiters;
     duration again{};
+    std::optional<unanswered_dial> report;
+    std::shared_ptr<link> bypass;
     {
         const std::lock_guard lock(m_mutex);
         const auto d = m_dials.find(to);
         if (d == m_dials.end()) return;
-        ++m_counts.dial_failures;
+        if (d->second.why == errc{}) ++m_counts.dial_failures;
         if (why == errc::unreachable && (d->second.once_more || (is_hearsay && !d->second.repeated))) {
             again = d->second.timeout;
             d->second.once_more = false;
             d->second.repeated = true;
             d->second.made = nullptr;
             d->second.until = after(m_env.now(), again);
+            d->second.why = {};
+            d->second.reports = 0;
+            d->second.next_report = after(m_env.now(), m_report_after);
             ++m_counts.dials;
+        } else if (why == errc::unreachable && m_report_after != duration{} && d->second.why == errc{}) {
+            d->second.why = why;
+            d->second.text = text;
+            d->second.made = nullptr;
+            d->second.next_report = never;
+            report = {to.first, d->second.reports + 1, true, !d->second.waiters.empty()};
         } else {
+            if (d->second.is_bypassed) bypass = usable(to, {});
             waiters = take_waiters(d);
             remember_failure(to.first, why, text);
         }
+    }
+    if (report) {
+        const bool may_be_bypassed = m_user.on_dial_unanswered(*report);
+        if (!may_be_bypassed || report->round > 1) return fail_dial(to, why, text);
+        const std::lock_guard lock(m_mutex);
+        if (const auto d = m_dials.find(to); d != m_dials.end()) d->second.next_report = after(m_env.now(), 2 * m_report_after);
+        return;
+    }
+    if (bypass != nullptr) {
+        m_env.log(log_level::warning,
+                  covey::detail::concat({bypass->description(), " accepts no connection from this peer, and is reached ",
+                                         bypass->is_relayed() ? "through a third peer" : "over its own connection",
+                                         "; open its port for TCP and UDP, or give it --covey-advertise if it is behind NAT"}));
     }
     if (again != duration{}) return start_dial(to, again);
     for (waiter& w : waiters) w.done(nullptr, make_error_code(why), text);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/id.hpp>
+#include <covey/core/time.hpp>
 #include <covey/object/detail/object_id.hpp>
 
 #include <cstddef>
@@ -28,6 +29,9 @@ struct reference_news {
 /// who counts. What is told can be told again.
 class borrowings {
 public:
+    /// Updates for peers that are gone are kept in case they return: for so long, and so many in all. Beyond that the oldest go first.
+    static constexpr duration owed_for = std::chrono::hours(24);
+    static constexpr std::size_t owed_max = std::size_t{1} << 20;
     /// One letter at a time to each peer; it has at most so many words of each kind.
     static constexpr std::size_t words_max = 16384;
 
@@ -54,10 +58,14 @@ public:
     void not_told(peer_id to, const reference_news& news);
     /// That peer is gone: the next keepers of its objects are told. `heirs`: it has left, and given its objects to these; see successors.
     void lose(peer_id who, const std::vector<peer_id>& heirs, references& released);
-    /// Those who are gone, and whose objects nobody else keeps.
+    /// Returns the peers that are gone, and that must be told something if they return.
     std::vector<peer_id> lost() const;
-    /// One of them is there after all, for the network was cut: it is told again.
+    /// One of them has returned. It learns which of its objects this peer still refers to, and which it has released meanwhile.
     void found(peer_id who);
+    /// That peer may have given up on this one, and is told again which of its objects this peer refers to.
+    void renew(peer_id who);
+    /// Drops the updates for peers that have been gone for `owed_for`.
+    void expire(time_point now);
 
     /// Whom there is something to tell, and no letter is under way to.
     std::vector<peer_id> waiting() const;
@@ -65,7 +73,7 @@ public:
     /// Whoever it has to do with.
     std::vector<peer_id> peers() const;
     bool has_to_do_with(peer_id who) const;
-    bool empty() const noexcept { return m_all.empty() && m_letters.empty(); }
+    bool empty() const noexcept { return m_all.empty() && m_letters.empty() && m_owed.empty(); }
 
 private:
     struct borrowed {
@@ -85,8 +93,18 @@ private:
         std::vector<object_id> changed;
         std::vector<std::uint64_t> arrived;
         std::vector<object_id> dropped;
+        std::vector<object_id> doubtful;  // it may count this peer for these, whatever `is_counted` says
         bool is_under_way = false;
-        bool is_waiting() const noexcept { return !is_under_way && !(changed.empty() && arrived.empty() && dropped.empty()); }
+
+        std::size_t size() const noexcept { return changed.size() + arrived.size() + dropped.size() + doubtful.size(); }
+        bool is_waiting() const noexcept { return !is_under_way && size() != 0; }
+        /// Takes over what does not depend on the table.
+        void append(const letters& more);
+    };
+    struct owed_letters {
+        peer_id to;
+        letters what;
+        time_point until = never;  // set by the next `expire`
     };
     using table = std::unordered_map<object_id, borrowed, object_id_hash>;
 
@@ -98,9 +116,12 @@ private:
     void settle(table::iterator at, references& released);
     /// Its keeper is gone, or has not got it.
     void turn_to_next(table::iterator at, references& released);
+    /// Returns where updates for a peer wait until it returns, or null if it is not gone.
+    letters* find_owed(peer_id to) noexcept;
 
     table m_all;
     std::map<peer_id, letters> m_letters;
+    std::vector<owed_letters> m_owed;  // oldest first
 };
 
 }  // namespace covey::detail

@@ -1,6 +1,7 @@
 // The typed part of a dataflow call: its arguments at the caller, and the wrapper that runs the function.
 #pragma once
 
+#include <covey/call/detail/value_size.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/object/detail/object_call.hpp>
 #include <covey/object/object_future.hpp>
@@ -69,35 +70,6 @@ void add_flow_argument(flow_builder& call, Arg&& argument) {
 
 // ---- the function
 
-/// An exposed function by its index, which is the same on all peers of one program.
-template <class Pointer>
-struct indexed_function {
-    std::uint32_t index;
-
-    template <class... Args>
-    decltype(auto) operator()(Args&&... arguments) const {
-        const function_entry* const entry = function_table::instance().at(index);
-        static const std::uint64_t schema = signature_of<Pointer>::schema();
-        if (entry == nullptr || entry->address == nullptr || entry->schema != schema) throw_not_exposed(typeid(Pointer).name());
-        return reinterpret_cast<Pointer>(entry->address)(std::forward<Args>(arguments)...);
-    }
-};
-
-/// Returns a callable that can be sent as its bytes. @{
-template <class Target, auto G>
-named_function<G> portable_function(const fn_t<G>&) noexcept {
-    return {};
-}
-template <class Target, class F>
-auto portable_function(const F& f) {
-    if constexpr (std::is_class_v<F>) {
-        return f;
-    } else {
-        return indexed_function<typename Target::kept>{Target::entry(f).index.load(std::memory_order_relaxed)};
-    }
-}
-/// @}
-
 /// What becomes of a function's result.
 enum class flow_mode : std::uint8_t { returned, stored, split };
 
@@ -105,6 +77,9 @@ enum class flow_mode : std::uint8_t { returned, stored, split };
 template <class F, class Signature, flow_mode Mode>
 class flow_runner {
 public:
+    static constexpr bool may_store = Mode != flow_mode::returned && !always_small<typename Signature::result>;
+    static constexpr bool is_coroutine = Signature::is_coroutine;
+
     explicit constexpr flow_runner(const F& f) noexcept : m_f(f) {}
 
     task<flow_reply> operator()(context& ctx, std::vector<flow_value> values) const { return run(&ctx, flow_reader(std::move(values))); }
@@ -154,10 +129,17 @@ private:
 template <class Runner>
 class typed_flow_call final : public flow_call {
 public:
-    typed_flow_call(const call_options& how, const Runner& runner) : flow_call(how), m_runner(runner) {}
+    typed_flow_call(const call_options& how, const Runner& runner) : flow_call(how), m_runner(runner) {
+        traits.function = &typeid(Runner);
+        traits.may_store = Runner::may_store;
+        traits.is_coroutine = Runner::is_coroutine;
+    }
 
-    task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values) const override {
-        return start_fitting<awaited_call>(how, std::move(what), m_runner, std::move(values));
+    task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values, start_gate* gate) const override {
+        using target = call_target<Runner, std::vector<flow_value>>;
+        using sent = typename target::signature::values;
+        return remote_call<awaited_call<typename target::signature>, Runner, sent>(how, std::move(what), target::entry(m_runner), m_runner,
+                                                                                   sent(std::move(values)), gate);
     }
 
 private:
@@ -185,7 +167,12 @@ struct flow_starter<F, void> {
     /// For remote() and spawn().
     template <class... Args>
     static auto call(const call_options& options, const F& f, Args&&... args) {
-        return read_result<flow_result_of<F, Args...>>(build<flow_mode::returned>(options, f, std::forward<Args>(args)...).call());
+        return call_through(nullptr, options, f, std::forward<Args>(args)...);
+    }
+    /// For a map. The gate must outlive the task.
+    template <class... Args>
+    static auto call_through(start_gate* gate, const call_options& options, const F& f, Args&&... args) {
+        return read_result<flow_result_of<F, Args...>>(build<flow_mode::returned>(options, f, std::forward<Args>(args)...).call(gate));
     }
 
 private:

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/object/detail/flow_order.hpp>
 #include <covey/object/detail/flow_value.hpp>
 
 #include <memory>
@@ -26,7 +27,8 @@ public:
     flow_call& operator=(const flow_call&) = delete;
     virtual ~flow_call() = default;
 
-    virtual task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values) const = 0;
+    /// `gate` may be null.
+    virtual task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values, start_gate* gate) const = 0;
 
     /// An argument that another call produces.
     struct edge {
@@ -37,6 +39,7 @@ public:
     call_options options;
     request_ptr request;
     request_ptr rerun_request;
+    flow_traits traits;
     std::vector<flow_value> arguments;  ///< empty at the positions of edges
     std::vector<edge> edges;
 };
@@ -53,14 +56,15 @@ public:
 
     /// Starts the call on the peer of the running coroutine. Throws errc::no_peer.
     std::shared_ptr<flow_demand> spawn() &&;
-    /// Returns a task that makes the call under its awaiter's context.
-    task<std::vector<flow_value>> call() &&;
+    /// Returns a task that makes the call under its awaiter's context. `gate` may be null.
+    task<std::vector<flow_value>> call(start_gate* gate) &&;
 
 private:
     std::shared_ptr<flow_call> m_call;
     std::vector<std::shared_ptr<flow_demand>> m_inputs;  // one for each edge
 };
 
+/// Counts as waiting for the result, so that polling ends.
 bool has_finished(const flow_demand& demand) noexcept;
 void request_stop(flow_demand& demand) noexcept;
 /// Waits for a result, and throws what its call threw.

@@ -36,6 +36,10 @@ public:
     void leave(peer_id who, const object_id& id, references& released);
     /// That peer has died, or left.
     void lose(peer_id who, time_point now);
+    /// Returns the lost peers whose references are still kept.
+    std::vector<peer_id> lost() const;
+    /// One of them has returned, and its references count again.
+    void found(peer_id who);
     /// Gives up what was kept for long enough. `is_cut`: the network may be cut, so nothing now, nor for some time after that, for those on the other
     /// side come back.
     void look_around(time_point now, references& released, bool is_cut = false);
@@ -53,10 +57,16 @@ private:
         time_point until;
     };
 
+    using by_object = std::unordered_map<object_id, reference, object_id_hash>;
+    struct mourned {
+        by_object objects;
+        time_point until;
+    };
+
     std::uint64_t m_last = 0;
     std::map<std::uint64_t, sent> m_sent;  // by number, and so by time
-    std::map<peer_id, std::unordered_map<object_id, reference, object_id_hash>> m_all;
-    std::multimap<time_point, references> m_mourned;
+    std::map<peer_id, by_object> m_all;
+    std::map<peer_id, mourned> m_mourned;
     time_point m_keeps_until{};  // all of it
 };
 

@@ -1,6 +1,7 @@
 // Calls whose results are put where the function runs, and how they are made again.
 #pragma once
 
+#include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/object/detail/recipe.hpp>
 #include <covey/object/object.hpp>
@@ -59,15 +60,6 @@ private:
 
     [[no_unique_address]] F m_f;
     bool m_caller_can_repeat;
-};
-
-/// fn<f>, to be called.
-template <auto G>
-struct named_function {
-    template <class... Args>
-    decltype(auto) operator()(Args&&... arguments) const {
-        return G(std::forward<Args>(arguments)...);
-    }
 };
 
 template <class F, class Function>

@@ -126,6 +126,8 @@ private:
     void has_news();
     void maintain();
     void lose(peer_id who);
+    /// With the mutex held: reconciles the references with peers that have returned, or that may have given up on this one.
+    void reconcile(const mesh::view& members, const std::vector<peer_id>& keepers);
 
     mutable std::mutex m_mutex;
     call_service* m_calls;  // null: it is gone
@@ -137,6 +139,7 @@ private:
     borrowings m_borrowings;
     std::map<peer_id, process_watch> m_mapping;  // processes that have mapped objects of this one
     std::set<peer_id> m_missing;                 // had something to do with these, and they were no members when it last looked
+    std::map<peer_id, epoch_t> m_epochs;         // of this peer and its keepers, when it last looked
     std::set<object_id> m_handed_over;
     successors m_heirs;
     std::map<std::uint64_t, loan> m_lent;

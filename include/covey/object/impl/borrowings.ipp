@@ -8,6 +8,19 @@
 
 namespace covey::detail {
 
+COVEY_INLINE void borrowings::letters::append(const letters& more) {
+    arrived.insert(arrived.end(), more.arrived.begin(), more.arrived.end());
+    dropped.insert(dropped.end(), more.dropped.begin(), more.dropped.end());
+    doubtful.insert(doubtful.end(), more.doubtful.begin(), more.doubtful.end());
+    std::sort(doubtful.begin(), doubtful.end());
+    doubtful.erase(std::unique(doubtful.begin(), doubtful.end()), doubtful.end());
+}
+
+COVEY_INLINE borrowings::letters* borrowings::find_owed(peer_id to) noexcept {
+    const auto at = std::find_if(m_owed.begin(), m_owed.end(), [to](const owed_letters& each) { return each.to == to; });
+    return at != m_owed.end() ? &at->what : nullptr;
+}
+
 COVEY_INLINE void borrowings::list(const object_id& id, borrowed& b) {
     if (!std::exchange(b.is_listed, true)) m_letters[b.keeper()].changed.push_back(id);
 }
@@ -88,6 +101,11 @@ COVEY_INLINE std::optional<reference_news> borrowings::next(peer_id to) {
         const auto end = l.arrived.begin() + static_cast<std::ptrdiff_t>(m);
         news.arrived.insert(news.arrived.end(), l.arrived.begin(), end);
         l.arrived.erase(l.arrived.begin(), end);
+        for (; !l.doubtful.empty() && news.left.size() < words_max; l.doubtful.pop_back()) {
+            const auto at = m_all.find(l.doubtful.back());
+            const bool is_tracked = at != m_all.end() && at->second.keeper() == to && (at->second.is_counted || at->second.is_said);
+            if (!is_tracked) news.left.push_back(l.doubtful.back());
+        }
     }
     const auto last = l.dropped.begin() + static_cast<std::ptrdiff_t>(std::min(l.dropped.size(), words_max));
     news.dropped.assign(l.dropped.begin(), last);
@@ -120,9 +138,17 @@ COVEY_INLINE void borrowings::told(peer_id to, const reference_news& news, const
 }
 
 COVEY_INLINE void borrowings::not_told(peer_id to, const reference_news& news) {
+    letters unconfirmed{.changed = {}, .arrived = {}, .dropped = {}, .doubtful = news.taken};
+    unconfirmed.doubtful.insert(unconfirmed.doubtful.end(), news.left.begin(), news.left.end());
     const auto of = m_letters.find(to);
-    if (of == m_letters.end()) return;
+    if (of == m_letters.end()) {
+        unconfirmed.arrived = news.arrived;
+        unconfirmed.dropped = news.dropped;
+        if (letters* const owed = find_owed(to)) owed->append(unconfirmed);
+        return;
+    }
     letters& l = of->second;
+    l.append(unconfirmed);
     l.is_under_way = false;
     std::vector<object_id> again;
     for (const auto* const ids : {&news.taken, &news.left}) {
@@ -153,10 +179,13 @@ COVEY_INLINE void borrowings::turn_to_next(table::iterator at, references& relea
 }
 
 COVEY_INLINE void borrowings::lose(peer_id who, const std::vector<peer_id>& heirs, references& released) {
-    m_letters.erase(who);
+    letters unsent;
+    if (auto known = m_letters.extract(who)) unsent = std::move(known.mapped());
+    const bool has_unsent = unsent.is_under_way || unsent.size() != 0;
     for (auto at = m_all.begin(); at != m_all.end();) {
         const auto next = std::next(at);
         borrowed& b = at->second;
+        if (b.keeper() == who && (b.is_counted || b.is_said)) unsent.doubtful.push_back(at->first);
         if (b.keeper() == who && b.is_wanted && !heirs.empty()) {
             b.is_counted = b.is_said = b.is_listed = false;
             b.keepers[b.at] = successors::choose(heirs, at->first);
@@ -170,10 +199,24 @@ COVEY_INLINE void borrowings::lose(peer_id who, const std::vector<peer_id>& heir
         }
         at = next;
     }
+    if (!heirs.empty() || (!has_unsent && unsent.doubtful.empty())) return;
+
+    if (find_owed(who) == nullptr) m_owed.push_back({who, {}});
+    find_owed(who)->append(unsent);
+    std::size_t total = 0;
+    for (const owed_letters& each : m_owed) total += 1 + each.what.size();
+    for (; total > owed_max && m_owed.size() > 1; m_owed.erase(m_owed.begin())) total -= 1 + m_owed.front().what.size();
+}
+
+COVEY_INLINE void borrowings::expire(time_point now) {
+    for (owed_letters& each : m_owed) each.until = std::min(each.until, after(now, owed_for));
+    std::erase_if(m_owed, [now](const owed_letters& each) { return each.until <= now; });
 }
 
 COVEY_INLINE std::vector<peer_id> borrowings::lost() const {
     std::vector<peer_id> all;
+    all.reserve(m_owed.size());
+    for (const owed_letters& each : m_owed) all.push_back(each.to);
     for (const auto& [id, b] : m_all) {
         if (b.is_lost && std::find(all.begin(), all.end(), b.keeper()) == all.end()) all.push_back(b.keeper());
     }
@@ -183,6 +226,17 @@ COVEY_INLINE std::vector<peer_id> borrowings::lost() const {
 COVEY_INLINE void borrowings::found(peer_id who) {
     for (auto& [id, b] : m_all) {
         if (b.keeper() == who && std::exchange(b.is_lost, false)) list(id, b);
+    }
+    if (const letters* const owed = find_owed(who)) m_letters[who].append(*owed);
+    std::erase_if(m_owed, [who](const owed_letters& each) { return each.to == who; });
+}
+
+COVEY_INLINE void borrowings::renew(peer_id who) {
+    for (auto& [id, b] : m_all) {
+        if (b.keeper() != who || !b.is_wanted || !b.is_counted || b.is_said) continue;
+        b.is_counted = false;
+        list(id, b);
+        m_letters[who].doubtful.push_back(id);
     }
 }
 

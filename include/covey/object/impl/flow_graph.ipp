@@ -6,12 +6,14 @@
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
 #include <atomic>
+#include <bit>
 #include <mutex>
 
 namespace covey::detail {
@@ -25,7 +27,11 @@ struct flow_run {
     event finished;
     std::vector<flow_value> results;  // both are constant once `finished` is set
     std::exception_ptr failure;
+    std::shared_ptr<flow_ticket> ticket;  // constant; null unless this is the first run of a call
 
+    void want() const noexcept {
+        if (ticket != nullptr) ticket->want();
+    }
     task<void> wait() {
         co_await finished.wait();
         if (failure != nullptr) std::rethrow_exception(failure);
@@ -41,7 +47,7 @@ public:
     flow_lineage& operator=(const flow_lineage&) = delete;
     ~flow_lineage();
 
-    std::shared_ptr<flow_demand> start_first_run(task<std::vector<flow_value>> work);
+    std::shared_ptr<flow_demand> start_first_run(task<std::vector<flow_value>> work, std::shared_ptr<flow_ticket> ticket = nullptr);
     /// Decides what to keep. Called before a run is marked as finished.
     void on_success(const std::shared_ptr<flow_run>& run);
     bool can_rerun() const {
@@ -75,10 +81,12 @@ public:
         return m_run;
     }
     /// Starts a run in place of `previous`, unless another reader has done so.
-    void start(const flow_run* previous, const task_context& context, task<std::vector<flow_value>> work) {
+    void start(const flow_run* previous, const task_context& context, task<std::vector<flow_value>> work,
+               std::shared_ptr<flow_ticket> ticket = nullptr) {
         const std::lock_guard lock(m_mutex);
         if (m_run.get() != previous) return;
         auto run = std::make_shared<flow_run>();
+        run->ticket = std::move(ticket);
         m_task = begin_beside(calls_of(context), context, execute(lineage, run, std::move(work)), true);
         m_run = std::move(run);
     }
@@ -101,6 +109,7 @@ private:
             of->on_success(run);
         } catch (...) {
             run->failure = std::current_exception();
+            if (run->ticket != nullptr) run->ticket->finish(std::nullopt);
         }
         run->finished.set();
     }
@@ -133,18 +142,43 @@ inline task<std::vector<std::shared_ptr<flow_run>>> wait_for_inputs(const flow_d
     co_return runs;
 }
 
-inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_call> call, flow_demands inputs, bool is_rerun) {
+inline std::uint64_t stored_bytes(const std::vector<flow_value>& results) noexcept {
+    std::uint64_t bytes = 0;
+    for (const flow_value& each : results) {
+        if (each.is == flow_value::kind::object && !each.objects.empty() && each.objects.front().state != nullptr)
+            bytes += bytes_of(*each.objects.front().state);
+    }
+    return bytes;
+}
+
+inline std::shared_ptr<flow_ticket> ticket_for(const flow_call& call, const flow_demands& inputs, const task_context& caller,
+                                               start_gate* gate) {
+    std::vector<std::shared_ptr<flow_run>> runs;  // they keep their tickets
+    std::vector<flow_ticket*> tickets;
+    runs.reserve(inputs.size());
+    tickets.reserve(inputs.size());
+    for (const std::shared_ptr<flow_demand>& each : inputs) tickets.push_back(runs.emplace_back(each->current())->ticket.get());
+    return std::make_shared<flow_ticket>(caller, call.traits, tickets, gate);
+}
+
+/// A rerun has no ticket: its readers wait for it, so it is queued at once. The ticket must outlive the task.
+inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_call> call, flow_demands inputs, flow_ticket* ticket) {
     const task_context& here = co_await get_context();
     const auto send = [&](const std::vector<std::shared_ptr<flow_run>>& runs) {
         std::vector<flow_value> values = call->arguments;
         for (std::size_t i = 0; i < runs.size(); ++i) values[call->edges[i].position] = runs[i]->results.at(call->edges[i].output);
-        if (is_rerun) return call->send(on(peer_id{}, call->options), copy_of(call->rerun_request.get()), std::move(values));
-        return call->send(call->options, copy_of(call->request.get()), std::move(values));
+        if (ticket == nullptr)
+            return call->send(on(peer_id{}, call->options), copy_of(call->rerun_request.get()), std::move(values), nullptr);
+        return call->send(call->options, copy_of(call->request.get()), std::move(values), ticket);
     };
     for (int round = 0;; ++round) {
         const auto runs = co_await wait_for_inputs(&inputs);
+        if (ticket != nullptr && !ticket->on_inputs_ready()) co_await ticket->wait();
         flow_reply reply = co_await send(runs);
-        if (reply.lost.empty()) co_return std::move(reply.results);
+        if (reply.lost.empty()) {
+            if (ticket != nullptr) ticket->finish(stored_bytes(reply.results));
+            co_return std::move(reply.results);
+        }
         for (const lost_input& lost : reply.lost) {
             const auto edge =
                 std::partition_point(call->edges.begin(), call->edges.end(), [&](auto e) { return e.position < lost.position; });
@@ -153,6 +187,13 @@ inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_ca
             recompute(inputs[i].get(), runs[i].get(), lost, round, here);
         }
     }
+}
+
+inline task<std::vector<flow_value>> run_awaited_call(std::shared_ptr<const flow_call> call, flow_demands inputs, start_gate* gate) {
+    const task_context& here = co_await get_context();
+    const std::shared_ptr<flow_ticket> ticket = ticket_for(*call, inputs, here, gate);
+    ticket->want();
+    co_return co_await run_flow_call(call, std::move(inputs), ticket.get());
 }
 
 // ---- lineage
@@ -175,11 +216,11 @@ inline flow_lineage::~flow_lineage() {
     }
 }
 
-inline std::shared_ptr<flow_demand> flow_lineage::start_first_run(task<std::vector<flow_value>> work) {
+inline std::shared_ptr<flow_demand> flow_lineage::start_first_run(task<std::vector<flow_value>> work, std::shared_ptr<flow_ticket> ticket) {
     const task_context* const caller = running_context();
     auto first = std::make_shared<flow_demand>(shared_from_this());
     m_demand = first;
-    first->start(nullptr, caller != nullptr ? *caller : empty_context, std::move(work));
+    first->start(nullptr, caller != nullptr ? *caller : empty_context, std::move(work), std::move(ticket));
     return first;
 }
 
@@ -229,7 +270,7 @@ inline task<std::vector<flow_value>> flow_lineage::rerun() {
     }
     flow_demands inputs;
     for (const std::shared_ptr<flow_lineage>& each : producers) inputs.push_back(each->demand(here));
-    co_return co_await run_flow_call(std::move(call), std::move(inputs), true);
+    co_return co_await run_flow_call(std::move(call), std::move(inputs), nullptr);
 }
 
 // ---- the interface
@@ -239,7 +280,22 @@ inline const std::shared_ptr<flow_demand>& demand_of(const flow_output& output) 
     return output.demand;
 }
 
+inline std::uint64_t placement_of(const call_options& how) noexcept {
+    std::uint64_t hash = hash_combine(how.target.value, static_cast<std::uint64_t>(how.priority));
+    if (!asks_for_something(how)) return hash;
+    for (const std::uint64_t each :
+         {std::bit_cast<std::uint64_t>(how.gpus), std::bit_cast<std::uint64_t>(how.cores), std::uint64_t{how.memory_mib},
+          std::uint64_t{how.reservation}, fnv1a(std::string_view(how.resources)), fnv1a(std::string_view(how.where))})
+        hash = hash_combine(hash, each);
+    for (const peer_id each : how.any_of) hash = hash_combine(hash, each.value);
+    return hash;
+}
+
 COVEY_INLINE flow_call::flow_call(const call_options& how) : options(how), request(request_of(how)), rerun_request(rerun_request_of(how)) {
+    traits.placement = placement_of(how);
+    traits.request = request.get();
+    traits.target = how.target;
+    traits.has_deadline = how.deadline != duration::zero();
     options.any_of = {};  // the requests own copies of these
     options.resources = options.where = {};
 }
@@ -262,16 +318,25 @@ COVEY_INLINE void flow_builder::add(task<flow_value> value) {
 
 COVEY_INLINE std::shared_ptr<flow_demand> flow_builder::spawn() && {
     const auto lineage = std::make_shared<flow_lineage>(m_call, m_inputs);
-    return lineage->start_first_run(std::move(*this).call());
+    const task_context* const caller = running_context();
+    const std::shared_ptr<flow_ticket> ticket = ticket_for(*m_call, m_inputs, caller != nullptr ? *caller : empty_context, nullptr);
+    return lineage->start_first_run(run_flow_call(std::move(m_call), std::move(m_inputs), ticket.get()), ticket);
 }
 
-COVEY_INLINE task<std::vector<flow_value>> flow_builder::call() && { return run_flow_call(std::move(m_call), std::move(m_inputs), false); }
+COVEY_INLINE task<std::vector<flow_value>> flow_builder::call(start_gate* gate) && {
+    return run_awaited_call(std::move(m_call), std::move(m_inputs), gate);
+}
 
-COVEY_INLINE bool has_finished(const flow_demand& demand) noexcept { return demand.current()->finished.is_set(); }
+COVEY_INLINE bool has_finished(const flow_demand& demand) noexcept {
+    const std::shared_ptr<flow_run> run = demand.current();
+    run->want();
+    return run->finished.is_set();
+}
 COVEY_INLINE void request_stop(flow_demand& demand) noexcept { demand.request_stop(); }
 
 COVEY_INLINE task<flow_value> wait_for_output(flow_output output) {
     const std::shared_ptr<flow_run> run = demand_of(output)->current();
+    run->want();
     co_await run->wait();
     co_return run->results.at(output.index);
 }
@@ -280,6 +345,7 @@ COVEY_INLINE task<flow_reader> fetch_output(flow_output output) {
     const task_context& here = co_await get_context();
     for (int round = 0;; ++round) {
         const std::shared_ptr<flow_run> run = demand_of(output)->current();
+        run->want();
         co_await run->wait();
         flow_reader reader(std::vector<flow_value>(1, run->results.at(output.index)));
         const std::vector<lost_input> lost = co_await reader.fetch();

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/value_size.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/object/detail/copy.hpp>
 #include <covey/object/detail/handle.hpp>
@@ -35,7 +36,7 @@ COVEY_INLINE reading_handles::reading_handles(std::shared_ptr<const void> within
 COVEY_INLINE reading_handles::~reading_handles() { reads_handles = m_outer; }
 
 COVEY_INLINE written_handle write_handle(const std::shared_ptr<object_state>& object) {
-    if (object == nullptr) return {};
+    if (object == nullptr || is_measuring) return {};
     written_handle h{.about = object->about(), .sender = {}, .number = 0};
     if (writes_handles != nullptr) {
         writes_handles->add(object);

@@ -22,6 +22,9 @@ COVEY_INLINE void holders::arrived(std::uint64_t number, references& released) {
 }
 
 COVEY_INLINE void holders::leave(peer_id who, const object_id& id, references& released) {
+    if (const auto gone = m_mourned.find(who); gone != m_mourned.end()) {
+        if (auto kept = gone->second.objects.extract(id)) released.push_back(std::move(kept.mapped()));
+    }
     const auto of = m_all.find(who);
     if (of == m_all.end()) return;
     const auto at = of->second.find(id);
@@ -34,10 +37,22 @@ COVEY_INLINE void holders::leave(peer_id who, const object_id& id, references& r
 COVEY_INLINE void holders::lose(peer_id who, time_point now) {
     const auto of = m_all.find(who);
     if (of == m_all.end()) return;
-    references all;
-    for (auto& [id, object] : of->second) all.push_back(std::move(object));
-    m_mourned.emplace(after(now, mourned_for), std::move(all));
+    mourned& kept = m_mourned[who];
+    kept.objects.merge(of->second);
+    kept.until = after(now, mourned_for);
     m_all.erase(of);
+}
+
+COVEY_INLINE std::vector<peer_id> holders::lost() const {
+    std::vector<peer_id> all;
+    all.reserve(m_mourned.size());
+    for (const auto& [who, kept] : m_mourned) all.push_back(who);
+    return all;
+}
+
+COVEY_INLINE void holders::found(peer_id who) {
+    auto kept = m_mourned.extract(who);
+    if (kept && !kept.mapped().objects.empty()) m_all[who].merge(kept.mapped().objects);
 }
 
 COVEY_INLINE void holders::look_around(time_point now, references& released, bool is_cut) {
@@ -47,10 +62,11 @@ COVEY_INLINE void holders::look_around(time_point now, references& released, boo
         released.push_back(std::move(m_sent.begin()->second.object));
         m_sent.erase(m_sent.begin());
     }
-    while (!m_mourned.empty() && m_mourned.begin()->first <= now) {
-        for (reference& each : m_mourned.begin()->second) released.push_back(std::move(each));
-        m_mourned.erase(m_mourned.begin());
+    for (auto& [who, kept] : m_mourned) {
+        if (kept.until > now) continue;
+        for (auto& [id, object] : kept.objects) released.push_back(std::move(object));
     }
+    std::erase_if(m_mourned, [now](const auto& each) { return each.second.until <= now; });
 }
 
 COVEY_INLINE std::vector<peer_id> holders::peers() const {

@@ -337,9 +337,8 @@ COVEY_INLINE void objects::maintain() {
         missing.insert(who);
     }
     m_missing = std::move(missing);
-    for (const peer_id who : m_borrowings.lost()) {
-        if (members->find(who) != nullptr) m_borrowings.found(who);
-    }
+    reconcile(*members, keepers);
+    m_borrowings.expire(m_calls->env().now());
     m_holders.look_around(m_calls->env().now(), released, members->is_split_suspected);
     for (auto at = m_lent.begin(); at != m_lent.end();) {
         const auto next = std::next(at);
@@ -350,6 +349,27 @@ COVEY_INLINE void objects::maintain() {
         at = next;
     }
     has_news();
+}
+
+COVEY_INLINE void objects::reconcile(const mesh::view& members, const std::vector<peer_id>& keepers) {
+    for (const peer_id who : m_holders.lost()) {
+        if (members.find(who) != nullptr) m_holders.found(who);
+    }
+    for (const peer_id who : m_borrowings.lost()) {
+        if (members.find(who) != nullptr) m_borrowings.found(who);
+    }
+    // A keeper that declared this peer dead takes it back only after one of the two has begun a new epoch.
+    const std::map<peer_id, epoch_t> before = std::exchange(m_epochs, {});
+    const auto has_rejoined = [&](const member& m) {
+        const auto known = before.find(m.id());
+        m_epochs[m.id()] = m.epoch();
+        return m.epoch() != (known != before.end() ? known->second : 1);
+    };
+    const bool was_away = has_rejoined(members.members.front());
+    for (const peer_id who : keepers) {
+        const member* const keeper = members.find(who);
+        if ((keeper != nullptr && has_rejoined(*keeper)) || was_away) m_borrowings.renew(who);
+    }
 }
 
 COVEY_INLINE void objects::lose(peer_id who) {

@@ -43,6 +43,7 @@ public:
     const deadlock_detector& deadlocks() const noexcept { return m_deadlocks; }
 
     bool submit(pending_call& call) override {
+        if (call.request == nullptr || call.request->among.empty()) m_calls.records().left_out.on_untargeted_call(m_calls.env());
         const bool may_have_constraints = call.from == pending_call::origin::local && (call.request != nullptr || call.hints != nullptr);
         if (may_have_constraints && !assign_group(call)) {
             m_queue.bypass(call);
@@ -102,7 +103,7 @@ inline bool peer_scheduler::assign_group(pending_call& call) {
     const resource_request& request = call.request != nullptr ? *call.request : unconstrained;
     const std::shared_ptr<const mesh::view> view = m_calls.members();
     const std::vector<const member*> eligible = eligible_members(request, *view);
-    const auto runs_other_program = [](const member* m) { return m->table_digest() != function_table::instance().digest(); };
+    const auto runs_other_program = [](const member* m) { return !call_service::runs_this_build(*m); };
     if (request.needs.reservation != 0 || (request.among.size() == 1 && request.needs.empty())) return false;
     if (eligible.empty() ? !m_calls.should_wait_for(request) : std::any_of(eligible.begin(), eligible.end(), runs_other_program))
         return false;

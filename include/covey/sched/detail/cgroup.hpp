@@ -25,12 +25,13 @@ inline unsigned cgroup_cpus(const std::string& folder) {
 
 /// MiB of memory that the control group in `folder` grants; 0: no limit is written there.
 inline std::uint32_t cgroup_memory_mib(const std::string& folder) {
-    std::uint64_t bytes = 0;
-    for (const char* const name : {"/memory.max", "/memory.limit_in_bytes"}) {  // "max", or in version 1 some exabytes, for none
-        std::ifstream file(folder + name);
-        if (file >> bytes && bytes < std::uint64_t{1} << 52) return static_cast<std::uint32_t>(std::max<std::uint64_t>(bytes >> 20, 1));
+    constexpr std::uint64_t none = std::uint64_t{1} << 52;  // "max", or in version 1 some exabytes
+    std::uint64_t least = none;
+    // Above memory.high the kernel throttles the process almost to a halt.
+    for (const char* const name : {"/memory.max", "/memory.high", "/memory.limit_in_bytes"}) {
+        if (std::uint64_t bytes = 0; std::ifstream(folder + name) >> bytes) least = std::min(least, bytes);
     }
-    return 0;
+    return least == none ? 0 : static_cast<std::uint32_t>(std::max<std::uint64_t>(least >> 20, 1));
 }
 
 /// The tightest limit on the way from a process's control group to the root: the least that `limit(folder)` gives, but for 0. `groups`: what /proc/<pid>/cgroup

@@ -8,6 +8,7 @@
 #include <mutex>
 #include <vector>
 
+#include <pthread.h>
 #include <sys/mman.h>
 
 namespace covey::detail {
@@ -18,6 +19,7 @@ class monitored_thread {
 public:
     monitored_thread() noexcept {
         add_signal_stack();
+        find_stack_end();
         const std::lock_guard lock(all().mutex);
         m_next = std::exchange(all().first, this);
     }
@@ -41,7 +43,23 @@ public:
         return ids;
     }
 
+    /// Returns whether a fault at `address` shows that the calling thread has run out of stack. Async-signal-safe.
+    static bool is_stack_overflow(std::uintptr_t address, std::uintptr_t stack_pointer) noexcept {
+        constexpr std::uintptr_t slack = 64 << 10, max_frame = std::uintptr_t{1} << 34;
+        return address < stack_end + slack && address + slack >= stack_pointer && stack_pointer + max_frame > stack_end;
+    }
+
 private:
+    static inline constinit thread_local std::uintptr_t stack_end = 0;  // its lowest address
+    static void find_stack_end() noexcept {
+        pthread_attr_t attributes;
+        if (::pthread_getattr_np(::pthread_self(), &attributes) != 0) return;
+        void* lowest = nullptr;
+        std::size_t size = 0;
+        if (::pthread_attr_getstack(&attributes, &lowest, &size) == 0) stack_end = reinterpret_cast<std::uintptr_t>(lowest);
+        ::pthread_attr_destroy(&attributes);
+    }
+
     static constexpr std::size_t signal_stack_size = std::size_t{128} << 10;
 
     struct list {

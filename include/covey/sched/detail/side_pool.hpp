@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/sched/detail/side_request.hpp>
+#include <covey/sched/detail/user_thread.hpp>
 
 #include <array>
 #include <chrono>
@@ -9,7 +10,6 @@
 #include <cstddef>
 #include <exception>
 #include <mutex>
-#include <thread>
 
 namespace covey::detail {
 
@@ -62,8 +62,8 @@ private:
     unsigned m_running = 0;
     unsigned m_idle = 0;
     bool m_closed = false;
-    std::array<std::thread, most_threads> m_threads;  // those that run; the index is in their names
-    std::thread m_ended;                              // the last that ended: joined by the next, or by close
+    std::array<user_thread, most_threads> m_threads;  // those that run; the index is in their names
+    user_thread m_ended;                              // the last that ended: joined by the next, or by close
 };
 
 }  // namespace covey::detail

@@ -80,7 +80,7 @@ COVEY_INLINE bool side_pool::start_thread(std::exception_ptr& why) noexcept {
     unsigned index = 0;
     while (m_threads[index].joinable()) ++index;
     try {
-        m_threads[index] = std::thread([this, index] { run(index); });
+        m_threads[index] = user_thread([this, index] { run(index); });
     } catch (const std::exception& e) {
         try {
             throw error(errc::overloaded,
@@ -119,7 +119,7 @@ COVEY_INLINE void side_pool::run(unsigned index) noexcept {
         if (idle_too_long && m_first == nullptr) break;
     }
     // Each that ends joins the one that ended before it, so that at most one is left unjoined, and holds its stack.
-    std::thread before = std::exchange(m_ended, std::move(m_threads[index]));
+    user_thread before = std::exchange(m_ended, std::move(m_threads[index]));
     --m_running;
     m_thread_ended.notify_all();
     lock.unlock();
@@ -142,9 +142,9 @@ COVEY_INLINE void side_pool::close() noexcept {
     }
     lock.lock();
     unsigned own = 0;
-    for (const std::thread& t : m_threads) own += t.get_id() == std::this_thread::get_id() ? 1 : 0;
+    for (const user_thread& t : m_threads) own += t.is_current() ? 1 : 0;
     while (m_running > own) m_thread_ended.wait(lock);
-    std::thread last = std::move(m_ended);
+    user_thread last = std::move(m_ended);
     lock.unlock();
     if (last.joinable()) last.join();
 }

@@ -15,7 +15,7 @@ namespace covey {
 
 namespace detail {
 
-inline void pin(std::thread& thread, unsigned cpu) {
+inline void pin(const user_thread& thread, unsigned cpu) {
     cpu_set_t mask;
     CPU_ZERO(&mask);
     if (cpu < CPU_SETSIZE) CPU_SET(cpu, &mask);
@@ -310,8 +310,8 @@ COVEY_INLINE std::coroutine_handle<> pool::state::find(worker& self) noexcept {
 COVEY_INLINE pool::pool(pool_options options)
     : m_state(std::make_unique<state>(*this, options.threads != 0 ? options.threads : default_concurrency(), options.busy_poll)) {
     const std::string name = std::string(options.name).substr(0, 11) + "-";
-    const auto start = [&](std::thread& thread, std::string_view suffix, auto run) {
-        thread = std::thread([run] {
+    const auto start = [&](detail::user_thread& thread, std::string_view suffix, auto run) {
+        thread = detail::user_thread([run] {
             const detail::monitored_thread monitored;
             run();
         });

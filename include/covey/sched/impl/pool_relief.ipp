@@ -26,7 +26,7 @@ COVEY_INLINE void pool::begin_long_step() noexcept {
         s.relief.reserve(max_threads);
         auto added = std::make_unique<state::worker>(s, *this, concurrency());
         added->owner = nullptr;
-        added->thread = std::thread([self = added.get()] { self->home.run_relief(*self); });
+        added->thread = detail::user_thread([self = added.get()] { self->home.run_relief(*self); });
         s.relief.push_back(std::move(added));
     } catch (const std::exception&) {
         // Without a thread, control work waits for the step.

@@ -9,6 +9,7 @@
 #include <covey/sched/detail/open_hand.hpp>
 #include <covey/sched/detail/processor.hpp>
 #include <covey/sched/detail/running_clock.hpp>
+#include <covey/sched/detail/user_thread.hpp>
 #include <covey/sched/detail/work_queue.hpp>
 #include <covey/sched/parker.hpp>
 #include <covey/sched/pool.hpp>
@@ -88,7 +89,7 @@ struct pool::state {
         unsigned control_streak = 0;              // control work items in a row
         unsigned yields_left = max_yields;        // see should_yield()
         bool was_held = false;                    // by long work, since the last should_yield()
-        std::thread thread;
+        detail::user_thread thread;
     };
 
     struct control_queue final : detail::control_scheduler {
@@ -284,7 +285,7 @@ struct pool::state {
     asio::io_context io;
     asio::executor_work_guard<asio::io_context::executor_type> io_stays{io.get_executor()};  // run_one waits, also for nothing
     std::vector<std::unique_ptr<worker>> workers;
-    std::thread io_thread;
+    detail::user_thread io_thread;
     std::uint64_t most_spin_cycles = 0;
     unsigned most_searching = 1;
 

@@ -45,6 +45,8 @@ public:
     void start(const task_context& owner);
     /// Ends the controller, but not the instances.
     void close() noexcept;
+    /// Returns the state to be saved.
+    saved_deployment current_state();
 
     /// What other peers call.
     static task<answer> receive(std::string name, std::uint64_t id, command what);

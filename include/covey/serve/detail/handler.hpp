@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/crash.hpp>
+#include <covey/core/error.hpp>
 #include <covey/serve/detail/instance.hpp>
 #include <covey/serve/detail/method.hpp>
 #include <covey/serve/detail/wait.hpp>
@@ -48,8 +49,8 @@ struct batch_item_of : batch_item {
                 of(*batch[i]).set(std::move(results[i]));
             } else {
                 const std::string counts = std::to_string(results.size()) + " results for " + std::to_string(batch.size()) + " inputs";
-                batch[i]->failure =
-                    std::make_exception_ptr(std::length_error("a batched method returned " + counts + "; return one for each"));
+                batch[i]->failure = std::make_exception_ptr(
+                    basic_error<std::length_error>("a batched method returned " + counts + "; return one for each"));
             }
         }
     }

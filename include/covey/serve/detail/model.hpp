@@ -84,7 +84,7 @@ struct model_of final : model {
                 co_await std::move(checking);
             } else {
                 const bool is_healthy = co_await std::move(checking);
-                if (!is_healthy) throw std::runtime_error("check_health() returned false");
+                if (!is_healthy) throw basic_error<>("check_health() returned false");
             }
         }
         co_return;

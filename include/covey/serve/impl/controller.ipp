@@ -54,6 +54,11 @@ COVEY_INLINE void controller::close() noexcept {
     metrics::remove(instances_metric, {{"deployment", m_name}});
 }
 
+COVEY_INLINE saved_deployment controller::current_state() {
+    const std::lock_guard lock(m_mutex);
+    return m_state;
+}
+
 COVEY_INLINE task<void> controller::run(std::shared_ptr<controller> self) {
     co_await when_any(wait_for(&self->m_closed), self->keep_reconciling(), self->keep_saving());
 }
@@ -331,7 +336,8 @@ COVEY_INLINE task<void> deployment_actor::on_start() {
 
 COVEY_INLINE task<std::optional<failure>> deployment_actor::save(saved_deployment state) {
     if (m_state.id != 0 && m_state.id != state.id) co_return was_stopped(state.config.name);
-    m_state = std::move(state);
+    // After a partition the other side's controller may call too. Saving its handles would keep its instances and their resources.
+    m_state = m_controller != nullptr ? m_controller->current_state() : std::move(state);
     try {
         co_await on_start();
     } catch (const error& e) {

@@ -119,6 +119,12 @@ COVEY_INLINE void fault_player::begin_fault(std::size_t i) {
         case fault_kind::isolate:
             for (const host_index h : f.a) m_rules[i].push_back(net.isolate(h));
             break;
+        case fault_kind::firewall:
+        case fault_kind::reject: {
+            const std::chrono::milliseconds window(static_cast<std::int64_t>(f.amount * 1e3));
+            for (const host_index h : f.a) m_rules[i].push_back(net.firewall(h, window, f.kind == fault_kind::reject));
+            break;
+        }
         case fault_kind::flip_flop: flip(i, until); break;
         case fault_kind::pause:
             for (const host_index h : f.a) m_world.pause(h, f.lasts);

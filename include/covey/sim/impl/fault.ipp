@@ -36,7 +36,8 @@ inline constexpr std::array<fault_form, static_cast<std::size_t>(fault_kind::cou
     {"crash_epoch", true, true, false, false}, {"crash_new", true, true, false, false},
     {"leave", true, true, false, false},       {"join", false, true, false, false},
     {"hostile", true, true, false, true},      {"mixed_digest", false, true, false, false},
-    {"busy", true, true, false, false},
+    {"busy", true, true, false, false},        {"firewall", true, true, false, true},
+    {"reject", true, true, false, true},
 }};
 
 inline const fault_form& form_of(fault_kind kind) noexcept { return fault_forms[static_cast<std::size_t>(kind)]; }
@@ -183,11 +184,19 @@ public:
             const std::uint64_t busy = 1 + m_random.below(m_shape.max_busy_faults);
             for (std::uint64_t i = 0; i < busy && faults.size() < most; ++i) faults.push_back(one(fault_kind::busy));
         }
+        if (m_shape.max_firewall_faults != 0) draw_firewalls(faults);
         sort_by_time(faults);
         return faults;
     }
 
 private:
+    void draw_firewalls(fault_schedule& faults) {
+        for (std::uint64_t left = m_random.below(m_shape.max_firewall_faults + 1); left != 0; --left) {
+            const fault_kind kind = m_random.chance(0.7) ? fault_kind::firewall : fault_kind::reject;
+            if (possible(kind) && faults.size() < m_shape.faults_max) faults.push_back(one(kind));
+        }
+    }
+
     bool possible(fault_kind kind) const noexcept {
         if ((m_shape.without & fault_bit(kind)) != 0) return false;
         if (kind == fault_kind::join) return m_shape.newcomers != 0;
@@ -265,6 +274,11 @@ private:
             case fault_kind::hostile:
                 f.a = {any()};
                 f.amount = static_cast<double>(1 + m_random.below(200));
+                break;
+            case fault_kind::firewall:
+            case fault_kind::reject:
+                f.a = {any()};
+                f.amount = m_random.chance(0.5) ? 30 : static_cast<double>(m_random.below(2));
                 break;
             case fault_kind::mixed_digest:
                 f.at = {};

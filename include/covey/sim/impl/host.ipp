@@ -108,8 +108,10 @@ private:
         if (over()) return;
         simulation& sim = m_from.m_sim;
         const duration back = sim.net().delay(m_target->index(), m_from.index());
+        const network::admission firewall = sim.net().connection(m_from.index(), m_target->index());
+        if (firewall == network::admission::dropped) return knock_again();
         const auto found = m_target->m_listeners.find(m_to.port);
-        if (found == m_target->m_listeners.end()) {
+        if (firewall == network::admission::refused || found == m_target->m_listeners.end()) {
             if (sim.net().blocked(m_target->index(), m_from.index())) {
                 knock_again();
                 return;

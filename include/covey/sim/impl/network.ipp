@@ -109,11 +109,40 @@ COVEY_INLINE network::rule_id network::clog(host_index a, host_index b, time_poi
     return add(std::move(r));
 }
 
+COVEY_INLINE network::rule_id network::firewall(host_index h, duration reply_window, bool refuses) {
+    if (m_firewalls.size() >= rules_max)
+        throw error(errc::overloaded, std::to_string(rules_max) + " firewalls exist already; heal some before adding more");
+    m_firewalls.push_back({m_next_rule, h, reply_window, refuses, {}});
+    return m_next_rule++;
+}
+
+COVEY_INLINE network::admission network::connection(host_index from, host_index to) const noexcept {
+    for (const inbound_filter& each : m_firewalls) {
+        if (each.host == to && from != to) return each.refuses ? admission::refused : admission::dropped;
+    }
+    return admission::accepted;
+}
+
+COVEY_INLINE bool network::passes_firewalls(host_index from, host_index to, time_point now) {
+    bool passes = true;
+    for (inbound_filter& each : m_firewalls) {
+        if (each.host == to && (from >= each.open_until.size() || each.open_until[from] <= now)) passes = false;
+        if (each.host != from) continue;
+        if (to >= each.open_until.size()) each.open_until.resize(to + std::size_t{1});
+        each.open_until[to] = after(now, each.reply_window);
+    }
+    return passes;
+}
+
 COVEY_INLINE void network::heal(rule_id id) {
+    std::erase_if(m_firewalls, [id](const inbound_filter& each) { return each.id == id; });
     std::erase_if(m_rules, [id](const rule& r) { return r.id == id; });
 }
 
-COVEY_INLINE void network::heal() { m_rules.clear(); }
+COVEY_INLINE void network::heal() {
+    m_rules.clear();
+    m_firewalls.clear();
+}
 
 COVEY_INLINE bool network::rule::covers(host_index from, host_index to) const noexcept {
     if (b_is_rest) return detail::contains(a, from) != detail::contains(a, to);
@@ -176,7 +205,7 @@ COVEY_INLINE network::fate network::datagram(host_index from, host_index to, std
     const duration first = draw_delay(f);
     const duration second = twice ? draw_delay(f) : duration::zero();
     const duration wait = line_wait(f, from, bytes, now, true);
-    if (lost || wait > line_wait_max || blocked(from, to)) return result;
+    if (!passes_firewalls(from, to, now) || lost || wait > line_wait_max || blocked(from, to)) return result;
     const duration held = wait + (m_rules.empty() ? duration::zero() : clogged_for(from, to, now));
     result.copies = twice ? 2 : 1;
     result.delay = {held + first, held + second};

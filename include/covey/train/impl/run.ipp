@@ -146,7 +146,7 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.stall_timeout = options.stall_timeout;
     if (options.team.cores > 1) what.cores = static_cast<unsigned>(std::min(options.team.cores, 1e6));
     const std::uint64_t id = what.id;
-    return collect_result(id, run_team(options.team, fn<run_rank>, std::move(what)));
+    return collect_result(id, run_team(options.team, fn<run_rank>, moved(what)));
 }
 
 }  // namespace covey::train::detail

@@ -43,7 +43,7 @@ public:
             how.error = describe(std::current_exception());
             // A team returns the result of any rank, so a failure has to be thrown. The team restarts after a lost rank.
             if (m_team != nullptr && is_loss(std::current_exception())) throw;
-            if (m_team != nullptr) throw std::runtime_error(how.error);
+            if (m_team != nullptr) throw basic_error<>(how.error);
         }
         co_return how;
     }

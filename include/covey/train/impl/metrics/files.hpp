@@ -1,6 +1,8 @@
 // The file operations of metrics. All throw std::system_error.
 #pragma once
 
+#include <covey/core/error.hpp>
+
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,7 +18,7 @@
 namespace covey::train::detail {
 
 [[noreturn]] inline void throw_file_error(const char* verb, const std::string& path, int code = errno) {
-    throw std::system_error(code, std::generic_category(), std::string("metrics: cannot ") + verb + " " + path);
+    throw basic_error<std::system_error>(code, std::generic_category(), std::string("metrics: cannot ") + verb + " " + path);
 }
 
 inline void make_directories(const std::string& path) {

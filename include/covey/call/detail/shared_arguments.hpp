@@ -1,0 +1,236 @@
+// The extra arguments of a map. They stay at the map's peer, and another peer asks for them when its first call needs them.
+#pragma once
+
+#include <covey/call/detail/wrapped_function.hpp>
+#include <covey/call/remote.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <tuple>
+#include <type_traits>
+#include <utility>
+
+namespace covey::detail {
+
+struct shared_key {
+    peer_id owner;
+    std::uint64_t id = 0;
+};
+
+/// The arguments without their types. Constant once they are offered.
+class shared_values {
+public:
+    shared_values() noexcept = default;
+    shared_values(const shared_values&) = delete;
+    shared_values& operator=(const shared_values&) = delete;
+    virtual ~shared_values() = default;
+
+    virtual void set_id(std::uint64_t id) noexcept = 0;
+    /// Has that peer call `install_shared`. This must outlive the task.
+    virtual task<void> send_to(peer_id receiver) const = 0;
+};
+
+class shared_argument_table;
+
+/// Offers values to all peers. When it is destroyed, they drop their copies.
+class shared_offer {
+public:
+    shared_offer(call_service& calls, const std::shared_ptr<shared_values>& values);
+    shared_offer(const shared_offer&) = delete;
+    shared_offer& operator=(const shared_offer&) = delete;
+    ~shared_offer();
+
+    shared_key key() const noexcept { return m_key; }
+
+private:
+    const std::shared_ptr<shared_argument_table> m_table;
+    const shared_key m_key;
+};
+
+/// Returns the values if this peer has them; otherwise null.
+std::shared_ptr<const shared_values> find_shared(const task_context& context, shared_key key);
+/// Gets the values from their owner, once for all who ask meanwhile. Throws a `refusal`.
+task<std::shared_ptr<const shared_values>> fetch_shared(shared_key key);
+/// Keeps values that this peer has asked for, and ignores others.
+void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values);
+
+template <class... Ts>
+class shared_tuple final : public shared_values {
+public:
+    template <class... Args>
+    explicit shared_tuple(std::in_place_t, Args&&... args) : m_values(0, std::forward<Args>(args)...) {}
+
+    template <std::size_t I>
+    const auto& get() const noexcept {
+        return std::get<I + 1>(m_values);
+    }
+    /// Makes calls on the map's own peer see a copy, as those on others do.
+    void unshare() { wire::detail::unshare_each(m_values); }
+
+    void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values) = id; }
+    task<void> send_to(peer_id receiver) const override {
+        using target = call_target<fn_t<&receive>>;
+        const auto f = control_fn<&receive>();
+        return remote_call<awaited_call<typename target::signature>, typename target::kept, const values&>(
+            on(receiver), nullptr, target::entry(f), target::keep(f), m_values);
+    }
+
+private:
+    using values = std::tuple<std::uint64_t, Ts...>;
+
+    // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns them
+    static task<void> receive(context& ctx, std::uint64_t id, Ts&&... each) {
+        const task_context& here = co_await get_context();
+        install_shared(here, {ctx.caller(), id}, std::make_shared<shared_tuple>(std::in_place, std::move(each)...));
+    }
+
+    values m_values;
+};
+
+/// Converts an argument to the value that owns what the parameter shows.
+template <class Parameter, class Arg>
+wire::owned_t<Parameter> owned_argument(Arg&& argument) {
+    if constexpr (wire::element_view<Parameter>) {
+        wire::held_view<Parameter> view(std::forward<Arg>(argument));
+        view.own();
+        return std::move(view.elements());
+    } else {
+        return std::get<0>(std::tuple<Parameter>(std::forward<Arg>(argument)));
+    }
+}
+
+/// Passes a shared value, and copies it only for a parameter that is no const reference or view. A generic lambda gets a reference.
+template <class Parameter, bool IsGeneric, class T>
+decltype(auto) shared_argument(const T& value) {
+    if constexpr (wire::element_view<std::decay_t<Parameter>>) {
+        return std::decay_t<Parameter>(value);
+    } else if constexpr (IsGeneric || std::is_lvalue_reference_v<Parameter>) {
+        return value;
+    } else {
+        static_assert(wire::copyable<T>, "covey: a shared argument that cannot be copied needs a parameter of type const T&");
+        return T(value);
+    }
+}
+
+// GCC warns about the frame when F wraps a lambda from a function with external linkage.
+#pragma GCC diagnostic push
+#ifndef __clang__
+#pragma GCC diagnostic ignored "-Wsubobject-linkage"
+#endif
+/// Calls F with an input and the shared values. It is sent as a lambda is.
+template <class F, class Signature, bool IsGeneric, class Input, class... Parameters>
+class sharing_call {
+public:
+    using values = shared_tuple<wire::owned_t<std::decay_t<Parameters>>...>;
+
+    constexpr sharing_call(const F& f, shared_key key) noexcept : m_key(key), m_f(f) {}
+
+    /// `ctx` is null unless F takes it. The arguments must outlive the task.
+    task<typename Signature::result> run(context* ctx, std::remove_reference_t<Input>* input) const {
+        std::shared_ptr<const shared_values> shared = find_shared(co_await get_context(), m_key);
+        if (shared == nullptr) shared = co_await fetch_shared(m_key);
+        auto arguments = arguments_of(dynamic_cast<const values&>(*shared), std::index_sequence_for<Parameters...>());
+        const auto invoke = [&](auto&&... each) -> decltype(auto) {
+            if constexpr (Signature::takes_context) {
+                return m_f(*ctx, static_cast<Input>(*input), std::forward<decltype(each)>(each)...);
+            } else {
+                return m_f(static_cast<Input>(*input), std::forward<decltype(each)>(each)...);
+            }
+        };
+        if constexpr (Signature::is_coroutine) {
+            task<typename Signature::result> running = std::apply(invoke, std::move(arguments));
+            co_return co_await std::move(running);
+        } else {
+            co_return std::apply(invoke, std::move(arguments));
+        }
+    }
+
+private:
+    template <std::size_t... I>
+    static auto arguments_of(const values& all, std::index_sequence<I...>) {
+        return std::tuple<decltype(shared_argument<Parameters, IsGeneric>(all.template get<I>()))...>(
+            shared_argument<Parameters, IsGeneric>(all.template get<I>())...);
+    }
+
+    shared_key m_key;
+    F m_f;
+};
+#pragma GCC diagnostic pop
+
+/// Gives a sharing_call a call operator that takes a context only if F does.
+template <class F, class Call, class Input, bool TakesContext>
+class sharing_runner : Call {
+public:
+    using Call::Call;
+    auto operator()(Input input) const { return this->run(nullptr, std::addressof(input)); }
+};
+template <class F, class Call, class Input>
+class sharing_runner<F, Call, Input, true> : Call {
+public:
+    using Call::Call;
+    auto operator()(context& ctx, Input input) const { return this->run(&ctx, std::addressof(input)); }
+};
+
+/// The function of a map. `open` returns what is called with each input, once the map's peer is known. @{
+template <class F>
+struct unshared_function {
+    using callable = F;
+    F open(call_service&) const noexcept { return f; }
+
+    F f;
+};
+
+template <class F, class Target, class Parameters = typename Target::signature::parameters>
+class shared_function;
+template <class F, class Target, class Input, class... Parameters>
+class shared_function<F, Target, std::tuple<Input, Parameters...>> {
+    using signature = typename Target::signature;
+    using portable = decltype(portable_function<Target>(std::declval<const F&>()));
+    static constexpr bool is_generic = std::is_same_v<typename Target::kept, F> && std::is_class_v<F> && !plain_callable<F>;
+    using call = sharing_call<portable, signature, is_generic, Input, Parameters...>;
+
+public:
+    using callable = sharing_runner<portable, call, Input, signature::takes_context>;
+
+    template <class... Args>
+    shared_function(const F& f, Args&&... args) : m_f(f) {
+        static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
+                      "covey: a shared argument of a map does not convert to the parameter type of the function");
+        auto values =
+            std::make_shared<typename call::values>(std::in_place, owned_argument<std::decay_t<Parameters>>(std::forward<Args>(args))...);
+        values->unshare();
+        m_values = std::move(values);
+    }
+
+    /// The values are offered until this is destroyed.
+    callable open(call_service& calls) {
+        m_offer = std::make_unique<shared_offer>(calls, m_values);
+        return callable(portable_function<Target>(m_f), m_offer->key());
+    }
+
+private:
+    F m_f;
+    std::shared_ptr<shared_values> m_values;
+    std::unique_ptr<shared_offer> m_offer;
+};
+/// @}
+
+template <class Input, class F, class... Shared>
+auto map_function(const F& f, Shared&&... shared) {
+    if constexpr (sizeof...(Shared) == 0) {
+        return unshared_function<F>{f};
+    } else {
+        using target = call_target<F, Input, typename unmoved<std::decay_t<Shared>>::type...>;
+        static_assert(are_not_braced<Shared...>());
+        static_assert(target::signature::arity == 1 + sizeof...(Shared),
+                      "covey: the function of a map takes one input and then the shared arguments, which follow any map_options");
+        static_assert(!target::signature::reads_stream, "covey: a map with shared arguments cannot pass a stream to its function");
+        return shared_function<F, target>(f, std::forward<Shared>(shared)...);
+    }
+}
+
+}  // namespace covey::detail
+
+#ifndef COVEY_COMPILED
+#include <covey/call/impl/shared_arguments.ipp>
+#endif

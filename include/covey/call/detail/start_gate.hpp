@@ -1,0 +1,21 @@
+// Lets the owner of many queued calls hold some back.
+#pragma once
+
+#include <covey/task/task.hpp>
+
+namespace covey::detail {
+
+/// Is asked when a worker on any peer is ready for a queued call. That is the last moment at which the call can wait without having
+/// produced anything. Calls with a target are not queued, and do not ask.
+class start_gate {
+public:
+    /// Returns false if the call must leave the queue and await `wait`. Called for each attempt. Must not block.
+    virtual bool try_start() noexcept = 0;
+    /// Ends when the call may be queued again. The gate must outlive the task.
+    virtual task<void> wait() = 0;
+
+protected:
+    ~start_gate() = default;
+};
+
+}  // namespace covey::detail
