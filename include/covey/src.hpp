@@ -60,6 +60,7 @@
 #include <covey/call/impl/node_types.ipp>
 #include <covey/call/impl/once_table.ipp>
 #include <covey/call/impl/outgoing.ipp>
+#include <covey/call/impl/progress_callback.ipp>
 #include <covey/call/impl/range_call.ipp>
 #include <covey/call/impl/remote.ipp>
 #include <covey/call/impl/resource_ledger.ipp>

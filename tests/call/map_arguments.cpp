@@ -64,6 +64,21 @@ int check_name(const std::string& name) {
 }
 std::uintmax_t size_of(const std::filesystem::path& file) { return std::filesystem::file_size(file); }
 
+TEST_CASE("named map options keep a temporary progress callback, or refuse it", "[call][map]") {
+    group peers(1);
+    const std::vector<std::string> names(3);
+    std::array<std::atomic<int>, 2> calls{};
+    std::vector<map_options> options;
+    for (std::atomic<int>& each : calls) options.push_back({.progress = [&each](std::size_t) { ++each; }});
+    for (const map_options& each : options) peers[0].run(map(names, fn<check_name>, each));
+    CHECK(calls[0] == 3);
+    CHECK(calls[1] == 3);
+
+    const map_options gone{.progress = std::function<void(std::size_t)>([&calls](std::size_t) { ++calls[0]; })};
+    CHECK_THROWS_WITH(peers[0].run(map(names, fn<check_name>, gone)), Contains("name the callable first"));
+    CHECK(calls[0] == 3);
+}
+
 }  // namespace covey_test_map_arguments
 
 template struct covey::expose<covey_test_map_arguments::look_up>;

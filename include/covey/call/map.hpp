@@ -5,6 +5,7 @@
 #include <covey/call/detail/map_source.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/detail/shared_arguments.hpp>
+#include <covey/call/progress_callback.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/spawn.hpp>
@@ -26,45 +27,6 @@
 
 namespace covey {
 
-namespace detail {
-
-/// Returns false for a temporary callable that GCC 12 would destroy twice inside co_await. A std::function or another class with a
-/// constructor is safe. `F` is as a forwarding reference has it.
-template <class F>
-constexpr bool callback_survives() noexcept {
-    using type = std::remove_cvref_t<F>;
-    if constexpr (closure_survives<F> || std::is_trivially_destructible_v<type>) {
-        return true;
-    } else {
-        const bool is_closure =
-            !std::is_move_assignable_v<type> && std::string_view(__PRETTY_FUNCTION__).find("<lambda(") != std::string_view::npos;
-        return !is_closure && !std::is_aggregate_v<type>;
-    }
-}
-
-}  // namespace detail
-
-/// Told how many inputs are done: a callable that lives as long as the map, which may be a lambda in the same expression as the co_await.
-class progress_callback {
-public:
-    progress_callback() noexcept = default;
-    /// `f(n)` is called with the number of inputs that are done.
-    template <class F>
-        requires(!std::is_same_v<std::remove_cvref_t<F>, progress_callback> && std::is_invocable_v<F&, std::size_t>)
-    progress_callback(F&& f) noexcept
-        : m_f(const_cast<void*>(static_cast<const void*>(&f))),
-          m_call([](void* g, std::size_t n) { (*static_cast<std::remove_reference_t<F>*>(g))(n); }) {
-        static_assert(detail::callback_survives<F>(), "covey: name this closure first: GCC 12 destroys it twice");
-    }
-
-    explicit operator bool() const noexcept { return m_call != nullptr; }
-    void operator()(std::size_t done) const { m_call(m_f, done); }
-
-private:
-    void* m_f = nullptr;
-    void (*m_call)(void*, std::size_t) = nullptr;
-};
-
 /// Options of a map: `map(files, f, {.in_flight = 64, .retries = 2})`.
 struct map_options {
     /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
@@ -80,7 +42,7 @@ struct map_options {
     duration deadline{};
     /// Called when one has finished, by whatever thread, perhaps by several at a time.
     progress_callback progress{};
-    /// Only on these peers; empty: on all. Must outlive the map, as what `resources` and `where` show.
+    /// Only on these peers; empty: on all. A named list must outlive the map.
     option_list<peer_id> any_of{};
     /// What each call takes of its peer, and where it may run; see call_options. @{
     double gpus = 0;
@@ -92,7 +54,7 @@ struct map_options {
     covey::priority priority = covey::priority::normal;  ///< as that of call_options
     /// Shows a progress_bar on standard error, with the count and rate, and the time left if the range has a `size()`.
     bool show_progress = false;
-    /// The label of that bar. Must outlive the map.
+    /// The label of that bar.
     option_text progress_label{};
 
     /// Of the call for one input.
@@ -346,7 +308,7 @@ task<std::vector<value_or_monostate<R>>> unwrapped_results(task<std::vector<resu
 
 /// The type of the value that an argument `Arg&&` stands for, also if it is `moved(x)`.
 template <class Arg>
-using map_argument = typename unmoved<std::decay_t<Arg>>::type;
+using map_argument = argument_value<std::decay_t<Arg>>;
 
 /// Copies or moves an argument, unless GCC 12 would destroy it twice.
 template <class Arg>
@@ -390,11 +352,9 @@ struct lasting_options {
     lasting_options& operator=(const lasting_options&) = delete;
 
     const std::vector<peer_id> any_of;
-    const std::string resources;
-    const std::string where;
     const call_options call;
 
-    /// Returns `how.lanes`, without using the lists and texts that `how` refers to.
+    /// Returns `how.lanes`, without using the list that `how` refers to.
     std::size_t lanes(map_options how, const call_service& service) const;
 };
 

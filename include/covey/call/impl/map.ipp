@@ -16,18 +16,14 @@ COVEY_INLINE std::size_t map_options::lanes(const call_service& service, std::si
 }
 
 COVEY_INLINE detail::lasting_options::lasting_options(const map_options& how)
-    : any_of(how.any_of.begin(), how.any_of.end()), resources(how.resources), where(how.where), call([&] {
+    : any_of(how.any_of.begin(), how.any_of.end()), call([&] {
           call_options each = how.for_each();
           each.any_of = any_of;
-          each.resources = resources;
-          each.where = where;
           return each;
       }()) {}
 
 COVEY_INLINE std::size_t detail::lasting_options::lanes(map_options how, const call_service& service) const {
     how.any_of = any_of;
-    how.resources = resources;
-    how.where = where;
     return how.lanes(service);
 }
 

@@ -25,7 +25,7 @@ class journal;
 /// Runs one attempt on encoded arguments, and returns the encoded result.
 using step_call = task<std::string> (*)(const call_options& options, std::string key, unsigned attempt, const std::string& arguments);
 
-/// A step or a map. It owns the text of its options.
+/// A step or a map.
 class step_request {
 public:
     step_request(std::string_view step_name, const step_options& given, std::uint64_t function_hash, step_call how);
@@ -36,9 +36,6 @@ public:
     std::uint64_t function;
     step_call call;
     std::vector<std::string> inputs;  ///< the encoded arguments of each call
-
-private:
-    std::string m_resources, m_where;
 };
 
 /// Thread-safe. It must outlive its tasks.

@@ -65,22 +65,15 @@ private:
 }  // namespace
 
 step_request::step_request(std::string_view step_name, const step_options& given, std::uint64_t function_hash, step_call how)
-    : name(step_name),
-      options(given),
-      function(hash_combine(function_hash, given.version)),
-      call(how),
-      m_resources(given.resources),
-      m_where(given.where) {
-    options.resources = options.where = {};
-}
+    : name(step_name), options(given), function(hash_combine(function_hash, given.version)), call(how) {}
 
 call_options step_request::for_call() const {
     return {.deadline = options.timeout,
             .gpus = options.gpus,
             .cores = options.cores,
             .memory_mib = options.memory_mib,
-            .resources = m_resources,
-            .where = m_where};
+            .resources = options.resources,
+            .where = options.where};
 }
 
 /// Keeps a name from being used twice in one run. The name becomes free again unless the step has finished.
