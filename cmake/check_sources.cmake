@@ -6,10 +6,9 @@ cmake_policy(SET CMP0057 NEW)  # if(... IN_LIST ...)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 set(include_dir ${top}/include)
 
-# The one-way order. `sim` may include any room and no room includes it.
-set(rooms core task sched wire net mesh call group object fabric actor place gpu nccl flow http serve data storage durable train libtorch tune rl sim)
-# These include no private header of another module.
-set(libraries flow serve data storage durable train libtorch tune rl)
+include(${CMAKE_CURRENT_LIST_DIR}/modules.cmake)
+set(rooms ${covey_modules_rows})
+set(libraries ${covey_PUBLIC_ONLY_rows})
 
 file(GLOB_RECURSE files RELATIVE ${include_dir} ${include_dir}/covey/*.hpp ${include_dir}/covey/*.ipp)
 list(SORT files)
@@ -29,7 +28,7 @@ if(CHECK STREQUAL "order")
   foreach(file IN LISTS files)
     if(NOT file MATCHES "^covey/([a-z_]+)/" OR NOT CMAKE_MATCH_1 IN_LIST rooms)
       if(file MATCHES "^covey/([a-z_]+)/" AND NOT CMAKE_MATCH_1 STREQUAL "impl")
-        list(APPEND faults "${file}: \"${CMAKE_MATCH_1}\" is not a room; the rooms are named in cmake/check_sources.cmake")
+        list(APPEND faults "${file}: \"${CMAKE_MATCH_1}\" is not a room; the rooms are named in cmake/modules.cmake")
       endif()
       continue()
     endif()

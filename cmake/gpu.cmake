@@ -1,8 +1,6 @@
-# covey::gpu, for programs that use GPUs: covey::covey, the code of gpu/ and the CUDA runtime. covey::nccl, for those that use groups of them:
-# that, the code of nccl/ and NCCL. Sets COVEY_HAVE_CUDA and COVEY_HAVE_NCCL. Also part of the installed package, where both libraries are compiled
-# by who uses them: so covey itself can be installed where there is no CUDA.
+# Defines covey::gpu, which needs the CUDA Toolkit, and sets COVEY_HAVE_CUDA. Also part of the installed package, where the user's build
+# compiles it, so that covey itself can be installed without CUDA.
 set(COVEY_HAVE_CUDA FALSE)
-set(COVEY_HAVE_NCCL FALSE)
 if(COVEY_CUDA)
   find_package(CUDAToolkit QUIET)
   if(CUDAToolkit_FOUND AND CUDAToolkit_VERSION VERSION_GREATER_EQUAL 12 AND CUDA_CUDART)
@@ -15,29 +13,6 @@ if(NOT COVEY_HAVE_CUDA)
   return()
 endif()
 
-# covey_add_gpu_library(name source libraries...): covey::<name>
-function(covey_add_gpu_library name source)
-  add_library(covey_${name} STATIC ${source})
-  add_library(covey::${name} ALIAS covey_${name})
-  set_target_properties(covey_${name} PROPERTIES POSITION_INDEPENDENT_CODE ON EXCLUDE_FROM_ALL ON)
-  target_include_directories(covey_${name} SYSTEM PUBLIC ${CUDAToolkit_INCLUDE_DIRS})
-  target_link_libraries(covey_${name} PUBLIC ${ARGN})
-  if(COMMAND covey_own_target)
-    covey_own_target(covey_${name})
-  endif()
-endfunction()
-covey_add_gpu_library(gpu ${covey_gpu_source} covey::covey ${CUDA_CUDART})
-
-find_path(COVEY_NCCL_INCLUDE_DIR nccl.h HINTS ${CUDAToolkit_INCLUDE_DIRS})
-find_library(COVEY_NCCL_LIBRARY nccl HINTS ${CUDAToolkit_LIBRARY_DIR} ${CUDAToolkit_LIBRARY_ROOT}/lib)
-mark_as_advanced(COVEY_NCCL_INCLUDE_DIR COVEY_NCCL_LIBRARY)
-if(COVEY_NCCL_INCLUDE_DIR AND COVEY_NCCL_LIBRARY)
-  set(COVEY_HAVE_NCCL TRUE)
-  file(STRINGS ${COVEY_NCCL_INCLUDE_DIR}/nccl.h covey_nccl_version REGEX "#define NCCL_VERSION_CODE")
-  string(REGEX MATCH "[0-9]+" covey_nccl_version "${covey_nccl_version}")
-  if(covey_nccl_version LESS 22700)
-    message(STATUS "covey::nccl needs NCCL 2.27 or later at run time; the one in ${COVEY_NCCL_INCLUDE_DIR} is older")
-  endif()
-  covey_add_gpu_library(nccl ${covey_nccl_source} covey::gpu ${COVEY_NCCL_LIBRARY})
-  target_include_directories(covey_nccl SYSTEM PUBLIC ${COVEY_NCCL_INCLUDE_DIR})
-endif()
+covey_add_library(gpu gpu/impl)
+target_include_directories(covey_gpu SYSTEM PUBLIC ${CUDAToolkit_INCLUDE_DIRS})
+target_link_libraries(covey_gpu PUBLIC ${CUDA_CUDART})

@@ -8,17 +8,13 @@ install(EXPORT covey-targets NAMESPACE covey:: DESTINATION ${covey_cmake_dir} CO
 install(DIRECTORY include/covey DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT covey
   FILES_MATCHING PATTERN "*.hpp" PATTERN "*.ipp")
 
-install(FILES ${covey_compiled_sources} DESTINATION ${covey_cmake_dir} COMPONENT covey)
-list(TRANSFORM covey_compiled_sources REPLACE ".*/" "" OUTPUT_VARIABLE covey_runtime_files)
-
 configure_package_config_file(cmake/covey-config.cmake.in ${PROJECT_BINARY_DIR}/covey-config.cmake
   INSTALL_DESTINATION ${covey_cmake_dir} PATH_VARS CMAKE_INSTALL_BINDIR CMAKE_INSTALL_INCLUDEDIR NO_SET_AND_CHECK_MACRO)
 # Before 1.0 a new minor version may break programs.
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY SameMinorVersion)
-install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake
-    cmake/Findcovey_asio.cmake cmake/gpu.cmake cmake/fabric.cmake ${covey_gpu_source} ${covey_nccl_source} ${covey_fabric_source}
-    cmake/compiler_warning.cmake cmake/http.cmake ${covey_http_source} cmake/data.cmake
-    cmake/library.cmake cmake/storage.cmake cmake/durable.cmake cmake/train.cmake cmake/libtorch.cmake cmake/tune.cmake cmake/rl.cmake
+list(TRANSFORM covey_component_rows REPLACE "(.+)" "cmake/\\1.cmake" OUTPUT_VARIABLE covey_component_files)
+install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake cmake/Findcovey_asio.cmake
+    cmake/compiler_warning.cmake cmake/modules.cmake cmake/library.cmake ${covey_component_files}
   DESTINATION ${covey_cmake_dir} COMPONENT covey)
 
 # The prefix is found from the .pc file's own place, so that an install can be moved.

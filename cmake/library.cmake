@@ -1,29 +1,77 @@
-# Helpers for the libraries that are compiled separately from the runtime. Also part of the installed package.
+# Functions that define the compiled libraries. Also part of the installed package.
 # `covey_include_dir` is the folder with covey's headers.
 include_guard(GLOBAL)
 
-# covey_add_library(NAME FOLDER...): defines covey::NAME, with one source file for the *.ipp files of each folder below covey/.
-function(covey_add_library name)
+# covey_folder_sources(VARIABLE FOLDER...): writes one source file for the *.ipp files of each folder below covey/, so that folders compile
+# concurrently and a change recompiles only one.
+function(covey_folder_sources variable)
   set(sources)
   foreach(folder IN LISTS ARGN)
+    string(REGEX REPLACE "/impl$" "" source covey_${folder})
+    string(REPLACE "/" "_" source ${source}.cpp)
+    string(REGEX REPLACE "^peer/" "" folder ${folder})
     file(GLOB files RELATIVE ${covey_include_dir} CONFIGURE_DEPENDS ${covey_include_dir}/covey/${folder}/*.ipp)
     list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")
     list(JOIN files "" files)
-    string(REPLACE "/" "_" source covey_${folder}.cpp)
     file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${source} CONTENT "${files}" @ONLY)
     list(APPEND sources ${CMAKE_CURRENT_BINARY_DIR}/${source})
   endforeach()
+  set(${variable} ${sources} PARENT_SCOPE)
+endfunction()
+
+function(covey_library_options target)
+  set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON)
+  if(COMMAND covey_own_target)
+    covey_own_target(${target})
+  endif()
+  # GCC warns of a local class in a coroutine of an included file, because several files might include it. Here only one does.
+  target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+  if(COVEY_SANITIZE MATCHES "address|thread")
+    target_compile_options(${target} PRIVATE -gline-tables-only)
+  endif()
+endfunction()
+
+# covey_add_library(NAME FOLDER...): defines covey::NAME from the *.ipp files of these folders.
+function(covey_add_library name)
+  covey_folder_sources(sources ${ARGN})
   add_library(covey_${name} STATIC EXCLUDE_FROM_ALL ${sources})
   add_library(covey::${name} ALIAS covey_${name})
-  set_target_properties(covey_${name} PROPERTIES POSITION_INDEPENDENT_CODE ON)
   target_link_libraries(covey_${name} PUBLIC covey::covey)
-  if(COMMAND covey_own_target)
-    covey_own_target(covey_${name})
-    target_compile_options(covey_${name} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
-    if(NOT COVEY_SANITIZE STREQUAL "none")
-      target_compile_options(covey_${name} PRIVATE -O0 -gline-tables-only)
-    endif()
+  covey_library_options(covey_${name})
+  if(COVEY_SANITIZE MATCHES "address|thread" AND NOT name STREQUAL "sim")
+    target_compile_options(covey_${name} PRIVATE -O0)
   endif()
+endfunction()
+
+# covey_add_runtime(TARGET): defines covey::lean, and TARGET with the whole runtime. The two share their object files.
+function(covey_add_runtime whole)
+  foreach(kind lean runtime)
+    add_library(covey_${kind}_objects OBJECT EXCLUDE_FROM_ALL)
+    foreach(module IN LISTS covey_${kind}_rows)
+      covey_folder_sources(source ${module}/impl)
+      target_sources(covey_${kind}_objects PRIVATE ${source})
+      if(COVEY_SANITIZE MATCHES "address|thread" AND module MATCHES "^(actor|group|object|place|peer|serve)$")
+        # Clang takes twice as long to optimize their instrumented coroutines, and none of them computes much.
+        set_source_files_properties(${source} PROPERTIES COMPILE_OPTIONS -O0)
+      elseif(module IN_LIST covey_SMALL_rows)
+        set_source_files_properties(${source} PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
+      endif()
+    endforeach()
+    target_compile_definitions(covey_${kind}_objects PRIVATE COVEY_COMPILED=1 ASIO_NO_DEPRECATED)
+    target_link_libraries(covey_${kind}_objects PRIVATE covey::header_only)
+    covey_library_options(covey_${kind}_objects)
+    # Lets a program that links with --gc-sections drop the functions that it does not use.
+    target_compile_options(covey_${kind}_objects PRIVATE "$<$<CONFIG:Release>:-ffunction-sections;-fdata-sections>")
+  endforeach()
+
+  add_library(covey_lean STATIC EXCLUDE_FROM_ALL $<TARGET_OBJECTS:covey_lean_objects>)
+  add_library(covey::lean ALIAS covey_lean)
+  add_library(${whole} STATIC $<TARGET_OBJECTS:covey_lean_objects> $<TARGET_OBJECTS:covey_runtime_objects>)
+  foreach(target covey_lean ${whole})
+    set_target_properties(${target} PROPERTIES LINKER_LANGUAGE CXX)
+    target_compile_definitions(${target} INTERFACE COVEY_COMPILED=1)
+    target_link_libraries(${target} INTERFACE covey::header_only)
+  endforeach()
 endfunction()
 
 # covey_leave_out(OPTION "what" "what it needs"): an error if the option is ON, and a message if it is AUTO.

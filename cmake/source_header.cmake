@@ -4,7 +4,9 @@
 cmake_minimum_required(VERSION 3.22)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 file(GLOB files RELATIVE ${top}/include ${top}/include/covey/impl/*.ipp ${top}/include/covey/*/impl/*.ipp)
-list(FILTER files EXCLUDE REGEX "^covey/(gpu|nccl|fabric|http|data|storage|durable|train|libtorch|tune|rl)/")
+include(${CMAKE_CURRENT_LIST_DIR}/modules.cmake)
+list(JOIN covey_component_rows "|" components)
+list(FILTER files EXCLUDE REGEX "^covey/(${components})/")
 list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")
 list(JOIN files "" includes)
 

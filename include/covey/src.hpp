@@ -201,16 +201,6 @@
 #include <covey/serve/impl/instance.ipp>
 #include <covey/serve/impl/router.ipp>
 #include <covey/serve/impl/settings.ipp>
-#include <covey/sim/impl/chaos.ipp>
-#include <covey/sim/impl/event_queue.ipp>
-#include <covey/sim/impl/fault.ipp>
-#include <covey/sim/impl/fleet.ipp>
-#include <covey/sim/impl/host.ipp>
-#include <covey/sim/impl/invariants.ipp>
-#include <covey/sim/impl/network.ipp>
-#include <covey/sim/impl/simulation.ipp>
-#include <covey/sim/impl/stream.ipp>
-#include <covey/sim/impl/trace.ipp>
 #include <covey/task/impl/frame_pool.ipp>
 #include <covey/task/impl/promise.ipp>
 #include <covey/task/impl/sync_wait.ipp>

@@ -5,7 +5,7 @@ if(NOT COVEY_HAVE_NCCL)
   return()
 endif()
 
-add_library(covey_fake_nccl STATIC fake_nccl.cpp ${covey_nccl_source})
+add_library(covey_fake_nccl STATIC fake_nccl.cpp $<TARGET_PROPERTY:covey_nccl,SOURCES>)
 target_include_directories(covey_fake_nccl PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 target_include_directories(covey_fake_nccl SYSTEM PUBLIC ${COVEY_NCCL_INCLUDE_DIR})
 target_link_libraries(covey_fake_nccl PUBLIC covey_fake_gpu)

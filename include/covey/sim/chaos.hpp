@@ -116,6 +116,6 @@ std::string explain(const chaos_options& options, const chaos_result& result, st
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/chaos.ipp>
 #endif

@@ -102,6 +102,6 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/event_queue.ipp>
 #endif

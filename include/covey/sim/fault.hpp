@@ -94,6 +94,6 @@ fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape);
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/fault.ipp>
 #endif

@@ -169,6 +169,6 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/simulation.hpp>  // which ends with the bodies of all three: host, stream and simulation
 #endif

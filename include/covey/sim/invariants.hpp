@@ -67,6 +67,6 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/invariants.ipp>
 #endif

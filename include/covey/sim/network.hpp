@@ -142,6 +142,6 @@ double exponential(random_source& random) noexcept;
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/network.ipp>
 #endif

@@ -114,7 +114,7 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/host.ipp>
 #include <covey/sim/impl/simulation.ipp>
 #include <covey/sim/impl/stream.ipp>

@@ -115,6 +115,6 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/host.hpp>  // which ends with the bodies of all three: host, stream and simulation know each other
 #endif

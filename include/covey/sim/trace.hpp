@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/core/config.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/time.hpp>
 
@@ -9,6 +10,15 @@
 #include <string>
 #include <string_view>
 #include <vector>
+
+/// @cond
+// The simulator is no part of the compiled runtime. It is inline, unless the CMake target covey::sim compiles it.
+#ifdef COVEY_COMPILED_SIM
+#define COVEY_SIM_INLINE
+#else
+#define COVEY_SIM_INLINE inline
+#endif
+/// @endcond
 
 namespace covey::sim {
 
@@ -78,6 +88,6 @@ private:
 
 }  // namespace covey::sim
 
-#ifndef COVEY_COMPILED
+#ifndef COVEY_COMPILED_SIM
 #include <covey/sim/impl/trace.ipp>
 #endif

@@ -6,7 +6,7 @@
 
 namespace covey::sim {
 
-COVEY_INLINE event_queue::ticket event_queue::add(time_point when, event what) {
+COVEY_SIM_INLINE event_queue::ticket event_queue::add(time_point when, event what) {
     assert(what.kind != event_kind::none);
     std::size_t slot = m_slots.size();
     if (m_free.empty()) {
@@ -24,14 +24,14 @@ COVEY_INLINE event_queue::ticket event_queue::add(time_point when, event what) {
     return {slot + 1, m_slots[slot].order};
 }
 
-COVEY_INLINE event event_queue::take() {
+COVEY_SIM_INLINE event event_queue::take() {
     assert(!m_heap.empty());
     event what = std::move(m_slots[m_heap.front().slot].what);
     remove(0);
     return what;
 }
 
-COVEY_INLINE void event_queue::put_off(time_point when) {
+COVEY_SIM_INLINE void event_queue::put_off(time_point when) {
     assert(!m_heap.empty() && when >= m_heap.front().when);
     place& p = m_slots[m_heap.front().slot];
     p.what.put_off = true;
@@ -41,7 +41,7 @@ COVEY_INLINE void event_queue::put_off(time_point when) {
     down(0);
 }
 
-COVEY_INLINE bool event_queue::cancel(ticket t) noexcept {
+COVEY_SIM_INLINE bool event_queue::cancel(ticket t) noexcept {
     if (t.index == 0 || t.index > m_slots.size()) return false;
     place& p = m_slots[t.index - 1];
     if (p.what.kind == event_kind::none || p.order != t.order) return false;
@@ -50,7 +50,7 @@ COVEY_INLINE bool event_queue::cancel(ticket t) noexcept {
     return true;
 }
 
-COVEY_INLINE void event_queue::remove(std::size_t position) noexcept {
+COVEY_SIM_INLINE void event_queue::remove(std::size_t position) noexcept {
     const std::size_t slot = m_heap[position].slot;
     m_slots[slot].what.kind = event_kind::none;
     m_free.push_back(slot);
@@ -62,7 +62,7 @@ COVEY_INLINE void event_queue::remove(std::size_t position) noexcept {
     down(m_slots[last.slot].position);
 }
 
-COVEY_INLINE void event_queue::up(std::size_t position) noexcept {
+COVEY_SIM_INLINE void event_queue::up(std::size_t position) noexcept {
     const node moving = m_heap[position];
     while (position > 0) {
         const std::size_t parent = (position - 1) / 2;
@@ -73,7 +73,7 @@ COVEY_INLINE void event_queue::up(std::size_t position) noexcept {
     set(position, moving);
 }
 
-COVEY_INLINE void event_queue::down(std::size_t position) noexcept {
+COVEY_SIM_INLINE void event_queue::down(std::size_t position) noexcept {
     const node moving = m_heap[position];
     for (;;) {
         std::size_t child = 2 * position + 1;

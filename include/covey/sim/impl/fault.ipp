@@ -319,7 +319,7 @@ private:
 
 }  // namespace detail
 
-COVEY_INLINE std::string to_string(const fault& f) {
+COVEY_SIM_INLINE std::string to_string(const fault& f) {
     const detail::fault_form& form = detail::form_of(f.kind);
     std::string out = "at " + detail::seconds_text(f.at);
     if (form.lasts) out += " for " + detail::seconds_text(f.lasts);
@@ -336,7 +336,7 @@ COVEY_INLINE std::string to_string(const fault& f) {
     return out;
 }
 
-COVEY_INLINE std::string to_string(const fault_schedule& faults) {
+COVEY_SIM_INLINE std::string to_string(const fault_schedule& faults) {
     std::string out;
     for (const fault& f : faults) {
         if (!out.empty()) out += "; ";
@@ -345,7 +345,7 @@ COVEY_INLINE std::string to_string(const fault_schedule& faults) {
     return out;
 }
 
-COVEY_INLINE fault_schedule parse_schedule(std::string_view text) {
+COVEY_SIM_INLINE fault_schedule parse_schedule(std::string_view text) {
     fault_schedule faults;
     while (!text.empty()) {
         const std::size_t end = std::min(text.find_first_of(";\n"), text.size());
@@ -359,7 +359,7 @@ COVEY_INLINE fault_schedule parse_schedule(std::string_view text) {
     return faults;
 }
 
-COVEY_INLINE fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape) {
+COVEY_SIM_INLINE fault_schedule draw_schedule(std::uint64_t seed, const fault_shape& shape) {
     if (shape.hosts == 0) return {};
     return detail::fault_drawer(seed, shape).draw();
 }

@@ -179,45 +179,45 @@ inline constexpr std::size_t dead_timer = ~std::size_t{0};
 
 }  // namespace detail
 
-COVEY_INLINE host::host(simulation& sim, host_index index, std::string name)
+COVEY_SIM_INLINE host::host(simulation& sim, host_index index, std::string name)
     : m_sim(sim), m_index(index), m_name(std::move(name)), m_clock(sim.now()) {
     switch_on();
 }
 
-COVEY_INLINE host::~host() = default;
+COVEY_SIM_INLINE host::~host() = default;
 
-COVEY_INLINE endpoint host::address(std::uint16_t port) const noexcept {
+COVEY_SIM_INLINE endpoint host::address(std::uint16_t port) const noexcept {
     const std::uint32_t number = m_index + 1;
     return endpoint::v4(10, static_cast<std::uint8_t>(number >> 16), static_cast<std::uint8_t>(number >> 8),
                         static_cast<std::uint8_t>(number), port);
 }
 
-COVEY_INLINE bool host::paused() const noexcept { return m_paused_until > m_sim.now(); }
+COVEY_SIM_INLINE bool host::paused() const noexcept { return m_paused_until > m_sim.now(); }
 
-COVEY_INLINE void host::set_clock(duration offset, std::int64_t drift_ppm) { m_clock.set(m_sim.now(), offset, drift_ppm); }
+COVEY_SIM_INLINE void host::set_clock(duration offset, std::int64_t drift_ppm) { m_clock.set(m_sim.now(), offset, drift_ppm); }
 
-COVEY_INLINE void host::set_drift(std::int64_t drift_ppm) { m_clock.set_drift(m_sim.now(), drift_ppm); }
+COVEY_SIM_INLINE void host::set_drift(std::int64_t drift_ppm) { m_clock.set_drift(m_sim.now(), drift_ppm); }
 
-COVEY_INLINE time_point host::real_now() const noexcept { return m_clock.local(m_sim.now()); }
+COVEY_SIM_INLINE time_point host::real_now() const noexcept { return m_clock.local(m_sim.now()); }
 
-COVEY_INLINE time_point host::now() const noexcept { return std::max(m_held_at, real_now() - m_skipped); }
+COVEY_SIM_INLINE time_point host::now() const noexcept { return std::max(m_held_at, real_now() - m_skipped); }
 
-COVEY_INLINE void host::hold_clock(duration span) noexcept {
+COVEY_SIM_INLINE void host::hold_clock(duration span) noexcept {
     m_held_at = now();
     m_skipped = std::max(m_skipped, real_now() + span - m_held_at);
 }
 
-COVEY_INLINE void host::post(std::coroutine_handle<> work) noexcept { post_at(m_sim.now() + post_step, work, true); }
+COVEY_SIM_INLINE void host::post(std::coroutine_handle<> work) noexcept { post_at(m_sim.now() + post_step, work, true); }
 
-COVEY_INLINE void host::control_queue::post(std::coroutine_handle<> work) noexcept {
+COVEY_SIM_INLINE void host::control_queue::post(std::coroutine_handle<> work) noexcept {
     home.post_at(home.m_sim.now() + post_step, work, false);
 }
 
-COVEY_INLINE void host::hold_worker(duration span) noexcept {
+COVEY_SIM_INLINE void host::hold_worker(duration span) noexcept {
     if (m_on) m_held_until = std::max(m_held_until, after(m_sim.now(), span));
 }
 
-COVEY_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept {
+COVEY_SIM_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept {
     assert(m_sim.on_this_thread() && work);
     if (!m_on) return;
     event e;
@@ -228,11 +228,13 @@ COVEY_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, b
     m_sim.schedule(when, std::move(e));
 }
 
-COVEY_INLINE void host::arm(timer& t, time_point when) { queue_timer(t, when <= m_held_at ? real_now() : after(when, m_skipped), when); }
+COVEY_SIM_INLINE void host::arm(timer& t, time_point when) {
+    queue_timer(t, when <= m_held_at ? real_now() : after(when, m_skipped), when);
+}
 
-COVEY_INLINE void host::arm_real(timer& t, time_point when) { queue_timer(t, when, time_point::min()); }
+COVEY_SIM_INLINE void host::arm_real(timer& t, time_point when) { queue_timer(t, when, time_point::min()); }
 
-COVEY_INLINE void host::on_timer(timer& t) {
+COVEY_SIM_INLINE void host::on_timer(timer& t) {
     t.slot.index = 0;
     // The clock may have been held since the timer was armed.
     const bool is_early = m_skipped != duration::zero() && t.slot.when > now();
@@ -240,7 +242,7 @@ COVEY_INLINE void host::on_timer(timer& t) {
     t.fire();
 }
 
-COVEY_INLINE void host::queue_timer(timer& t, time_point real, time_point not_before) {
+COVEY_SIM_INLINE void host::queue_timer(timer& t, time_point real, time_point not_before) {
     assert(m_sim.on_this_thread() && (t.slot.index == 0 || t.slot.index == detail::dead_timer) && "the timer is armed already");
     if (!m_on) {
         t.slot.index = detail::dead_timer;
@@ -254,7 +256,7 @@ COVEY_INLINE void host::queue_timer(timer& t, time_point real, time_point not_be
     t.slot = {not_before, ticket.order, ticket.index};
 }
 
-COVEY_INLINE bool host::cancel(timer& t) noexcept {
+COVEY_SIM_INLINE bool host::cancel(timer& t) noexcept {
     assert(m_sim.on_this_thread());
     if (t.slot.index == 0) return false;
     if (t.slot.index == detail::dead_timer) {
@@ -267,16 +269,16 @@ COVEY_INLINE bool host::cancel(timer& t) noexcept {
     return found;
 }
 
-COVEY_INLINE bool host::is_here(const endpoint& e) const noexcept {
+COVEY_SIM_INLINE bool host::is_here(const endpoint& e) const noexcept {
     return e.is_loopback() || e.is_unspecified() || e.address == address().address;
 }
 
-COVEY_INLINE void host::require_on(const char* what) const {
+COVEY_SIM_INLINE void host::require_on(const char* what) const {
     if (!m_on) throw error(errc::shut_down, std::string(what) + " on " + m_name + ", which is switched off; restart it first");
 }
 
 /// The port asked for, or a free one. `taken` is null where ports need not be free.
-COVEY_INLINE std::uint16_t host::pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const) {
+COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const) {
     if (!is_here(local)) {
         throw error(errc::bad_address,
                     to_string(local) + " is no address of " + m_name + "; bind to " + to_string(address(local.port)) + " or 0.0.0.0");
@@ -295,7 +297,7 @@ COVEY_INLINE std::uint16_t host::pick_port(const endpoint& local, const char* wh
     throw error(errc::address_in_use, "no port is free on " + m_name + " for " + what);
 }
 
-COVEY_INLINE std::unique_ptr<datagram_socket> host::open_datagram(const endpoint& local, std::shared_ptr<datagram_handler> handler) {
+COVEY_SIM_INLINE std::unique_ptr<datagram_socket> host::open_datagram(const endpoint& local, std::shared_ptr<datagram_handler> handler) {
     require_on("open_datagram");
     auto port = std::make_shared<detail::datagram_port>();
     port->port = pick_port(local, "datagrams", &host::datagram_port_taken);
@@ -306,7 +308,7 @@ COVEY_INLINE std::unique_ptr<datagram_socket> host::open_datagram(const endpoint
     return std::make_unique<detail::datagram_end>(std::move(port));
 }
 
-COVEY_INLINE std::unique_ptr<stream_listener> host::listen(const endpoint& local, accept_callback accepted) {
+COVEY_SIM_INLINE std::unique_ptr<stream_listener> host::listen(const endpoint& local, accept_callback accepted) {
     require_on("listen");
     auto listener = std::make_shared<detail::listening>();
     listener->port = pick_port(local, "streams", &host::stream_port_taken);
@@ -317,14 +319,14 @@ COVEY_INLINE std::unique_ptr<stream_listener> host::listen(const endpoint& local
     return std::make_unique<detail::listener_end>(std::move(listener));
 }
 
-COVEY_INLINE void host::connect(const endpoint& to, duration timeout, connect_callback done) {
+COVEY_SIM_INLINE void host::connect(const endpoint& to, duration timeout, connect_callback done) {
     require_on("connect");
     std::make_shared<detail::connecting>(*this, to, std::move(done))->begin(timeout);
 }
 
-COVEY_INLINE std::vector<endpoint> host::resolve(std::string_view host_and_port) { return {endpoint::parse(host_and_port)}; }
+COVEY_SIM_INLINE std::vector<endpoint> host::resolve(std::string_view host_and_port) { return {endpoint::parse(host_and_port)}; }
 
-COVEY_INLINE void host::log(log_level level, std::string_view line) noexcept {
+COVEY_SIM_INLINE void host::log(log_level level, std::string_view line) noexcept {
     m_sim.m_trace.add(m_sim.now(), m_index, trace_kind::log, static_cast<std::uint64_t>(level), 0, line);
     static const bool verbose = std::getenv("COVEY_SIM_VERBOSE") != nullptr;
     if (!verbose) return;
@@ -333,7 +335,7 @@ COVEY_INLINE void host::log(log_level level, std::string_view line) noexcept {
                  levels[static_cast<std::size_t>(level)], static_cast<int>(line.size()), line.data());
 }
 
-COVEY_INLINE void host::send(std::uint16_t from_port, const endpoint& to, bytes_view bytes) {
+COVEY_SIM_INLINE void host::send(std::uint16_t from_port, const endpoint& to, bytes_view bytes) {
     constexpr std::size_t datagram_bytes_max = 65507;
     host* target = is_here(to) ? this : m_sim.find(to);
     network::fate fate;
@@ -353,7 +355,7 @@ COVEY_INLINE void host::send(std::uint16_t from_port, const endpoint& to, bytes_
     }
 }
 
-COVEY_INLINE void host::deliver(std::uint16_t to_port, const endpoint& from, bytes_view bytes) {
+COVEY_SIM_INLINE void host::deliver(std::uint16_t to_port, const endpoint& from, bytes_view bytes) {
     const auto found = m_datagrams.find(to_port);
     if (found == m_datagrams.end()) {
         m_sim.m_trace.add(m_sim.now(), m_index, trace_kind::datagram_lost, bytes.size());
@@ -364,7 +366,7 @@ COVEY_INLINE void host::deliver(std::uint16_t to_port, const endpoint& from, byt
     handler->on_datagram(from, bytes);
 }
 
-COVEY_INLINE void host::add_stream(const std::shared_ptr<detail::stream_pair>& pair, unsigned side) {
+COVEY_SIM_INLINE void host::add_stream(const std::shared_ptr<detail::stream_pair>& pair, unsigned side) {
     if (m_streams.size() >= m_streams_prune_at) {
         std::erase_if(m_streams, [](const stream_place& p) { return p.pair.expired(); });
         m_streams_prune_at = std::max<std::size_t>(64, m_streams.size() * 2);
@@ -372,7 +374,7 @@ COVEY_INLINE void host::add_stream(const std::shared_ptr<detail::stream_pair>& p
     m_streams.push_back({pair, side});
 }
 
-COVEY_INLINE void host::switch_off() {
+COVEY_SIM_INLINE void host::switch_off() {
     if (!m_on) return;
     m_on = false;
     ++m_lives_lost;
@@ -404,7 +406,7 @@ COVEY_INLINE void host::switch_off() {
     }
 }
 
-COVEY_INLINE void host::switch_on() {
+COVEY_SIM_INLINE void host::switch_on() {
     m_on = true;
     m_random = random_source(hash_combine(hash_combine(m_sim.seed(), 1000 + m_index), m_lives_lost));
 }

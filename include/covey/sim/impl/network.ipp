@@ -32,7 +32,7 @@ inline bool contains(const std::vector<bool>& set, host_index h) noexcept { retu
 
 }  // namespace detail
 
-COVEY_INLINE double exponential(random_source& random) noexcept {
+COVEY_SIM_INLINE double exponential(random_source& random) noexcept {
     // A falling run of uniform draws that starts with x has an even length (counting the draw that ends it) with
     // probability e^-x; so x accepted on even lengths has the density on [0,1), and each rejection adds one whole unit.
     for (int whole = 0; whole < 63; ++whole) {
@@ -50,26 +50,26 @@ COVEY_INLINE double exponential(random_source& random) noexcept {
     return 64;
 }
 
-COVEY_INLINE network::network(std::uint64_t seed, const faults& everywhere) : m_random(seed), m_everywhere(everywhere) {
+COVEY_SIM_INLINE network::network(std::uint64_t seed, const faults& everywhere) : m_random(seed), m_everywhere(everywhere) {
     detail::check(everywhere);
 }
 
-COVEY_INLINE void network::set_faults(const faults& everywhere) {
+COVEY_SIM_INLINE void network::set_faults(const faults& everywhere) {
     detail::check(everywhere);
     m_everywhere = everywhere;
 }
 
-COVEY_INLINE void network::set_faults(host_index of, const faults& own) {
+COVEY_SIM_INLINE void network::set_faults(host_index of, const faults& own) {
     detail::check(own);
     if (of >= m_own.size()) m_own.resize(of + std::size_t{1});
     m_own[of] = own;
 }
 
-COVEY_INLINE void network::clear_faults(host_index of) {
+COVEY_SIM_INLINE void network::clear_faults(host_index of) {
     if (of < m_own.size()) m_own[of].reset();
 }
 
-COVEY_INLINE network::rule_id network::add(rule r) {
+COVEY_SIM_INLINE network::rule_id network::add(rule r) {
     if (m_rules.size() >= rules_max) {
         throw error(errc::overloaded, std::to_string(rules_max) + " network rules stand already; heal some before adding more");
     }
@@ -78,14 +78,14 @@ COVEY_INLINE network::rule_id network::add(rule r) {
     return m_rules.back().id;
 }
 
-COVEY_INLINE network::rule_id network::partition(std::span<const host_index> a, std::span<const host_index> b) {
+COVEY_SIM_INLINE network::rule_id network::partition(std::span<const host_index> a, std::span<const host_index> b) {
     rule r;
     r.a = detail::members(a);
     r.b = detail::members(b);
     return add(std::move(r));
 }
 
-COVEY_INLINE network::rule_id network::cut(std::span<const host_index> from, std::span<const host_index> to) {
+COVEY_SIM_INLINE network::rule_id network::cut(std::span<const host_index> from, std::span<const host_index> to) {
     rule r;
     r.a = detail::members(from);
     r.b = detail::members(to);
@@ -93,14 +93,14 @@ COVEY_INLINE network::rule_id network::cut(std::span<const host_index> from, std
     return add(std::move(r));
 }
 
-COVEY_INLINE network::rule_id network::isolate(host_index h) {
+COVEY_SIM_INLINE network::rule_id network::isolate(host_index h) {
     rule r;
     r.a = detail::members({&h, 1});
     r.b_is_rest = true;
     return add(std::move(r));
 }
 
-COVEY_INLINE network::rule_id network::clog(host_index a, host_index b, time_point until) {
+COVEY_SIM_INLINE network::rule_id network::clog(host_index a, host_index b, time_point until) {
     rule r;
     r.a = detail::members({&a, 1});
     r.b = detail::members({&b, 1});
@@ -109,21 +109,21 @@ COVEY_INLINE network::rule_id network::clog(host_index a, host_index b, time_poi
     return add(std::move(r));
 }
 
-COVEY_INLINE network::rule_id network::firewall(host_index h, duration reply_window, bool refuses) {
+COVEY_SIM_INLINE network::rule_id network::firewall(host_index h, duration reply_window, bool refuses) {
     if (m_firewalls.size() >= rules_max)
         throw error(errc::overloaded, std::to_string(rules_max) + " firewalls exist already; heal some before adding more");
     m_firewalls.push_back({m_next_rule, h, reply_window, refuses, {}});
     return m_next_rule++;
 }
 
-COVEY_INLINE network::admission network::connection(host_index from, host_index to) const noexcept {
+COVEY_SIM_INLINE network::admission network::connection(host_index from, host_index to) const noexcept {
     for (const inbound_filter& each : m_firewalls) {
         if (each.host == to && from != to) return each.refuses ? admission::refused : admission::dropped;
     }
     return admission::accepted;
 }
 
-COVEY_INLINE bool network::passes_firewalls(host_index from, host_index to, time_point now) {
+COVEY_SIM_INLINE bool network::passes_firewalls(host_index from, host_index to, time_point now) {
     bool passes = true;
     for (inbound_filter& each : m_firewalls) {
         if (each.host == to && (from >= each.open_until.size() || each.open_until[from] <= now)) passes = false;
@@ -134,23 +134,23 @@ COVEY_INLINE bool network::passes_firewalls(host_index from, host_index to, time
     return passes;
 }
 
-COVEY_INLINE void network::heal(rule_id id) {
+COVEY_SIM_INLINE void network::heal(rule_id id) {
     std::erase_if(m_firewalls, [id](const inbound_filter& each) { return each.id == id; });
     std::erase_if(m_rules, [id](const rule& r) { return r.id == id; });
 }
 
-COVEY_INLINE void network::heal() {
+COVEY_SIM_INLINE void network::heal() {
     m_rules.clear();
     m_firewalls.clear();
 }
 
-COVEY_INLINE bool network::rule::covers(host_index from, host_index to) const noexcept {
+COVEY_SIM_INLINE bool network::rule::covers(host_index from, host_index to) const noexcept {
     if (b_is_rest) return detail::contains(a, from) != detail::contains(a, to);
     if (detail::contains(a, from) && detail::contains(b, to)) return true;
     return !one_way && detail::contains(b, from) && detail::contains(a, to);
 }
 
-COVEY_INLINE bool network::blocked(host_index from, host_index to) const noexcept {
+COVEY_SIM_INLINE bool network::blocked(host_index from, host_index to) const noexcept {
     if (from == to) return false;
     for (const rule& r : m_rules) {
         if (!r.is_clog && r.covers(from, to)) return true;
@@ -158,20 +158,20 @@ COVEY_INLINE bool network::blocked(host_index from, host_index to) const noexcep
     return false;
 }
 
-COVEY_INLINE const faults& network::between(host_index from, host_index to) const noexcept {
+COVEY_SIM_INLINE const faults& network::between(host_index from, host_index to) const noexcept {
     if (from < m_own.size() && m_own[from]) return *m_own[from];
     if (to < m_own.size() && m_own[to]) return *m_own[to];
     return m_everywhere;
 }
 
-COVEY_INLINE duration network::draw_delay(const faults& f) {
+COVEY_SIM_INLINE duration network::draw_delay(const faults& f) {
     const duration above = f.delay_mean - f.delay_min;
     if (above <= duration::zero()) return f.delay_min;
     const double factor = f.spread == jitter::exponential ? exponential(m_random) : 2 * m_random.uniform();
     return f.delay_min + duration(static_cast<duration::rep>(static_cast<double>(above.count()) * factor));
 }
 
-COVEY_INLINE duration network::line_wait(const faults& f, host_index from, std::size_t bytes, time_point now, bool may_drop) {
+COVEY_SIM_INLINE duration network::line_wait(const faults& f, host_index from, std::size_t bytes, time_point now, bool may_drop) {
     if (f.bandwidth == 0) return duration::zero();
     if (from >= m_line_free.size()) m_line_free.resize(from + std::size_t{1}, time_point{});
     time_point& free = m_line_free[from];
@@ -182,7 +182,7 @@ COVEY_INLINE duration network::line_wait(const faults& f, host_index from, std::
     return free - now;
 }
 
-COVEY_INLINE duration network::clogged_for(host_index from, host_index to, time_point now) {
+COVEY_SIM_INLINE duration network::clogged_for(host_index from, host_index to, time_point now) {
     std::erase_if(m_rules, [now](const rule& r) { return r.is_clog && r.until <= now; });
     duration longest{};
     for (const rule& r : m_rules) {
@@ -191,7 +191,7 @@ COVEY_INLINE duration network::clogged_for(host_index from, host_index to, time_
     return longest;
 }
 
-COVEY_INLINE network::fate network::datagram(host_index from, host_index to, std::size_t bytes, time_point now) {
+COVEY_SIM_INLINE network::fate network::datagram(host_index from, host_index to, std::size_t bytes, time_point now) {
     fate result;
     if (from == to) {
         result.copies = 1;
@@ -212,7 +212,7 @@ COVEY_INLINE network::fate network::datagram(host_index from, host_index to, std
     return result;
 }
 
-COVEY_INLINE std::optional<duration> network::segment(host_index from, host_index to, std::size_t bytes, time_point now) {
+COVEY_SIM_INLINE std::optional<duration> network::segment(host_index from, host_index to, std::size_t bytes, time_point now) {
     if (from == to) return detail::loopback_delay;
     if (blocked(from, to) || blocked(to, from)) return std::nullopt;
     const faults& f = between(from, to);
@@ -227,7 +227,7 @@ COVEY_INLINE std::optional<duration> network::segment(host_index from, host_inde
     return total;
 }
 
-COVEY_INLINE duration network::delay(host_index from, host_index to) {
+COVEY_SIM_INLINE duration network::delay(host_index from, host_index to) {
     return from == to ? detail::loopback_delay : draw_delay(between(from, to));
 }
 

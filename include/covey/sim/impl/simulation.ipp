@@ -9,15 +9,15 @@
 
 namespace covey::sim {
 
-COVEY_INLINE simulation::simulation(std::uint64_t seed, const faults& everywhere)
+COVEY_SIM_INLINE simulation::simulation(std::uint64_t seed, const faults& everywhere)
     : m_seed(seed), m_random(hash_combine(seed, 1)), m_chaos(hash_combine(seed, 2)), m_network(hash_combine(seed, 3), everywhere) {}
 
-COVEY_INLINE simulation::~simulation() {
+COVEY_SIM_INLINE simulation::~simulation() {
     for (const auto& h : m_hosts) h->switch_off();
     const std::vector<event> dropped = m_queue.take_if([](const event&) { return true; });  // while the hosts still stand
 }
 
-COVEY_INLINE host& simulation::add_host(std::string name) {
+COVEY_SIM_INLINE host& simulation::add_host(std::string name) {
     constexpr std::size_t hosts_max = (1u << 24) - 2;
     if (m_hosts.size() >= hosts_max) throw error(errc::overloaded, "a simulation has room for " + std::to_string(hosts_max) + " hosts");
     const auto index = static_cast<host_index>(m_hosts.size());
@@ -27,24 +27,24 @@ COVEY_INLINE host& simulation::add_host(std::string name) {
     return *m_hosts.back();
 }
 
-COVEY_INLINE host& simulation::at(host_index index) {
+COVEY_SIM_INLINE host& simulation::at(host_index index) {
     if (index < m_hosts.size()) return *m_hosts[index];
     throw error(errc::unknown_peer, "host " + std::to_string(index) + " of a simulation of " + std::to_string(m_hosts.size()));
 }
 
-COVEY_INLINE host& simulation::at(const endpoint& address) {
+COVEY_SIM_INLINE host& simulation::at(const endpoint& address) {
     if (host* h = find(address)) return *h;
     throw error(errc::unknown_peer, "no simulated host has the address " + to_string(address));
 }
 
-COVEY_INLINE host* simulation::find(const endpoint& address) noexcept {
+COVEY_SIM_INLINE host* simulation::find(const endpoint& address) noexcept {
     if (!address.is_v4() || address.address[12] != 10) return nullptr;
     const std::uint32_t number =
         (std::uint32_t{address.address[13]} << 16) | (std::uint32_t{address.address[14]} << 8) | address.address[15];
     return number == 0 || number > m_hosts.size() ? nullptr : m_hosts[number - 1].get();
 }
 
-COVEY_INLINE event_queue::ticket simulation::schedule(time_point when, event what) {
+COVEY_SIM_INLINE event_queue::ticket simulation::schedule(time_point when, event what) {
     if (m_queue.size() >= pending_max) {
         m_over_full = true;  // some callers may not throw; step does
         return {};
@@ -52,7 +52,7 @@ COVEY_INLINE event_queue::ticket simulation::schedule(time_point when, event wha
     return m_queue.add(std::max(when, m_now), std::move(what));
 }
 
-COVEY_INLINE bool simulation::step() {
+COVEY_SIM_INLINE bool simulation::step() {
     assert(on_this_thread());
     const time_point when = m_queue.next_time();
     if (when == never) return false;
@@ -75,7 +75,7 @@ COVEY_INLINE bool simulation::step() {
 }
 
 /// When the next event, which is this host's, can be taken: after its pause, and in a slow process after those before it.
-COVEY_INLINE time_point simulation::admit(host& h) noexcept {
+COVEY_SIM_INLINE time_point simulation::admit(host& h) noexcept {
     time_point begin = std::max(m_now, h.m_paused_until);
     if (m_queue.next().needs_worker && h.m_held_until > begin) return h.m_held_until;
     if (m_queue.next().put_off) return begin;
@@ -85,7 +85,7 @@ COVEY_INLINE time_point simulation::admit(host& h) noexcept {
 }
 
 /// Moves the next event to then, or loses it when the receive buffer is full.
-COVEY_INLINE void simulation::put_off(host& h, time_point until) {
+COVEY_SIM_INLINE void simulation::put_off(host& h, time_point until) {
     const event& next = m_queue.next();
     if (next.kind == event_kind::datagram && !next.put_off) {
         if (h.m_put_off_bytes + next.bytes.size() > host::receive_buffer_bytes) {
@@ -98,7 +98,7 @@ COVEY_INLINE void simulation::put_off(host& h, time_point until) {
     m_queue.put_off(until);
 }
 
-COVEY_INLINE void simulation::run(event e) {
+COVEY_SIM_INLINE void simulation::run(event e) {
     switch (e.kind) {
         case event_kind::none: break;
         case event_kind::work:
@@ -123,21 +123,21 @@ COVEY_INLINE void simulation::run(event e) {
     }
 }
 
-COVEY_INLINE byte_buffer simulation::take_buffer() {
+COVEY_SIM_INLINE byte_buffer simulation::take_buffer() {
     if (m_spare.empty()) return {};
     byte_buffer buffer = std::move(m_spare.back());
     m_spare.pop_back();
     return buffer;
 }
 
-COVEY_INLINE bool simulation::run_for(duration span) {
+COVEY_SIM_INLINE bool simulation::run_for(duration span) {
     const time_point end = after(m_now, span);
     while (m_queue.next_time() <= end && step()) {}
     if (end != never) m_now = end;
     return m_queue.next_time() != never;
 }
 
-COVEY_INLINE void simulation::call_after(duration delay, unique_function<void()> what) {
+COVEY_SIM_INLINE void simulation::call_after(duration delay, unique_function<void()> what) {
     event e;
     e.kind = event_kind::action;
     e.action = [this, run_it = std::move(what)] {
@@ -147,31 +147,31 @@ COVEY_INLINE void simulation::call_after(duration delay, unique_function<void()>
     schedule(after(m_now, delay), std::move(e));
 }
 
-COVEY_INLINE void simulation::kill(host& h) {
+COVEY_SIM_INLINE void simulation::kill(host& h) {
     if (!h.on()) return;
     m_trace.add(m_now, h.index(), trace_kind::host_killed);
     h.switch_off();
 }
 
-COVEY_INLINE void simulation::restart(host& h) {
+COVEY_SIM_INLINE void simulation::restart(host& h) {
     assert(!h.on() && "restart follows kill");
     if (h.on()) return;
     m_trace.add(m_now, h.index(), trace_kind::host_restarted);
     h.switch_on();
 }
 
-COVEY_INLINE void simulation::pause(host& h, duration span) {
+COVEY_SIM_INLINE void simulation::pause(host& h, duration span) {
     if (!h.on()) return;
     m_trace.add(m_now, h.index(), trace_kind::host_paused, static_cast<std::uint64_t>(span.count()));
     h.m_paused_until = std::max(h.m_paused_until, after(m_now, span));
 }
 
-COVEY_INLINE void simulation::suspend(host& h, duration span) {
+COVEY_SIM_INLINE void simulation::suspend(host& h, duration span) {
     constexpr duration counted = covey::detail::running_clock<time_point (*)()>::max_gap;
     pause(h, span);
     if (h.on() && span > counted) h.hold_clock(span - counted);
 }
 
-COVEY_INLINE void simulation::slow(host& h, duration service) noexcept { h.m_service = service; }
+COVEY_SIM_INLINE void simulation::slow(host& h, duration service) noexcept { h.m_service = service; }
 
 }  // namespace covey::sim

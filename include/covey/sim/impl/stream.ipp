@@ -8,8 +8,8 @@
 
 namespace covey::sim::detail {
 
-COVEY_INLINE stream_pair::stream_pair(simulation& sim, host& client_host, const endpoint& client_local, host& server_host,
-                                      const endpoint& server_local)
+COVEY_SIM_INLINE stream_pair::stream_pair(simulation& sim, host& client_host, const endpoint& client_local, host& server_host,
+                                          const endpoint& server_local)
     : m_sim(sim) {
     m_ends[client].owner = &client_host;
     m_ends[client].local = client_local;
@@ -18,7 +18,7 @@ COVEY_INLINE stream_pair::stream_pair(simulation& sim, host& client_host, const 
 }
 
 /// Runs a member function as an event of the host of end s.
-COVEY_INLINE void stream_pair::on_host(unsigned s, duration delay, void (stream_pair::*what)(unsigned)) {
+COVEY_SIM_INLINE void stream_pair::on_host(unsigned s, duration delay, void (stream_pair::*what)(unsigned)) {
     event e;
     e.kind = event_kind::action;
     e.host = m_ends[s].owner->index();
@@ -26,7 +26,7 @@ COVEY_INLINE void stream_pair::on_host(unsigned s, duration delay, void (stream_
     m_sim.schedule(after(m_sim.now(), delay), std::move(e));
 }
 
-COVEY_INLINE void stream_pair::start(unsigned s, std::shared_ptr<stream_handler> handler) {
+COVEY_SIM_INLINE void stream_pair::start(unsigned s, std::shared_ptr<stream_handler> handler) {
     end& e = m_ends[s];
     assert(!e.started && handler && "start is called once, with a handler");
     if (e.told) return;
@@ -40,7 +40,7 @@ COVEY_INLINE void stream_pair::start(unsigned s, std::shared_ptr<stream_handler>
     if (e.wants_room) on_host(s, {}, &stream_pair::say_writable);
 }
 
-COVEY_INLINE std::size_t stream_pair::write_some(unsigned s, bytes_view bytes) {
+COVEY_SIM_INLINE std::size_t stream_pair::write_some(unsigned s, bytes_view bytes) {
     end& e = m_ends[s];
     if (e.closing || e.told || e.gone || bytes.empty()) return 0;
     const std::size_t room = stream_window_bytes - e.unread;
@@ -54,14 +54,14 @@ COVEY_INLINE std::size_t stream_pair::write_some(unsigned s, bytes_view bytes) {
     return n;
 }
 
-COVEY_INLINE void stream_pair::end_writing(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::end_writing(unsigned s) {
     end& e = m_ends[s];
     if (e.closing || e.told || e.gone) return;
     e.close_waiting = true;
     flush(s);
 }
 
-COVEY_INLINE void stream_pair::close(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::close(unsigned s) {
     end& e = m_ends[s];
     if (e.closing || e.told || e.gone) return;
     e.closing = true;
@@ -71,7 +71,7 @@ COVEY_INLINE void stream_pair::close(unsigned s) {
     flush(s);
 }
 
-COVEY_INLINE void stream_pair::flush(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::flush(unsigned s) {
     end& from = m_ends[s];
     end& to = m_ends[1 - s];
     if (from.retrying || from.gone || (from.outbox.empty() && !from.close_waiting && !from.probing)) return;
@@ -95,7 +95,7 @@ COVEY_INLINE void stream_pair::flush(unsigned s) {
 }
 
 /// The path is cut: try again, each time after twice as long, as TCP does.
-COVEY_INLINE void stream_pair::wait_for_path(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::wait_for_path(unsigned s) {
     end& e = m_ends[s];
     if (!e.path_cut) {
         e.path_cut = true;
@@ -110,7 +110,7 @@ COVEY_INLINE void stream_pair::wait_for_path(unsigned s) {
     e.retry_after = std::min(e.retry_after * 2, network::retransmit_max);
 }
 
-COVEY_INLINE void stream_pair::retry(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::retry(unsigned s) {
     end& e = m_ends[s];
     e.retrying = false;
     if (e.gone) return;
@@ -123,14 +123,14 @@ COVEY_INLINE void stream_pair::retry(unsigned s) {
     if (!e.closing) on_host(s, {}, &stream_pair::timed_out);
 }
 
-COVEY_INLINE void stream_pair::push(unsigned to, time_point when, segment what) {
+COVEY_SIM_INLINE void stream_pair::push(unsigned to, time_point when, segment what) {
     end& e = m_ends[to];
     e.last_arrival = std::max(e.last_arrival, when);  // in order, whatever the delays drawn
     e.arriving.push_back(std::move(what));
     on_host(to, e.last_arrival - m_sim.now(), &stream_pair::arrive);
 }
 
-COVEY_INLINE void stream_pair::arrive(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::arrive(unsigned s) {
     end& e = m_ends[s];
     if (e.arriving.empty()) return;
     segment next = std::move(e.arriving.front());
@@ -146,7 +146,7 @@ COVEY_INLINE void stream_pair::arrive(unsigned s) {
 }
 
 /// Hands to the handler what has arrived, in pieces that the writer did not choose.
-COVEY_INLINE void stream_pair::read(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::read(unsigned s) {
     end& e = m_ends[s];
     if (!e.started) return;
     const std::shared_ptr<stream_handler> handler = e.handler;
@@ -167,7 +167,7 @@ COVEY_INLINE void stream_pair::read(unsigned s) {
 }
 
 /// n bytes were read at end s: the other end has that much more room, once it hears of it.
-COVEY_INLINE void stream_pair::consumed(unsigned s, std::size_t n) {
+COVEY_SIM_INLINE void stream_pair::consumed(unsigned s, std::size_t n) {
     end& writer = m_ends[1 - s];
     if (writer.gone || writer.closing) return;
     writer.acknowledged += n;
@@ -176,7 +176,7 @@ COVEY_INLINE void stream_pair::consumed(unsigned s, std::size_t n) {
     on_host(1 - s, m_sim.net().delay(m_ends[s].owner->index(), writer.owner->index()), &stream_pair::acknowledge);
 }
 
-COVEY_INLINE void stream_pair::acknowledge(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::acknowledge(unsigned s) {
     end& e = m_ends[s];
     e.acknowledging = false;
     assert(e.acknowledged <= e.unread);
@@ -185,7 +185,7 @@ COVEY_INLINE void stream_pair::acknowledge(unsigned s) {
     if (e.wants_room || m_sim.m_chaos.chance(1.0 / 32)) say_writable(s);  // spurious calls are part of the contract
 }
 
-COVEY_INLINE void stream_pair::say_writable(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::say_writable(unsigned s) {
     end& e = m_ends[s];
     if (e.closing || e.told || e.gone || e.unread >= stream_window_bytes) return;
     e.wants_room = false;
@@ -194,7 +194,7 @@ COVEY_INLINE void stream_pair::say_writable(unsigned s) {
     if (handler) handler->on_writable();
 }
 
-COVEY_INLINE void stream_pair::say_closed(unsigned s) {
+COVEY_SIM_INLINE void stream_pair::say_closed(unsigned s) {
     end& e = m_ends[s];
     if (e.told || !e.started) return;
     e.told = true;
@@ -210,7 +210,7 @@ COVEY_INLINE void stream_pair::say_closed(unsigned s) {
     if (handler) handler->on_closed(why);
 }
 
-COVEY_INLINE void stream_pair::end_with(unsigned s, std::error_code why) {
+COVEY_SIM_INLINE void stream_pair::end_with(unsigned s, std::error_code why) {
     end& e = m_ends[s];
     if (e.told) return;
     e.gone = true;
@@ -221,11 +221,11 @@ COVEY_INLINE void stream_pair::end_with(unsigned s, std::error_code why) {
     say_closed(s);
 }
 
-COVEY_INLINE void stream_pair::reset_by_other(unsigned s) { end_with(s, std::make_error_code(std::errc::connection_reset)); }
+COVEY_SIM_INLINE void stream_pair::reset_by_other(unsigned s) { end_with(s, std::make_error_code(std::errc::connection_reset)); }
 
-COVEY_INLINE void stream_pair::timed_out(unsigned s) { end_with(s, std::make_error_code(std::errc::timed_out)); }
+COVEY_SIM_INLINE void stream_pair::timed_out(unsigned s) { end_with(s, std::make_error_code(std::errc::timed_out)); }
 
-COVEY_INLINE std::shared_ptr<stream_handler> stream_pair::power_off(unsigned s) {
+COVEY_SIM_INLINE std::shared_ptr<stream_handler> stream_pair::power_off(unsigned s) {
     end& e = m_ends[s];
     end& other = m_ends[1 - s];
     e.gone = e.told = true;

@@ -7,7 +7,7 @@
 
 namespace covey::sim {
 
-COVEY_INLINE std::string_view to_string(trace_kind kind) noexcept {
+COVEY_SIM_INLINE std::string_view to_string(trace_kind kind) noexcept {
     switch (kind) {
         case trace_kind::work: return "work";
         case trace_kind::timer: return "timer";
@@ -29,7 +29,7 @@ COVEY_INLINE std::string_view to_string(trace_kind kind) noexcept {
     return "?";
 }
 
-COVEY_INLINE std::uint64_t content_hash(bytes_view bytes) noexcept {
+COVEY_SIM_INLINE std::uint64_t content_hash(bytes_view bytes) noexcept {
     std::uint64_t hash = 0x9e3779b97f4a7c15ull ^ bytes.size();
     const auto fold = [&hash](std::uint64_t word) noexcept {
         hash = (hash ^ word) * 0xbf58476d1ce4e5b9ull;
@@ -47,8 +47,8 @@ COVEY_INLINE std::uint64_t content_hash(bytes_view bytes) noexcept {
     return mix64(hash);
 }
 
-COVEY_INLINE void event_trace::add(time_point when, host_index host, trace_kind kind, std::uint64_t value, std::uint64_t contents,
-                                   std::string_view text) {
+COVEY_SIM_INLINE void event_trace::add(time_point when, host_index host, trace_kind kind, std::uint64_t value, std::uint64_t contents,
+                                       std::string_view text) {
     m_hash = hash_combine(m_hash, static_cast<std::uint64_t>(when.time_since_epoch().count()));
     m_hash = hash_combine(m_hash, (std::uint64_t{host} << 8) | static_cast<std::uint64_t>(kind));
     m_hash = hash_combine(m_hash, value ^ mix64(contents));
@@ -67,7 +67,7 @@ COVEY_INLINE void event_trace::add(time_point when, host_index host, trace_kind 
     ++m_count;
 }
 
-COVEY_INLINE std::string event_trace::tail(std::size_t lines) const {
+COVEY_SIM_INLINE std::string event_trace::tail(std::size_t lines) const {
     std::string out;
     const std::size_t count = std::min(lines, m_kept.size());
     for (std::size_t i = 0; i < count; ++i) {

@@ -1,0 +1,52 @@
+# The table of covey's modules. The build, the installed package and the source checks all read it. A module includes only the modules
+# in earlier rows.
+#
+# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [NEEDS component...])
+#   lean         part of covey::lean and covey::covey
+#   runtime      part of covey::covey
+#   headers      templates only
+#   component    cmake/NAME.cmake defines covey::NAME, if its dependencies are found
+#   SMALL        control code, optimized for size and compile time
+#   PUBLIC_ONLY  includes no private header of another module
+foreach(covey_list modules lean runtime headers component SMALL PUBLIC_ONLY)
+  set(covey_${covey_list}_rows)
+endforeach()
+
+macro(covey_module name kind)
+  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" "" NEEDS ${ARGN})
+  list(APPEND covey_modules_rows ${name})
+  list(APPEND covey_${kind}_rows ${name})
+  foreach(covey_list SMALL PUBLIC_ONLY)
+    if(covey_${name}_${covey_list})
+      list(APPEND covey_${covey_list}_rows ${name})
+    endif()
+  endforeach()
+endmacro()
+
+covey_module(core     lean)
+covey_module(task     lean)
+covey_module(sched    lean)
+covey_module(wire     lean)
+covey_module(net      lean)
+covey_module(mesh     lean      SMALL)
+covey_module(call     lean)
+covey_module(group    runtime)
+covey_module(object   lean)
+covey_module(fabric   component)
+covey_module(actor    runtime)
+covey_module(place    lean      SMALL)
+covey_module(gpu      component)
+covey_module(nccl     component NEEDS gpu)
+covey_module(flow     headers   PUBLIC_ONLY)
+covey_module(http     component)
+covey_module(serve    runtime   PUBLIC_ONLY)
+covey_module(data     component PUBLIC_ONLY)
+covey_module(storage  component PUBLIC_ONLY)
+covey_module(durable  component PUBLIC_ONLY NEEDS storage)
+covey_module(train    component PUBLIC_ONLY NEEDS storage)
+covey_module(libtorch component PUBLIC_ONLY NEEDS storage train)
+covey_module(tune     component PUBLIC_ONLY NEEDS storage train)
+covey_module(rl       component PUBLIC_ONLY)
+covey_module(sim      component)
+# The files directly below covey/ and in covey/impl, which put the modules together.
+covey_module(peer     lean      SMALL)
