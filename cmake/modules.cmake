@@ -1,26 +1,30 @@
 # The table of covey's modules. The build, the installed package and the source checks all read it. A module includes only the modules
 # in earlier rows.
 #
-# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [NEEDS component...])
+# covey_module(NAME KIND [SMALL] [PUBLIC_ONLY] [NOT_LEAN folder] [NEEDS component...])
 #   lean         part of covey::lean and covey::covey
 #   runtime      part of covey::covey
 #   headers      templates only
 #   component    cmake/NAME.cmake defines covey::NAME, if its dependencies are found
 #   SMALL        control code, optimized for size and compile time
 #   PUBLIC_ONLY  includes no private header of another module
-foreach(covey_list modules lean runtime headers component SMALL PUBLIC_ONLY)
-  set(covey_${covey_list}_rows)
+#   NOT_LEAN     a folder in the module's impl/ that only covey::covey compiles
+#
+# Sets covey_modules, covey_KIND_modules for each kind, covey_lean_folders, covey_runtime_folders, and covey_NAME_OPTION.
+foreach(covey_list modules lean_modules runtime_modules headers_modules component_modules lean_folders runtime_folders)
+  set(covey_${covey_list})
 endforeach()
 
 macro(covey_module name kind)
-  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" "" NEEDS ${ARGN})
-  list(APPEND covey_modules_rows ${name})
-  list(APPEND covey_${kind}_rows ${name})
-  foreach(covey_list SMALL PUBLIC_ONLY)
-    if(covey_${name}_${covey_list})
-      list(APPEND covey_${covey_list}_rows ${name})
-    endif()
-  endforeach()
+  cmake_parse_arguments(covey_${name} "SMALL;PUBLIC_ONLY" NOT_LEAN NEEDS ${ARGN})
+  list(APPEND covey_modules ${name})
+  list(APPEND covey_${kind}_modules ${name})
+  if("${kind}" MATCHES "lean|runtime")
+    list(APPEND covey_${kind}_folders ${name}/impl)
+  endif()
+  if(covey_${name}_NOT_LEAN)
+    list(APPEND covey_runtime_folders ${name}/impl/${covey_${name}_NOT_LEAN})
+  endif()
 endmacro()
 
 covey_module(core     lean)
@@ -34,7 +38,7 @@ covey_module(group    runtime)
 covey_module(object   lean)
 covey_module(fabric   component)
 covey_module(actor    runtime)
-covey_module(place    lean      SMALL)
+covey_module(place    lean      SMALL NOT_LEAN teams)
 covey_module(gpu      component)
 covey_module(nccl     component NEEDS gpu)
 covey_module(flow     headers   PUBLIC_ONLY)

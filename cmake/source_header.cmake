@@ -3,10 +3,12 @@
 #   cmake -DCHECK=ON -P cmake/source_header.cmake    fails if it is out of date
 cmake_minimum_required(VERSION 3.22)
 cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
-file(GLOB files RELATIVE ${top}/include ${top}/include/covey/impl/*.ipp ${top}/include/covey/*/impl/*.ipp)
 include(${CMAKE_CURRENT_LIST_DIR}/modules.cmake)
-list(JOIN covey_component_rows "|" components)
-list(FILTER files EXCLUDE REGEX "^covey/(${components})/")
+set(folders ${covey_lean_folders} ${covey_runtime_folders})
+list(TRANSFORM folders REPLACE "^peer/" "")
+list(TRANSFORM folders REPLACE "(.+)" "${top}/include/covey/\\1/*.ipp")
+file(GLOB files RELATIVE ${top}/include ${folders})
+list(SORT files)
 list(TRANSFORM files REPLACE "(.+)" "#include <\\1>\n")
 list(JOIN files "" includes)
 

@@ -92,7 +92,7 @@ endfunction()
 
 file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
 # The tests of components depend on what is installed, and have CMake files of their own.
-set(covey_test_folders ${covey_component_rows} operator compat transfer)
+set(covey_test_folders ${covey_component_modules} operator compat transfer)
 list(REMOVE_ITEM covey_test_folders sim)
 list(REMOVE_ITEM covey_rooms support compile consume ${covey_test_folders})
 foreach(room IN LISTS covey_rooms)

@@ -101,5 +101,5 @@ auto on_every(const gang& g, const F& f, Args&&... args) {
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
-#include <covey/place/impl/gang.ipp>
+#include <covey/place/impl/teams/gang.ipp>
 #endif

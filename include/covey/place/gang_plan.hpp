@@ -34,5 +34,5 @@ std::optional<std::vector<peer_id>> plan_gang(std::size_t n, gang_layout layout,
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
-#include <covey/place/impl/gang_plan.ipp>
+#include <covey/place/impl/teams/gang_plan.ipp>
 #endif

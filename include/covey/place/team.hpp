@@ -280,5 +280,5 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
-#include <covey/place/impl/team.ipp>
+#include <covey/place/impl/teams/team.ipp>
 #endif
