@@ -21,6 +21,9 @@ target_link_libraries(header_only PRIVATE covey::header_only)
 add_executable(compiled main.cpp)
 target_link_libraries(compiled PRIVATE covey::compiled)
 
+add_executable(lean app/main.cpp app/square.cpp app/print.cpp)
+target_link_libraries(lean PRIVATE covey::lean)
+
 if(TARGET covey::fabric)
   add_executable(fabric fabric.cpp)
   target_link_libraries(fabric PRIVATE covey::fabric)
