@@ -7,7 +7,7 @@ cmake_path(GET CMAKE_CURRENT_LIST_DIR PARENT_PATH top)
 set(include_dir ${top}/include)
 
 # The one-way order. `sim` may include any room and no room includes it.
-set(rooms core task sched wire net mesh call group object fabric actor place gpu nccl flow http serve data storage durable train libtorch tune rl sim)
+set(rooms core util task sched wire net mesh call group object fabric actor place gpu nccl flow http serve data storage durable train libtorch tune rl sim)
 # These include no private header of another module.
 set(libraries flow serve data storage durable train libtorch tune rl)
 

@@ -213,6 +213,8 @@
 #include <covey/task/impl/frame_pool.ipp>
 #include <covey/task/impl/promise.ipp>
 #include <covey/task/impl/sync_wait.ipp>
+#include <covey/util/impl/files.ipp>
+#include <covey/util/impl/text.ipp>
 #include <covey/wire/impl/apart.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>

@@ -1,31 +1,13 @@
 #pragma once
 
+#include <covey/core/detail/utf8.hpp>
 #include <covey/core/progress.hpp>
 
 #include <algorithm>
-#include <bit>
 
 namespace covey {
 
 namespace detail::progress_text {
-
-/// Returns the length in bytes of the UTF-8 character that starts `text`, or 0 if it is invalid or can change a terminal's state.
-inline std::size_t printable_length(std::string_view text) noexcept {
-    const auto first = static_cast<unsigned char>(text.front());
-    if (first < 0x80) return first >= 0x20 && first != 0x7f ? 1 : 0;
-    const auto length = static_cast<std::size_t>(std::countl_one(first));
-    if (length < 2 || length > 4 || length > text.size()) return 0;
-    std::uint32_t code = first & (0x7fu >> length);
-    for (const char c : text.substr(1, length - 1)) {
-        const auto byte = static_cast<unsigned char>(c);
-        if ((byte & 0xc0u) != 0x80u) return 0;
-        code = code << 6 | (byte & 0x3fu);
-    }
-    constexpr std::uint32_t min_code[] = {0xa0, 0x800, 0x10000};  // excludes C1 controls and overlong encodings
-    const bool valid = code >= min_code[length - 2] && code <= 0x10ffff && (code < 0xd800 || code > 0xdfff);
-    const bool changes_layout = (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);  // line breaks, text direction
-    return valid && !changes_layout ? length : 0;
-}
 
 /// Appends as much of `label` as fits in `max_width` columns and returns its width. Characters of three or more bytes count as wide.
 inline std::size_t append_label(std::string& line, std::string_view label, std::size_t max_width) {
