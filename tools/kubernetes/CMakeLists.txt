@@ -1,6 +1,6 @@
-# The Kubernetes API client of covey-operator and of peerd's autoscaler. It does not use covey.
+# The Kubernetes API client of covey-operator and of peerd's autoscaler. It does not link covey.
 add_library(covey_kubernetes STATIC client.cpp election.cpp informer.cpp)
-target_include_directories(covey_kubernetes PUBLIC ${PROJECT_SOURCE_DIR}/tools)
+target_include_directories(covey_kubernetes PUBLIC ${PROJECT_SOURCE_DIR}/tools ${PROJECT_SOURCE_DIR}/include)
 target_compile_features(covey_kubernetes PUBLIC cxx_std_20)
 find_package(Threads REQUIRED)
 target_link_libraries(covey_kubernetes PUBLIC nlohmann_json::nlohmann_json httplib::httplib Threads::Threads)

@@ -3,6 +3,8 @@
 #include <kubernetes/objects.hpp>
 #include <kubernetes/parsing.hpp>
 
+#include <covey/util/hex.hpp>
+
 #include <httplib.h>
 
 #include <algorithm>
@@ -30,19 +32,7 @@ std::string first_word_of(const std::string& path) {
     return word;
 }
 
-std::string percent_encoded(const std::string& plain) {
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string encoded;
-    for (const char c : plain) {
-        const auto byte = static_cast<unsigned char>(c);
-        if ((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' || c == '.') {
-            encoded += c;
-        } else {
-            encoded.append({'%', digits[byte >> 4], digits[byte & 15]});
-        }
-    }
-    return encoded;
-}
+std::string percent_encoded(const std::string& plain) { return covey::util::percent_encoded(plain, "-."); }
 
 std::string path_segment(const std::string& name) {
     if (name.empty() || name == "." || name == ".." || name.find_first_of("/%") != std::string::npos)

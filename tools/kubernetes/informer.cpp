@@ -2,7 +2,8 @@
 
 #include <kubernetes/objects.hpp>
 
-#include <algorithm>
+#include <covey/util/backoff.hpp>
+
 #include <random>
 #include <utility>
 
@@ -102,9 +103,9 @@ void informer::watch(std::string& version) {
 }
 
 void informer::run() {
-    constexpr std::chrono::milliseconds pause_min = 100ms, pause_max = 30s;
+    constexpr covey::util::backoff pauses{100ms, 30s};
     std::string version;
-    for (std::chrono::milliseconds pause = pause_min;; pause = std::min(2 * pause, pause_max)) {
+    for (covey::duration pause = pauses.min;; pause = pauses.after(pause)) {
         const auto began = std::chrono::steady_clock::now();
         std::string failure;
         try {
@@ -118,7 +119,7 @@ void informer::run() {
             version.clear();
             failure = e.what();
         }
-        if (std::chrono::steady_clock::now() - began > pause_max) pause = pause_min;
+        if (std::chrono::steady_clock::now() - began > pauses.max) pause = pauses.min;
         std::unique_lock lock(m_mutex);
         if (m_stopping.wait_for(lock, pause, [this] { return m_is_stopping; })) return;
         lock.unlock();

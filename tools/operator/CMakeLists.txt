@@ -1,4 +1,4 @@
-# covey-operator. It does not use covey. The tests link the library.
+# covey-operator. It does not link covey. The tests link the library.
 add_library(covey_operator_parts STATIC cluster.cpp controller.cpp executor.cpp job.cpp plan.cpp pods.cpp service.cpp)
 target_link_libraries(covey_operator_parts PUBLIC covey_kubernetes)
 add_executable(covey-operator main.cpp)

@@ -1,5 +1,7 @@
 #include <operator/executor.hpp>
 
+#include <covey/util/hex.hpp>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
@@ -24,12 +26,9 @@ const resource& type_of(const json& object) {
 
 /// Returns 256 random bits in hexadecimal, which is the format of `peerd keygen`.
 std::string random_key() {
-    std::array<unsigned char, 32> bytes{};
+    std::array<std::byte, 32> bytes{};
     if (getentropy(bytes.data(), bytes.size()) != 0) throw std::system_error(errno, std::generic_category(), "cannot generate a key");
-    constexpr std::string_view digits = "0123456789abcdef";
-    std::string key;
-    for (const unsigned char byte : bytes) key.append({digits[byte >> 4], digits[byte & 15]});
-    return key;
+    return covey::util::to_hex(bytes);
 }
 
 /// Returns false if an earlier try has made it: the name contains the owner's uid.

@@ -1,8 +1,9 @@
 #include <operator/plan.hpp>
 
+#include <covey/util/hex.hpp>
+
 #include <algorithm>
 #include <cctype>
-#include <cstdio>
 
 namespace covey_operator {
 
@@ -36,9 +37,7 @@ bool is_rolled_out(const json& workload) {
 std::string hash_of(const json& value) {
     std::uint64_t hash = 0xcbf29ce484222325;  // FNV-1a
     for (const char c : value.dump()) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
-    char digits[9];
-    std::snprintf(digits, sizeof digits, "%08x", static_cast<std::uint32_t>(hash ^ (hash >> 32)));
-    return digits;
+    return covey::util::to_hex(hash ^ (hash >> 32), 8);
 }
 
 std::string owner_label(const json& owner) {

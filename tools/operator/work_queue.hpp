@@ -1,7 +1,8 @@
 // Decides which object to reconcile next. No I/O, no locking.
 #pragma once
 
-#include <algorithm>
+#include <covey/util/backoff.hpp>
+
 #include <chrono>
 #include <concepts>
 #include <map>
@@ -37,11 +38,11 @@ public:
 
     /// After a failure the key is due again, with a pause that doubles from 0.1 to 30 s.
     void finish(const Key& key, bool has_failed, time_point now) {
-        using std::chrono::milliseconds;
+        constexpr covey::util::backoff pauses{std::chrono::milliseconds(100), std::chrono::seconds(30)};
         entry& known = m_entries[key];
         known.is_running = false;
         if (known.due) m_waiting.emplace(*known.due, key);
-        known.pause = has_failed ? std::clamp(2 * known.pause, milliseconds(100), milliseconds(30'000)) : milliseconds(0);
+        known.pause = has_failed ? pauses.after(known.pause) : covey::duration();
         if (has_failed) add(key, now + known.pause);
         if (!known.due) m_entries.erase(key);
     }
@@ -52,7 +53,7 @@ public:
 private:
     struct entry {
         std::optional<time_point> due;
-        std::chrono::milliseconds pause{0};
+        covey::duration pause{0};
         bool is_running = false;
     };
     std::map<Key, entry> m_entries;

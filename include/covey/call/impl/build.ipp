@@ -3,6 +3,7 @@
 #include <covey/call/build.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/id.hpp>
+#include <covey/util/hex.hpp>
 
 #include <elf.h>
 #include <link.h>
@@ -16,7 +17,6 @@ namespace detail {
 
 /// The first object of the list is the program itself.
 inline int read_build_id(dl_phdr_info* info, std::size_t, void* result) {
-    static constexpr char digits[] = "0123456789abcdef";
     auto& text = *static_cast<std::string*>(result);
     for (int i = 0; i < info->dlpi_phnum; ++i) {
         const auto& header = info->dlpi_phdr[i];
@@ -29,11 +29,7 @@ inline int read_build_id(dl_phdr_info* info, std::size_t, void* result) {
             const char* const name = at + sizeof note;
             const char* const description = name + ((note.n_namesz + 3u) & ~3u);
             if (note.n_type == NT_GNU_BUILD_ID && note.n_namesz == 4 && std::memcmp(name, "GNU", 4) == 0) {
-                for (std::size_t b = 0; b < note.n_descsz && b < 32; ++b) {
-                    const auto byte = static_cast<unsigned char>(description[b]);
-                    text += digits[byte >> 4];
-                    text += digits[byte & 15];
-                }
+                text = util::to_hex(std::string_view(description, note.n_descsz).substr(0, 32));
                 return 1;
             }
             at = description + ((note.n_descsz + 3u) & ~3u);

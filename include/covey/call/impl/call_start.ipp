@@ -7,6 +7,7 @@
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/util/backoff.hpp>
 
 namespace covey::detail {
 
@@ -142,9 +143,7 @@ COVEY_INLINE void check_for_each(const resource_request* what) {
 }
 
 COVEY_INLINE duration retry_pause(int attempt, std::uint64_t random) noexcept {
-    constexpr std::int64_t most = 1'000'000'000;
-    const std::int64_t whole = attempt > 7 ? most : std::min<std::int64_t>(most, std::int64_t{10'000'000} << (attempt - 1));
-    return duration(whole / 2 + static_cast<std::int64_t>(random % static_cast<std::uint64_t>(whole / 2)));
+    return util::backoff{std::chrono::milliseconds(10), std::chrono::seconds(1)}.at(static_cast<std::uint64_t>(attempt - 1), random);
 }
 
 }  // namespace covey::detail

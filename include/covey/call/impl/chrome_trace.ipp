@@ -4,7 +4,9 @@
 #include <covey/call/statistics.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
+#include <covey/util/files.hpp>
 
+#include <fcntl.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -203,23 +205,6 @@ inline std::string trace_events(std::span<const span_list> peers) {
     return events;
 }
 
-struct locked_file {
-    explicit locked_file(const std::string& path) : file(std::fopen(path.c_str(), "a+")) {
-        if (file == nullptr || flock(fileno(file), LOCK_EX) != 0) fail(path, std::strerror(errno));
-    }
-    locked_file(const locked_file&) = delete;
-    locked_file& operator=(const locked_file&) = delete;
-    ~locked_file() {
-        if (file != nullptr) std::fclose(file);
-    }
-    [[noreturn]] void fail(const std::string& path, std::string_view why) {
-        if (file != nullptr) std::fclose(std::exchange(file, nullptr));
-        throw error(errc::bad_argument,
-                    concat({"the trace file ", path, " cannot be written: ", why, "; set COVEY_TRACE to another path"}));
-    }
-    std::FILE* file;
-};
-
 }  // namespace detail
 
 COVEY_INLINE std::vector<std::int64_t> clock_offsets(std::span<const span_list> peers) {
@@ -249,22 +234,26 @@ COVEY_INLINE std::string chrome_trace(std::span<const span_list> peers) {
 
 COVEY_INLINE void append_chrome_trace(const std::string& path, std::span<const span_list> peers) {
     const std::string events = detail::trace_events(peers);
-    detail::locked_file to(path);
+    const auto fail = [&path](std::string_view why) {
+        throw error(errc::bad_argument,
+                    detail::concat({"the trace file ", path, " cannot be written: ", why, "; set COVEY_TRACE to another path"}));
+    };
+    const util::descriptor to(::open(path.c_str(), O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0666));
     struct stat about{};
-    if (fstat(fileno(to.file), &about) != 0) to.fail(path, std::strerror(errno));
+    if (!to || flock(to.get(), LOCK_EX) != 0 || fstat(to.get(), &about) != 0) fail(std::strerror(errno));
     const char* head = "[\n";
     if (about.st_size != 0) {
         static constexpr std::string_view tail = "\n]\n";
         char last[tail.size()];
         const off_t keep = about.st_size - static_cast<off_t>(tail.size());
-        const bool is_ours = keep > 0 && pread(fileno(to.file), last, sizeof last, keep) == static_cast<ssize_t>(sizeof last) &&
+        const bool is_ours = keep > 0 && pread(to.get(), last, sizeof last, keep) == static_cast<ssize_t>(sizeof last) &&
                              std::string_view(last, sizeof last) == tail;
-        if (!is_ours) to.fail(path, "it exists and is not a covey trace");
-        if (ftruncate(fileno(to.file), keep) != 0) to.fail(path, std::strerror(errno));
+        if (!is_ours) fail("it exists and is not a covey trace");
+        if (ftruncate(to.get(), keep) != 0) fail(std::strerror(errno));
         head = ",\n";
     }
     const std::string text = detail::concat({head, events, "\n]\n"});
-    if (std::fwrite(text.data(), 1, text.size(), to.file) != text.size() || std::fflush(to.file) != 0) to.fail(path, std::strerror(errno));
+    if (!util::write_all(to.get(), as_bytes_view(text))) fail(std::strerror(errno));
 }
 
 }  // namespace covey

@@ -5,6 +5,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/setting_numbers.hpp>
 #include <covey/core/detail/setting_text.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <charconv>
@@ -19,19 +20,8 @@ namespace covey::detail {
                         "; write NAME:cpus=N,gpus=N,memory_mib=N,max=N,resource.NAME=N,label.NAME=VALUE and separate types with ';'"}));
 }
 
-inline std::string escape_node_text(std::string_view text) {
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string out;
-    for (const char c : text) {
-        const auto byte = static_cast<unsigned char>(c);
-        if (byte > ' ' && byte < 127 && std::string_view("%,:;=").find(c) == std::string_view::npos) {
-            out += c;
-        } else {
-            out += {'%', digits[byte / 16], digits[byte % 16]};
-        }
-    }
-    return out;
-}
+/// Keeps all punctuation but % , : ; =
+inline std::string escape_node_text(std::string_view text) { return util::percent_encoded(text, R"(!"#$&'()*+-./<>?@[\]^_`{|}~)"); }
 
 inline std::string unescape_node_text(std::string_view text) {
     text = trim(text);

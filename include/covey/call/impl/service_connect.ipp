@@ -6,6 +6,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/stop.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <optional>
@@ -103,8 +104,8 @@ COVEY_INLINE task<std::shared_ptr<call_channel>> call_service::connect(peer_id p
     const mark counted(load_of(peer));
     // Others may name a peer before the news of it is here.
     const time_point news_by = std::min(deadline, news_of(peer));
-    for (duration pause = std::chrono::milliseconds(1); m_env.now() < news_by && is_unheard_of(peer);
-         pause = std::min<duration>(2 * pause, std::chrono::milliseconds(50))) {
+    constexpr util::backoff pauses{std::chrono::milliseconds(1), std::chrono::milliseconds(50)};
+    for (duration pause = pauses.min; m_env.now() < news_by && is_unheard_of(peer); pause = pauses.after(pause)) {
         co_await schedule_after(pause);
         channel = find(peer, function);  // it may have called
         if (channel != nullptr) co_return channel;

@@ -1,14 +1,11 @@
 #pragma once
 
 #include <covey/call/trace.hpp>
+#include <covey/util/hex.hpp>
 
 namespace covey {
 
 namespace detail {
-
-inline void append_hex(std::string& to, std::uint64_t bits, int digits) {
-    for (int i = digits - 1; i >= 0; --i) to += "0123456789abcdef"[(bits >> (4 * i)) & 15];
-}
 
 /// Lower case only, as the standard has it.
 inline bool read_hex(std::string_view text, std::uint64_t& bits) noexcept {
@@ -47,14 +44,7 @@ COVEY_INLINE trace_context take_trace_context(bytes_view& from) {
 }  // namespace detail
 
 COVEY_INLINE std::string trace_context::traceparent() const {
-    std::string text = "00-";
-    detail::append_hex(text, trace_high, 16);
-    detail::append_hex(text, trace_low, 16);
-    text += '-';
-    detail::append_hex(text, span, 16);
-    text += '-';
-    detail::append_hex(text, flags, 2);
-    return text;
+    return "00-" + util::to_hex(trace_high) + util::to_hex(trace_low) + '-' + util::to_hex(span) + '-' + util::to_hex(flags, 2);
 }
 
 COVEY_INLINE std::optional<trace_context> trace_context::parse(std::string_view text) noexcept {

@@ -3,6 +3,7 @@
 
 #include <covey/durable/detail/manifest.hpp>
 #include <covey/storage/backend.hpp>
+#include <covey/util/files.hpp>
 
 #include <array>
 #include <cstdint>
@@ -12,21 +13,7 @@
 
 namespace covey::durable::detail {
 
-/// Owns a file descriptor.
-class open_file {
-public:
-    explicit open_file(int descriptor = -1) noexcept : m_descriptor(descriptor) {}
-    open_file(open_file&& other) noexcept : m_descriptor(std::exchange(other.m_descriptor, -1)) {}
-    open_file& operator=(open_file&& other) noexcept {
-        std::swap(m_descriptor, other.m_descriptor);
-        return *this;
-    }
-    ~open_file();
-    int get() const noexcept { return m_descriptor; }
-
-private:
-    int m_descriptor;
-};
+using open_file = util::descriptor;
 
 /// A new private directory that is removed on destruction. Paths must be contained. Not thread-safe.
 class folder {

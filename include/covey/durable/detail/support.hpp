@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/util/hex.hpp>
 
 #include <cstdint>
 #include <optional>
@@ -13,7 +14,6 @@ namespace covey::durable::detail {
 /// Returns 32 bytes.
 std::string sha256(bytes_view data);
 std::string random_bytes(std::size_t count);
-std::string hex(std::string_view bytes);
 
 /// Returns 8 big-endian bytes, which sort as the numbers do.
 std::string sortable(std::uint64_t number);

@@ -115,7 +115,7 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
             actor<collection_host> host = self.m_connection->get(here);
             if (!host) {
                 const std::string identity = sortable(self.m_place.options.token) + self.m_place.store.location();
-                const std::string name = "covey.durable." + hex(sha256(as_bytes_view(identity)).substr(0, 16));
+                const std::string name = "covey.durable." + util::to_hex(sha256(as_bytes_view(identity)).substr(0, 16));
                 const actor_options options{.target = here, .name = name, .restarts = 10};
                 host = co_await get_or_spawn<collection_host>(options, self.m_place);
                 self.m_connection->set(here, host);

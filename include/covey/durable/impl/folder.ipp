@@ -37,20 +37,13 @@ storage::bytes chunk_of(const open_file& file, std::size_t index, const std::str
     const auto size = static_cast<std::size_t>(status_of(file, path).st_size);
     const std::size_t begin = index * chunk_bytes;
     storage::bytes data(std::min(chunk_bytes, size - std::min(size, begin)));
-    for (std::size_t done = 0; done < data.size();) {
-        const ssize_t count = ::pread(file.get(), data.data() + done, data.size() - done, static_cast<off_t>(begin + done));
-        if (count < 0 && errno != EINTR) throw_file_error("read", path);
-        if (count == 0) data.resize(done);
-        if (count > 0) done += static_cast<std::size_t>(count);
-    }
+    const std::int64_t count = util::read_all(file.get(), data, static_cast<std::int64_t>(begin));
+    if (count < 0) throw_file_error("read", path);
+    data.resize(static_cast<std::size_t>(count));
     return data;
 }
 
 }  // namespace
-
-open_file::~open_file() {
-    if (m_descriptor >= 0) ::close(m_descriptor);
-}
 
 folder::folder(const std::string& parent) try {
     const std::filesystem::path base = parent.empty() ? std::filesystem::temp_directory_path() : std::filesystem::path(parent);
@@ -145,11 +138,7 @@ open_file folder::begin_download(bool is_executable) const {
 }
 
 void folder::append(const open_file& download, bytes_view data) const {
-    while (!data.empty()) {
-        const ssize_t written = ::write(download.get(), data.data(), data.size());
-        if (written < 0 && errno != EINTR) throw_file_error("write a file in", m_outer);
-        if (written > 0) data = data.subspan(static_cast<std::size_t>(written));
-    }
+    if (!util::write_all(download.get(), data)) throw_file_error("write a file in", m_outer);
 }
 
 void folder::finish_download(const std::string& path) const {

@@ -4,6 +4,7 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <set>
@@ -14,11 +15,12 @@ namespace {
 
 constexpr std::uint64_t takeover_check_period = 16;
 constexpr std::size_t removal_lanes = 4;
+constexpr util::backoff write_pauses{std::chrono::milliseconds(10), std::chrono::seconds(5)};
 
 /// Awaits what `attempt` returns, again after each storage_error that may be temporary.
 template <class Attempt>
 task<bool> with_retries(const Attempt* attempt, unsigned retries) {
-    for (duration pause = std::chrono::milliseconds(10);; pause = std::min<duration>(2 * pause, std::chrono::seconds(5))) {
+    for (duration pause = write_pauses.min;; pause = write_pauses.after(pause)) {
         try {
             co_return co_await (*attempt)();
         } catch (const storage::corrupt&) {

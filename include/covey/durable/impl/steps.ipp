@@ -8,6 +8,7 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/semaphore.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -154,11 +155,11 @@ std::optional<std::string> steps::replay(const std::string& name, const std::str
 task<std::string> steps::execute(const step_request* request, std::optional<std::size_t> index, semaphore* calls) {
     const step_options& options = request->options;
     const std::string suffix = index ? "/" + std::to_string(*index) : "";
-    const std::string key = hex(sortable(m_journal->id())) + suffix + ":" + request->name;
+    const std::string key = util::to_hex(sortable(m_journal->id())) + suffix + ":" + request->name;
     if (calls != nullptr) co_await calls->acquire();
     const permit held(calls);
     const call_options call = request->for_call();
-    duration pause = std::min(options.backoff, options.max_backoff);
+    const util::backoff pauses{options.backoff, options.max_backoff};
     for (unsigned attempt = 0;; ++attempt) {
         check_not_suspended();
         m_journal->access([](const table&) {});  // a writer that knows it has been replaced starts nothing more
@@ -181,8 +182,7 @@ task<std::string> steps::execute(const step_request* request, std::optional<std:
                 co_return failed + message;
             }
         }
-        co_await schedule_after(pause);
-        pause = pause > options.max_backoff / 2 ? options.max_backoff : 2 * pause;
+        co_await schedule_after(pauses.at(attempt));
     }
 }
 

@@ -18,7 +18,7 @@ namespace {
 constexpr std::string_view version_prefix = "versions/";
 constexpr unsigned commit_attempts = 100;
 
-std::string chunk_key(const std::string& hash) { return "chunks/" + hex(hash); }
+std::string chunk_key(const std::string& hash) { return "chunks/" + util::to_hex(hash); }
 
 }  // namespace
 

@@ -4,14 +4,12 @@
 #include <covey/core/error.hpp>
 #include <covey/libtorch/detail/safetensors_header.hpp>
 #include <covey/libtorch/safetensors.hpp>
+#include <covey/util/files.hpp>
 
 #include <ATen/ops/empty.h>
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <array>
-#include <atomic>
 #include <bit>
 #include <cerrno>
 #include <cstdio>
@@ -190,20 +188,9 @@ COVEY_INLINE safetensors decode_safetensors(bytes_view bytes) {
 }
 
 COVEY_INLINE void write_safetensors(const std::string& path, const safetensors& contents) {
-    static std::atomic<unsigned> writes{0};
-    const std::string temporary = path + "." + std::to_string(::getpid()) + "-" + std::to_string(writes++) + ".tmp";
-    const detail::open_file file(std::fopen(temporary.c_str(), "wbxe"));
-    detail::require_io(file != nullptr, "create", temporary);
-    try {
-        detail::encode_stream(contents, [&](const void* from, std::size_t size) {
-            detail::require_io(std::fwrite(from, 1, size, file.get()) == size, "write", path);
-        });
-        detail::require_io(std::fflush(file.get()) == 0 && ::fsync(::fileno(file.get())) == 0, "write", path);
-        detail::require_io(std::rename(temporary.c_str(), path.c_str()) == 0, "replace", path);
-    } catch (...) {
-        static_cast<void>(std::remove(temporary.c_str()));
-        throw;
-    }
+    util::replacement file(path);
+    detail::encode_stream(contents, [&](const void* from, std::size_t size) { file.write({static_cast<const char*>(from), size}); });
+    file.commit();
 }
 
 COVEY_INLINE std::vector<std::byte> encode_safetensors(const safetensors& contents) {

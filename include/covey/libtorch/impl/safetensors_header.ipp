@@ -3,6 +3,7 @@
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
 #include <covey/libtorch/detail/safetensors_header.hpp>
+#include <covey/util/text.hpp>
 
 #include <algorithm>
 #include <array>
@@ -14,21 +15,9 @@ namespace covey::libtorch::detail {
 inline constexpr std::string_view metadata_key = "__metadata__";
 
 inline bool is_utf8(std::string_view text) noexcept {
-    constexpr std::array<std::uint32_t, 4> lowest{0, 0x80, 0x800, 0x10000};
-    for (std::size_t i = 0; i < text.size();) {
-        std::uint32_t code = static_cast<unsigned char>(text[i++]);
-        if (code < 0x80) continue;
-        const std::size_t more = code >= 0xf0 ? 3 : (code >= 0xe0 ? 2 : 1);
-        if (code < 0xc0 || code >= 0xf8 || more > text.size() - i) return false;
-        code &= 0x3fU >> more;
-        for (const char each : text.substr(i, more)) {
-            if ((each & 0xc0) != 0x80) return false;
-            code = (code << 6) | static_cast<std::uint32_t>(each & 0x3f);
-        }
-        if (code < lowest[more] || code > 0x10ffff || (code >= 0xd800 && code < 0xe000)) return false;
-        i += more;
-    }
-    return true;
+    char32_t code = 0;
+    while (const std::size_t length = util::decode_utf8(text, code)) text.remove_prefix(length);
+    return text.empty();
 }
 
 class header_parser {

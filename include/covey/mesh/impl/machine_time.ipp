@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/mesh/machine.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 
@@ -86,7 +87,7 @@ COVEY_INLINE void machine::run_joining(time_point now) {
     const unsigned doublings = std::min(m_join_attempts, 16u);
     ++m_join_attempts;
     ++m_seed_rounds;
-    m_next_join = after(now, jittered(std::min(m_config.join_retry_first * (std::int64_t{1} << doublings), m_config.join_retry_max)));
+    m_next_join = after(now, jittered(util::backoff{m_config.join_retry_first, m_config.join_retry_max}.at(doublings)));
     ask_seeds(m_seeds);
 }
 

@@ -91,27 +91,10 @@ consteval std::size_t member_count() {
 static_assert(member_count<config>() == all_settings.size(), "a member of config that has no line above, or the other way round");
 static_assert(2 * 2'000'000 < row_index::rows_max, "members_max and tombstones_max together");
 
-struct unit {
-    std::string_view name;
-    std::uint64_t size;
-};
-inline constexpr unit time_units[] = {{"h", 3'600'000'000'000}, {"min", 60'000'000'000}, {"s", 1'000'000'000},
-                                      {"ms", 1'000'000},        {"us", 1'000},           {"ns", 1}};
-inline constexpr unit byte_units[] = {{"MiB", 1 << 20}, {"KiB", 1 << 10}, {"", 1}};
-inline constexpr unit count_units[] = {{"", 1}};
-
-inline std::span<const unit> units_of(const setting& s) noexcept {
-    if (std::holds_alternative<duration config::*>(s.member)) return time_units;
-    if (s.is_bytes) return byte_units;
-    return count_units;
-}
-
 inline std::string in_largest_unit(const setting& s, std::uint64_t value) {
-    const std::span<const unit> units = units_of(s);
-    for (const unit& u : units) {
-        if (value % u.size == 0 && (value != 0 || u.name == "s" || u.size == 1)) return covey::detail::concat({value / u.size, u.name});
-    }
-    return {};  // the last unit of each row is 1
+    namespace core = covey::detail;
+    if (std::holds_alternative<duration config::*>(s.member)) return value == 0 ? "0s" : core::format_quantity(value, core::duration_units);
+    return core::format_quantity(value, s.is_bytes ? core::size_quantity.units.subspan(1) : core::count_quantity.units);  // MiB at most
 }
 
 inline std::uint64_t value_of(const setting& s, const config& c) {

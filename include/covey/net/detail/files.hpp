@@ -2,8 +2,8 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
-#include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
+#include <covey/util/files.hpp>
 
 #include <cerrno>
 #include <cstddef>
@@ -46,7 +46,7 @@ inline bool has_secret_mode(mode_t mode) noexcept { return (mode & 0077) == 0 ||
 inline std::string read_file(const file_name& name, std::size_t bytes_max, read_by who) {
     const auto fail = [&name](const std::string& why) { return name.fail(errc::auth_failed, why); };
     // Non-blocking, so that a named pipe given by mistake is an error and not a hang.
-    const covey::detail::descriptor file(::open(name.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
+    const util::descriptor file(::open(name.path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     if (file.get() < 0) {
         const int number = errno;
         if (number == ENOENT) throw fail(covey::detail::concat({"no such file; ", name.if_missing}));
@@ -58,40 +58,24 @@ inline std::string read_file(const file_name& name, std::size_t bytes_max, read_
     if (who == read_by::owner_only && !has_secret_mode(info.st_mode) && !is_on_secret_mount(file.get(), info))
         throw fail(covey::detail::concat({"accessible to other users; run `chmod 600 ", name.path, "`"}));
     std::string text(bytes_max, '\0');
-    std::size_t length = 0;
-    while (length < text.size()) {
-        const ssize_t n = ::read(file.get(), text.data() + length, text.size() - length);
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) throw fail(system_text(errno));
-        if (n == 0) break;
-        length += static_cast<std::size_t>(n);
-    }
-    text.resize(length);
+    const std::int64_t length = util::read_all(file.get(), std::as_writable_bytes(std::span(text)));
+    if (length < 0) throw fail(system_text(errno));
+    text.resize(static_cast<std::size_t>(length));
     return text;
 }
 
 /// Writes a new file. Throws errc::bad_argument when it exists or cannot be written; an existing file is never touched.
 inline void write_new_file(const file_name& name, std::string_view text, read_by who) {
     const mode_t mode = who == read_by::owner_only ? 0600 : 0644;
-    const covey::detail::descriptor file(::open(name.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
+    const util::descriptor file(::open(name.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode));
     if (file.get() < 0) {
         const int number = errno;
         if (number == EEXIST)
             throw name.fail(errc::bad_argument, "exists already and is not overwritten; choose another name or remove it first");
         throw name.fail(errc::bad_argument, covey::detail::concat({"cannot be created: ", system_text(number)}));
     }
-    std::size_t written = 0;
-    int failure = 0;
-    while (written < text.size() && failure == 0) {
-        const ssize_t n = ::write(file.get(), text.data() + written, text.size() - written);
-        if (n >= 0) {
-            written += static_cast<std::size_t>(n);
-        } else if (errno != EINTR) {
-            failure = errno;
-        }
-    }
-    if (failure == 0 && ::fsync(file.get()) != 0 && errno != EINVAL) failure = errno;
-    if (failure != 0) {
+    if (!util::write_all(file.get(), as_bytes_view(text)) || !util::sync_file(file.get())) {
+        const int failure = errno;
         ::unlink(name.path.c_str());  // half a key helps nobody
         throw name.fail(errc::bad_argument, covey::detail::concat({"cannot be written: ", system_text(failure)}));
     }

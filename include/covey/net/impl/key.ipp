@@ -4,6 +4,7 @@
 #include <covey/net/detail/files.hpp>
 #include <covey/net/detail/key_text.hpp>
 #include <covey/net/key.hpp>
+#include <covey/util/hex.hpp>
 
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
@@ -98,13 +99,9 @@ COVEY_INLINE cluster_key cluster_key::load(const std::string& path) {
 }
 
 COVEY_INLINE std::string cluster_key::to_text() const {
-    static constexpr char digits[] = "0123456789abcdef";
     std::string text;
     text.reserve(2 * size + 1);
-    for (const std::byte b : m_secret) {
-        text += digits[static_cast<unsigned>(b) >> 4];
-        text += digits[static_cast<unsigned>(b) & 15];
-    }
+    for (const std::byte b : m_secret) text += util::to_hex(static_cast<unsigned>(b), 2);  // no other allocation holds the secret
     text += '\n';
     return text;
 }
@@ -137,12 +134,7 @@ COVEY_INLINE key_fingerprint cluster_key::fingerprint() const {
     return f;
 }
 
-COVEY_INLINE std::string to_string(key_fingerprint f) {
-    static constexpr char digits[] = "0123456789abcdef";
-    std::string text(8, '0');
-    for (std::size_t i = 8; i-- > 0; f.value >>= 4) text[i] = digits[f.value & 15];
-    return text;
-}
+COVEY_INLINE std::string to_string(key_fingerprint f) { return util::to_hex(f.value, 8); }
 
 COVEY_INLINE std::optional<key_fingerprint> parse_key_fingerprint(std::string_view text) noexcept {
     key_fingerprint f;

@@ -7,6 +7,7 @@
 #include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/spill.hpp>
 #include <covey/sched/detail/side_pool.hpp>
+#include <covey/util/files.hpp>
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -148,12 +149,8 @@ COVEY_INLINE void spilled_bytes::write(bytes_view all) {
     for (std::size_t i = 0; i < object_part::count(m_size); ++i) {
         const object_part where = object_part::at(i, m_size);
         m_checksums.push_back(checksum_of(all.subspan(where.first, where.bytes)));
-        for (std::size_t done = 0; done < where.bytes;) {
-            const std::size_t at = where.first + done;
-            const ssize_t n = ::pwrite(m_in->data.get(), all.data() + at, where.bytes - done, static_cast<off_t>(m_first + at));
-            if (n < 0 && errno != EINTR) throw_disk_full(m_size, m_disk->m_directory, std::strerror(errno));
-            if (n > 0) done += static_cast<std::size_t>(n);
-        }
+        if (!util::write_all(m_in->data.get(), all.subspan(where.first, where.bytes), static_cast<off_t>(m_first + where.first)))
+            throw_disk_full(m_size, m_disk->m_directory, std::strerror(errno));
     }
 }
 
@@ -163,14 +160,9 @@ COVEY_INLINE void spilled_bytes::write(bytes_view all) {
 
 COVEY_INLINE void spilled_bytes::read(std::size_t part, std::byte* to) const {
     const object_part where = object_part::at(part, m_size);
-    std::size_t done = 0;
-    ssize_t n = 1;
-    while (done < where.bytes && (n > 0 || (n < 0 && errno == EINTR))) {
-        n = ::pread(m_in->data.get(), to + done, where.bytes - done, static_cast<off_t>(m_first + where.first + done));
-        if (n > 0) done += static_cast<std::size_t>(n);
-    }
+    const std::int64_t n = util::read_all(m_in->data.get(), {to, where.bytes}, static_cast<off_t>(m_first + where.first));
     if (n < 0) throw_damaged(m_disk->m_directory, std::strerror(errno));
-    check(part, {to, done});
+    check(part, {to, static_cast<std::size_t>(n)});
 }
 
 COVEY_INLINE void spilled_bytes::check(std::size_t part, bytes_view bytes) const {

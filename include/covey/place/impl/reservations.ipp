@@ -9,6 +9,7 @@
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -111,10 +112,10 @@ inline task<void> sleep_for(duration span) { co_await schedule_after(span); }
 COVEY_INLINE task<held_place> reserve_anywhere(call_service& service, const resource_request& request, const function_entry& entry,
                                                const call_terms& terms) {
     constexpr int max_failures = 8;
-    constexpr duration max_wait = std::chrono::seconds(4);
+    constexpr util::backoff waits{std::chrono::milliseconds(250), std::chrono::seconds(4)};
     const core_loan loan(service, co_await get_context(), entry);
-    duration wait = std::chrono::milliseconds(250);  // at the chosen peer, where another call may have been faster
-    for (int failures = 0;; wait = std::min(2 * wait, max_wait)) {
+    duration wait = waits.min;  // at the chosen peer, where another call may have been faster
+    for (int failures = 0;; wait = waits.after(wait)) {
         peer_id where;
         {
             pending_call pending(service.call_scheduler(), entry, terms.priority);

@@ -2,6 +2,7 @@
 #include <covey/storage/detail/backends.hpp>
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/error.hpp>
+#include <covey/util/files.hpp>
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -34,39 +35,22 @@ bool is_absent(int code) noexcept { return code == ENOENT || code == ENOTDIR; }
 /// The parent of "/a" is "", which stands for the root.
 std::string parent_of(const std::string& path) { return path.substr(0, path.rfind('/')); }
 
-class descriptor {
-public:
-    descriptor(const std::string& path, int flags) noexcept : m_fd(::open(path.c_str(), flags | O_CLOEXEC, 0666)) {}
-    descriptor(const descriptor&) = delete;
-    descriptor& operator=(const descriptor&) = delete;
-    ~descriptor() {
-        if (m_fd >= 0) ::close(m_fd);
-    }
-    int get() const noexcept { return m_fd; }
-
-private:
-    int m_fd;
-};
-
 /// A new file beside the target. Its name is removed on destruction.
 class temporary_file {
 public:
     explicit temporary_file(const std::string& directory)
-        : m_path(directory + "/" + std::string(temporary_prefix) + random_token()), m_file(m_path, O_WRONLY | O_CREAT | O_EXCL) {
+        : m_path(directory + "/" + std::string(temporary_prefix) + random_token()),
+          m_file(::open(m_path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666)) {
         if (m_file.get() < 0) throw system_failure{errno};
     }
     ~temporary_file() { ::unlink(m_path.c_str()); }
 
     void append(bytes_view data) {
-        while (!data.empty()) {
-            const ssize_t written = ::write(m_file.get(), data.data(), data.size());
-            if (written < 0 && errno != EINTR) throw system_failure{errno};
-            if (written > 0) data = data.subspan(static_cast<std::size_t>(written));
-        }
+        if (!util::write_all(m_file.get(), data)) throw system_failure{errno};
     }
 
     bool publish(const std::string& target, write_mode mode) {
-        if (::fsync(m_file.get()) != 0) throw system_failure{errno};
+        if (!util::sync_file(m_file.get())) throw system_failure{errno};
         if (mode == write_mode::if_absent) return link(target);
         if (::rename(m_path.c_str(), target.c_str()) != 0) throw system_failure{errno};
         return true;
@@ -89,15 +73,13 @@ private:
     }
 
     std::string m_path;
-    descriptor m_file;
+    util::descriptor m_file;
 };
 
 /// Makes a directory's entries durable, unless it has been removed meanwhile.
 void sync_directory(const std::string& path) {
-    const descriptor directory(path + "/", O_RDONLY | O_DIRECTORY);
-    if (directory.get() < 0 && (is_absent(errno) || errno == EACCES || errno == ESTALE)) return;
-    if (directory.get() < 0) throw system_failure{errno};
-    if (::fsync(directory.get()) != 0 && errno != EINVAL && errno != EROFS && errno != ESTALE) throw system_failure{errno};
+    if (!util::sync_path(path + "/") && !is_absent(errno) && errno != EACCES && errno != ESTALE && errno != EROFS)
+        throw system_failure{errno};
 }
 
 bool is_file(const std::string& path) {
@@ -108,18 +90,15 @@ bool is_file(const std::string& path) {
 }
 
 std::optional<bytes> read_file(const std::string& path) {
-    const descriptor file(path, O_RDONLY | O_NONBLOCK);  // a FIFO would block otherwise
+    const util::descriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));  // a FIFO would block otherwise
     if (file.get() < 0 && is_absent(errno)) return std::nullopt;
     struct stat status{};
     if (file.get() < 0 || ::fstat(file.get(), &status) != 0) throw system_failure{errno};
     if (S_ISDIR(status.st_mode)) return std::nullopt;
     bytes data(S_ISREG(status.st_mode) ? static_cast<std::size_t>(status.st_size) : 0);
-    for (std::size_t done = 0; done < data.size();) {
-        const ssize_t count = ::read(file.get(), data.data() + done, data.size() - done);
-        if (count < 0 && errno != EINTR) throw system_failure{errno};
-        if (count == 0) data.resize(done);
-        if (count > 0) done += static_cast<std::size_t>(count);
-    }
+    const std::int64_t count = util::read_all(file.get(), data);
+    if (count < 0) throw system_failure{errno};
+    data.resize(static_cast<std::size_t>(count));
     return data;
 }
 

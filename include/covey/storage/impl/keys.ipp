@@ -1,6 +1,8 @@
 #include <covey/core/error.hpp>
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/error.hpp>
+#include <covey/util/hex.hpp>
+#include <covey/util/text.hpp>
 
 #include <openssl/rand.h>
 
@@ -38,17 +40,13 @@ void check_key(std::string_view key, const char* what) {
 
 std::string printable(std::string_view text) {
     constexpr std::size_t length_max = 300;
-    std::string result(text.substr(0, length_max));
-    std::replace_if(result.begin(), result.end(), is_control, '?');
-    return text.size() > length_max ? result + "..." : result;
+    return util::printable(text, length_max) + (text.size() > length_max ? "..." : "");
 }
 
 std::string random_token() {
-    std::array<unsigned char, 32> random{};
+    std::array<unsigned char, 16> random{};
     if (RAND_bytes(random.data(), static_cast<int>(random.size())) != 1) throw storage_error("OpenSSL cannot generate random bytes");
-    std::string token;
-    for (const unsigned char byte : random) token += "0123456789abcdef"[byte & 15];
-    return token;
+    return util::to_hex(std::as_bytes(std::span(random)));
 }
 
 }  // namespace covey::storage::detail

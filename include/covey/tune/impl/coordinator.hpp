@@ -5,6 +5,7 @@
 #include <covey/task/event.hpp>
 #include <covey/tune/detail/database.hpp>
 #include <covey/tune/results.hpp>
+#include <covey/util/hex.hpp>
 
 #include <condition_variable>
 #include <mutex>
@@ -82,8 +83,5 @@ private:
     std::mutex m_mutex;
     std::unordered_map<std::uint64_t, std::weak_ptr<coordinator>> m_studies;
 };
-
-/// Returns 16 hexadecimal digits.
-std::string to_hex(std::uint64_t number);
 
 }  // namespace covey::tune::detail

@@ -30,19 +30,13 @@ private:
 
 }  // namespace
 
-std::string to_hex(std::uint64_t number) {
-    std::string digits(16, '0');
-    for (std::size_t i = digits.size(); i-- > 0; number >>= 4) digits[i] = "0123456789abcdef"[number & 15];
-    return digits;
-}
-
 coordinator::coordinator(const options& how, std::uint64_t id)
     : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()), m_has_file(!how.study.empty()) {
     const std::string path(how.study);
-    stored_study contents{to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
+    stored_study contents{util::to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
     if (m_has_file) m_database.emplace(path, contents);
     if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
-    m_is_resumed = contents.id != to_hex(id);
+    m_is_resumed = contents.id != util::to_hex(id);
     m_study.emplace(how, std::move(contents.trials));
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });
 }

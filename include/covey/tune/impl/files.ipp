@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/tune/impl/files.hpp>
+#include <covey/util/files.hpp>
 
 #include <unistd.h>
 
@@ -63,17 +64,10 @@ void check_report_path(const std::string& path, std::string_view study) {
         throw study_error("tune: cannot write the report " + path + "; name a regular file in a writable directory");
 }
 
-void write_report(const std::string& path, const results& found) {
-    const std::string page = found.html();
-    const auto now = std::chrono::system_clock::now().time_since_epoch().count();
-    const std::string temporary = path + "." + to_hex(static_cast<std::uint64_t>(now));
-    std::FILE* const file = std::fopen(temporary.c_str(), "wxe");
-    if (file != nullptr) {
-        const bool is_whole = std::fwrite(page.data(), 1, page.size(), file) == page.size();
-        if (std::fclose(file) == 0 && is_whole && std::rename(temporary.c_str(), path.c_str()) == 0) return;
-    }
-    std::perror(("covey: tune: cannot write the report " + path).c_str());
-    if (file != nullptr) std::remove(temporary.c_str());
+void write_report(const std::string& path, const results& found) try {
+    util::replacement(path).write(found.html()).commit();
+} catch (const std::system_error& e) {
+    std::fprintf(stderr, "covey: tune: cannot write the report %s: %s\n", path.c_str(), e.code().message().c_str());
 }
 
 }  // namespace covey::tune::detail

@@ -141,7 +141,9 @@ private:
         co_return key;
     }
 
-    std::string attempt_name() const { return to_hex(hash_combine(hash_combine(m_what.run, m_what.attempt.launch), m_what.attempt.epoch)); }
+    std::string attempt_name() const {
+        return util::to_hex(hash_combine(hash_combine(m_what.run, m_what.attempt.launch), m_what.attempt.epoch));
+    }
 
     const context& m_call;
     team* m_team;

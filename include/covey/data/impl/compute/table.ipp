@@ -2,6 +2,8 @@
 
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/rows.hpp>
+#include <covey/util/hex.hpp>
+#include <covey/util/text.hpp>
 
 #include <arrow/scalar.h>
 #include <arrow/type_traits.h>
@@ -12,29 +14,21 @@ namespace covey::data {
 
 namespace detail {
 
-inline bool starts_character(char byte) noexcept { return (static_cast<unsigned char>(byte) & 0xC0U) != 0x80U; }
-
-inline std::size_t width_of(const std::string& text) {
-    return static_cast<std::size_t>(std::count_if(text.begin(), text.end(), starts_character));
-}
-
 /// Escapes what a terminal would act on, and with `is_binary` all that is not ASCII.
 inline std::string printable(std::string_view text, bool is_binary) {
     constexpr std::size_t width_max = 60;
-    constexpr std::string_view digits = "0123456789abcdef";
     std::string shown;
-    std::size_t width = 0;
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        if ((is_binary || starts_character(text[i])) && ++width > width_max) return shown + "...";
-        const bool is_c1 = !is_binary && text[i] == '\xC2' && i + 1 < text.size() && static_cast<unsigned char>(text[i + 1]) < 0xA0;
-        const auto byte = static_cast<unsigned char>(text[is_c1 ? ++i : i]);
-        if (byte == '\n') {
-            shown += "\\n";
-        } else if (is_c1 || byte < 0x20 || byte == 0x7F || (is_binary && byte > 0x7F)) {
-            shown += {'\\', 'x', digits[byte / 16], digits[byte % 16]};
-        } else {
-            shown += text[i];
+    for (std::size_t width = 0; !text.empty(); ++width) {
+        if (width == width_max) return shown + "...";
+        const std::string_view next = is_binary ? text.substr(0, 1) : text;
+        if (const std::size_t length = util::printable_length(next); length != 0) {
+            shown += text.substr(0, length);
+            text.remove_prefix(length);
+            continue;
         }
+        if (char32_t code = 0; util::decode_utf8(next, code) == 2) text.remove_prefix(1);  // a C1 control, whose second byte is its code
+        shown += text[0] == '\n' ? "\\n" : "\\x" + util::to_hex(text.substr(0, 1));
+        text.remove_prefix(1);
     }
     return shown;
 }
@@ -64,19 +58,14 @@ inline std::string cell_text(const arrow::Array& column, std::int64_t row) {
 }  // namespace detail
 
 COVEY_INLINE std::string to_table(const batch& rows) {
-    std::vector<std::string> lines(static_cast<std::size_t>(rows->num_rows()) + 1);
+    std::vector<std::vector<std::string>> cells(static_cast<std::size_t>(rows->num_rows()) + 1);
     for (int c = 0; c < rows->num_columns(); ++c) {
-        std::vector<std::string> cells{detail::printable(rows->column_name(c), false)};
-        for (std::int64_t r = 0; r < rows->num_rows(); ++r) cells.push_back(detail::cell_text(*rows->column(c), r));
-        std::size_t width = 0;
-        for (const std::string& cell : cells) width = std::max(width, detail::width_of(cell));
-        for (std::size_t r = 0; r < cells.size(); ++r) {
-            lines[r] += cells[r];
-            if (c + 1 < rows->num_columns()) lines[r].append(width + 2 - detail::width_of(cells[r]), ' ');
-        }
+        cells[0].push_back(detail::printable(rows->column_name(c), false));
+        for (std::size_t r = 1; r < cells.size(); ++r)
+            cells[r].push_back(detail::cell_text(*rows->column(c), static_cast<std::int64_t>(r - 1)));
     }
     std::string text;
-    for (const std::string& line : lines) text += line + "\n";
+    for (const std::string& line : util::align_columns(std::move(cells))) text += line + "\n";
     return text;
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/arrow.hpp>
+#include <covey/util/backoff.hpp>
 
 #include <arrow/filesystem/filesystem.h>
 #include <arrow/util/config.h>
@@ -30,7 +31,8 @@ public:
         return error.should_retry && retries < (error.error_type == network_connection ? 2 : 6);
     }
     std::int64_t CalculateDelayBeforeNextRetry(const AWSErrorDetail&, std::int64_t retries) override {
-        return std::int64_t{100} << std::min<std::int64_t>(retries, 5);
+        using std::chrono::milliseconds;
+        return util::backoff{milliseconds(100), milliseconds(3200)}.at(static_cast<std::uint64_t>(retries)) / milliseconds(1);
     }
 };
 

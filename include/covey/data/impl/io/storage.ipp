@@ -2,12 +2,12 @@
 #pragma once
 
 #include <covey/data/impl/io/location.ipp>
+#include <covey/util/files.hpp>
 
 #include <arrow/io/interfaces.h>
 
 #include <cerrno>
 #include <cstdio>
-#include <cstring>
 #include <system_error>
 
 #include <fcntl.h>
@@ -29,35 +29,16 @@ inline std::string with_space_remedy(std::string cause) {
     fail(path, with_space_remedy(std::string(doing) + ": " + std::generic_category().message(error)));
 }
 
-/// Owns a file descriptor.
-class descriptor {
-public:
-    descriptor(const std::string& path, int flags) : m_path(path), m_fd(::open(path.c_str(), flags | O_CLOEXEC, 0666)) {
-        if (m_fd >= 0) return;
-        if (errno == ENOENT && (flags & O_CREAT) != 0) {
-            fail(path, "cannot create the file, because its folder does not exist on this host; the folder must be shared by all hosts");
-        }
-        fail_system(path, "cannot open");
-    }
-    descriptor(const descriptor&) = delete;
-    descriptor& operator=(const descriptor&) = delete;
-    ~descriptor() { ::close(m_fd); }
-
-    int get() const { return m_fd; }
-
-    /// EINVAL means that the file system has nothing to synchronize.
-    void sync() const {
-        if (::fsync(m_fd) != 0 && errno != EINVAL) fail_system(m_path, "cannot write to disk");
-    }
-
-private:
-    std::string m_path;
-    int m_fd;
-};
+inline util::descriptor open_output(const std::string& path) {
+    util::descriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666));
+    if (file) return file;
+    if (errno != ENOENT) fail_system(path, "cannot open");
+    fail(path, "cannot create the file, because its folder does not exist on this host; the folder must be shared by all hosts");
+}
 
 /// Makes a local file, or the entries of a local folder, durable.
 inline void sync_path(const location& where) {
-    if (!where.is_remote()) descriptor(where.path, O_RDONLY).sync();
+    if (!where.is_remote() && !util::sync_path(where.path)) fail_system(where.path, "cannot write to disk");
 }
 
 inline void rename_path(const location& from, const location& to) {
@@ -89,16 +70,11 @@ inline void store(const location& file, std::string_view text) {
         file.check(stream->Close(), "cannot write the file");
         return;
     }
-    const location temporary = file.with_path(file.path + ".tmp");
-    const descriptor output(temporary.path, O_WRONLY | O_CREAT | O_TRUNC);
-    while (!text.empty()) {
-        const ssize_t written = ::write(output.get(), text.data(), text.size());
-        if (written < 0 && errno != EINTR) fail_system(file.path, "cannot write the file");
-        if (written > 0) text.remove_prefix(static_cast<std::size_t>(written));
+    try {
+        util::replacement(file.path, {.single_writer = true}).write(text).commit();
+    } catch (const std::system_error& e) {
+        fail_system(file.path, "cannot write the file", e.code().value());
     }
-    output.sync();
-    rename_path(temporary, file);
-    sync_path(file.parent());
 }
 
 /// Removes a file or a folder, if it exists.

@@ -7,6 +7,7 @@
 
 #include <covey/data/impl/io/destination.ipp>
 #include <covey/data/impl/io/writer.ipp>
+#include <covey/util/hex.hpp>
 
 #include <atomic>
 #include <mutex>
@@ -16,9 +17,7 @@ namespace covey::data::detail::io {
 
 inline std::string random_id() {
     std::random_device random;
-    std::string id;
-    for (int i = 0; i < 16; ++i) id += "0123456789abcdef"[random() % 16];
-    return id;
+    return util::to_hex(std::uint64_t{random()} << 32 | random());
 }
 
 class staged_output final : public output_transaction {

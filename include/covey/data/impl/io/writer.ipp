@@ -37,7 +37,7 @@ public:
     explicit output_file(location where) : m_where(std::move(where)) {
         if (m_where.is_remote()) return;
         remove();  // an earlier attempt may still be writing to its own file of this name
-        m_local.emplace(m_where.path, O_WRONLY | O_CREAT | O_TRUNC);
+        m_local = open_output(m_where.path);
     }
     output_file(const output_file&) = delete;
     output_file& operator=(const output_file&) = delete;
@@ -49,7 +49,7 @@ public:
 
     const stream_ptr& open(const stream_codec* codec) {
         if (m_local) {
-            const int copy = ::fcntl(m_local->get(), F_DUPFD_CLOEXEC, 0);
+            const int copy = ::fcntl(m_local.get(), F_DUPFD_CLOEXEC, 0);
             if (copy < 0) fail_system(m_where.path, "cannot open");
             m_stream = value_of(arrow::io::FileOutputStream::Open(copy));
             m_stream = value_of(arrow::io::BufferedOutputStream::Create(64 << 10, arrow::default_memory_pool(), m_stream));
@@ -64,7 +64,7 @@ public:
 
     void close() {
         check(m_stream->Close());
-        if (m_local) m_local->sync();
+        if (m_local && !util::sync_file(m_local.get())) fail_system(m_where.path, "cannot write to disk");
         m_closed = true;
     }
 
@@ -82,7 +82,7 @@ private:
     }
 
     location m_where;
-    std::optional<descriptor> m_local;
+    util::descriptor m_local;
     stream_ptr m_stream;
     bool m_closed = false;
 };

@@ -83,10 +83,10 @@ private:
     static bool is_missing_key(const response& reply) { return reply.status == 404 && error_code_of(reply) == "NoSuchKey"; }
 
     std::string uri_of(const std::string& key) const { return "s3://" + m_bucket + "/" + m_prefix + key; }
-    std::string url_of(const std::string& key) const { return m_url + "/" + percent_encoded(m_prefix + key, true); }
+    std::string url_of(const std::string& key) const { return m_url + "/" + util::percent_encoded(m_prefix + key, "-._~/"); }
     std::string page_url(const std::string& prefix, const std::string& token) const {
-        return m_url + "/?" + (token.empty() ? "" : "continuation-token=" + percent_encoded(token, false) + "&") +
-               "list-type=2&prefix=" + percent_encoded(m_prefix + prefix, false);
+        return m_url + "/?" + (token.empty() ? "" : "continuation-token=" + util::percent_encoded(token) + "&") +
+               "list-type=2&prefix=" + util::percent_encoded(m_prefix + prefix);
     }
 
     response inspect(const std::string& key, const std::string& action) {

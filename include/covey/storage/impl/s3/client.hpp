@@ -1,9 +1,12 @@
 // S3 requests with retries.
 #pragma once
 
+#include <covey/core/hash.hpp>
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/impl/s3/connection.hpp>
 #include <covey/storage/impl/s3/xml.hpp>
+#include <covey/util/backoff.hpp>
+#include <covey/util/hex.hpp>
 
 #include <openssl/evp.h>
 
@@ -13,21 +16,6 @@
 #include <vector>
 
 namespace covey::storage::detail::s3 {
-
-inline std::string percent_encoded(std::string_view text, bool keep_slashes) {
-    constexpr std::string_view unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~";
-    constexpr std::string_view digits = "0123456789ABCDEF";
-    std::string result;
-    for (const char c : text) {
-        const unsigned byte = static_cast<unsigned char>(c);
-        if (unreserved.find(c) != unreserved.npos || (c == '/' && keep_slashes)) {
-            result += c;
-        } else {
-            result += {'%', digits[byte >> 4], digits[byte & 15]};
-        }
-    }
-    return result;
-}
 
 inline std::string error_code_of(const response& reply) { return xml_document(reply.body).first("/Error/Code"); }
 
@@ -84,10 +72,7 @@ private:
     static std::string payload_hash(const request& sent) {
         const std::vector<unsigned char> hash = digest_of(sent, EVP_sha256());
         if (hash.empty()) throw storage_error("cannot sign an S3 request: OpenSSL does not provide SHA-256");
-        constexpr std::string_view digits = "0123456789abcdef";
-        std::string text;
-        for (const unsigned byte : hash) text += {digits[byte >> 4], digits[byte & 15]};
-        return text;
+        return util::to_hex(std::as_bytes(std::span(hash)));
     }
 
     static bool is_temporary(const response& reply) {
@@ -104,11 +89,11 @@ private:
         return reply.status == 400 && error_code_of(reply) == "RequestTimeout";
     }
 
-    /// Sleeps for up to 0.1, 0.2, 0.4, ... 6.4 seconds. The clock's low digits spread out peers that failed together.
+    /// Sleeps for up to 0.1, 0.2, 0.4, ... 6.4 seconds. The clock's hash spreads out peers that failed together.
     static void back_off(long attempt) {
-        const long half = 50L << std::min(attempt - 1, 6L);
-        const long jitter = std::chrono::steady_clock::now().time_since_epoch() / std::chrono::microseconds(1) % half;
-        std::this_thread::sleep_for(std::chrono::milliseconds(half + jitter));
+        constexpr util::backoff pauses{std::chrono::milliseconds(100), std::chrono::milliseconds(6400)};
+        const auto random = static_cast<std::uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count());
+        std::this_thread::sleep_for(pauses.at(static_cast<std::uint64_t>(attempt - 1), mix64(random)));
     }
 
     std::string cause_of(const response& reply) const {

@@ -1,7 +1,7 @@
 // The file operations of metrics. All throw std::system_error.
 #pragma once
 
-#include <covey/core/error.hpp>
+#include <covey/util/files.hpp>
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -34,53 +34,29 @@ class append_file {
 public:
     explicit append_file(std::string path, int flags = 0)
         : m_path(std::move(path)), m_fd(::open(m_path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | flags, 0666)) {
-        if (m_fd < 0) throw_file_error("open", m_path);
+        if (!m_fd) throw_file_error("open", m_path);
     }
-    append_file(const append_file&) = delete;
-    append_file& operator=(const append_file&) = delete;
-    ~append_file() { ::close(m_fd); }
 
     /// After a failure, the file is as it was before.
     void write(std::string_view data) {
-        for (std::size_t done = 0; done < data.size();) {
-            const ssize_t count = ::write(m_fd, data.data() + done, data.size() - done);
-            if (count > 0) done += static_cast<std::size_t>(count);
-            if (count >= 0 || errno == EINTR) continue;
-            const int code = errno;
-            if (done != 0) truncate(static_cast<std::size_t>(::lseek(m_fd, 0, SEEK_END)) - done);
-            throw_file_error("write", m_path, code);
-        }
+        const off_t before = ::lseek(m_fd.get(), 0, SEEK_END);
+        if (util::write_all(m_fd.get(), as_bytes_view(data))) return;
+        const int code = errno;
+        if (::lseek(m_fd.get(), 0, SEEK_END) != before) truncate(static_cast<std::size_t>(before));
+        throw_file_error("write", m_path, code);
     }
     /// Returns whether the file has been removed or replaced.
     bool is_unlinked() const noexcept {
         struct stat status{};
-        return ::fstat(m_fd, &status) != 0 || status.st_nlink == 0;
+        return ::fstat(m_fd.get(), &status) != 0 || status.st_nlink == 0;
     }
     void truncate(std::size_t size) {
-        if (::ftruncate(m_fd, static_cast<off_t>(size)) != 0) throw_file_error("truncate", m_path);
-    }
-    void sync() {
-        if (::fsync(m_fd) != 0 && errno != EINVAL) throw_file_error("write", m_path);
+        if (::ftruncate(m_fd.get(), static_cast<off_t>(size)) != 0) throw_file_error("truncate", m_path);
     }
 
 private:
     std::string m_path;
-    int m_fd;
-};
-
-/// New contents for a file, which keeps its old ones until commit().
-class replacement : public append_file {
-public:
-    explicit replacement(const std::string& target)
-        : append_file(target + ".tmp", O_TRUNC), m_target(target), m_temporary(target + ".tmp") {}
-    ~replacement() { ::unlink(m_temporary.c_str()); }
-
-    void commit() {
-        if (::rename(m_temporary.c_str(), m_target.c_str()) != 0) throw_file_error("replace", m_target);
-    }
-
-private:
-    std::string m_target, m_temporary;
+    util::descriptor m_fd;
 };
 
 class line_reader {

@@ -118,7 +118,7 @@ private:
 
     void rewrite(rewind_map rewinds) {
         line_reader lines(m_path);
-        replacement output(m_path);
+        util::replacement output(m_path, {.single_writer = true});
         std::string kept;
         for (std::size_t number = 0;; ++number) {
             const std::string_view line = lines.next();
@@ -126,9 +126,7 @@ private:
             if (!is_replaced(line, number, rewinds)) kept += line;
             if (kept.size() >= 65536) output.write(std::exchange(kept, {}));
         }
-        output.write(kept);
-        output.sync();
-        output.commit();
+        output.write(kept).commit();
         m_file.reset();
     }
 

@@ -147,9 +147,7 @@ private:
     void draw() {
         m_history->compact();
         if (m_history->all().empty()) return;
-        detail::replacement file(m_directory + "/metrics.svg");
-        file.write(learning_curves(m_history->all()));
-        file.commit();
+        util::replacement(m_directory + "/metrics.svg", {.single_writer = true}).write(learning_curves(m_history->all())).commit();
     }
 
     using name_set = std::set<std::string, std::less<>>;

@@ -1,6 +1,8 @@
 // Text helpers of plots and metrics. None depends on the locale.
 #pragma once
 
+#include <covey/util/text.hpp>
+
 #include <array>
 #include <charconv>
 #include <cstddef>
@@ -23,19 +25,9 @@ inline void append(std::string& out, std::initializer_list<std::string_view> par
 
 /// Returns the length of the first character of a non-empty text, or 0 if it is not UTF-8, is a control character, or is illegal in XML.
 inline std::size_t printable_length(std::string_view text) noexcept {
-    const unsigned first = static_cast<unsigned char>(text[0]);
-    if (first < 0x80) return first >= 0x20 && first != 0x7f ? 1 : 0;
-    const std::size_t length = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-    if (first < 0xc2 || first > 0xf4 || text.size() < length) return 0;
-    unsigned code = first & (0x7fU >> length);
-    for (std::size_t i = 1; i < length; ++i) {
-        const unsigned next = static_cast<unsigned char>(text[i]);
-        if ((next & 0xc0) != 0x80) return 0;
-        code = code << 6 | (next & 0x3f);
-    }
-    const unsigned lowest = length == 2 ? 0xa0 : length == 3 ? 0x800 : 0x10000;
-    const bool excluded = (code >= 0xd800 && code <= 0xdfff) || code == 0xfffe || code == 0xffff || code > 0x10ffff;
-    return code >= lowest && !excluded ? length : 0;
+    char32_t code = 0;
+    const std::size_t length = util::decode_utf8(text, code);
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) || code == 0xfffe || code == 0xffff ? 0 : length;
 }
 
 inline bool is_metric_name(std::string_view name) noexcept {

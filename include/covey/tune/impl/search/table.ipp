@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/tune/detail/table.hpp>
+#include <covey/util/text.hpp>
 
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -13,31 +14,6 @@ namespace covey::tune::detail {
 
 namespace {
 
-/// Returns the length of the printable UTF-8 character at the start of the text, or 0.
-std::size_t printable_length(std::string_view text) noexcept {
-    const auto byte = [text](std::size_t i) { return static_cast<unsigned char>(text[i]); };
-    if (byte(0) < 0x80) return byte(0) >= 0x20 && byte(0) != 0x7f ? 1 : 0;
-    const std::size_t length = byte(0) < 0xc2 || byte(0) > 0xf4 ? 0 : byte(0) < 0xe0 ? 2 : byte(0) < 0xf0 ? 3 : 4;
-    if (length == 0 || length > text.size()) return 0;
-    for (std::size_t i = 1; i < length; ++i) {
-        if ((byte(i) & 0xc0) != 0x80) return 0;
-    }
-    return byte(0) == 0xc2 && byte(1) < 0xa0 ? 0 : length;
-}
-
-/// Replaces what is not printable with `?`. The limit counts bytes, because no character is wider than its encoding.
-std::string printable(std::string_view text, std::size_t limit) {
-    std::string shown;
-    while (!text.empty()) {
-        const std::size_t length = printable_length(text);
-        const std::string_view next = length != 0 ? text.substr(0, length) : "?";
-        if (limit != 0 && shown.size() + next.size() > limit) break;
-        shown += next;
-        text.remove_prefix(next.size());
-    }
-    return shown;
-}
-
 std::vector<std::string> cells_of(const trial_record& trial, const std::vector<std::string_view>& names) {
     std::string values = std::isnan(trial.value()) ? "" : format_number(trial.value(), 6);
     for (std::size_t i = 1; i < trial.values.size(); ++i) values.append(", ").append(format_number(trial.values[i], 6));
@@ -45,23 +21,9 @@ std::vector<std::string> cells_of(const trial_record& trial, const std::vector<s
                                    trial.reports.empty() ? "" : std::to_string(trial.reports.back().step)};
     for (const std::string_view name : names) {
         const parameter* const used = trial.find(name);
-        cells.push_back(used != nullptr ? printable(short_text(*used), 24) : "");
+        cells.push_back(used != nullptr ? util::printable(short_text(*used), 24) : "");
     }
     return cells;
-}
-
-std::vector<std::string> align(const std::vector<std::vector<std::string>>& rows) {
-    const auto width_of = [](const std::string& cell) {
-        return static_cast<std::size_t>(std::count_if(cell.begin(), cell.end(), [](char c) { return (c & 0xc0) != 0x80; }));
-    };
-    std::vector<std::string> lines(rows.size());
-    for (std::size_t column = 0; column < rows.front().size(); ++column) {
-        std::size_t width = 0;
-        for (const std::vector<std::string>& row : rows) width = std::max(width, width_of(row[column]));
-        for (std::size_t i = 0; i < rows.size(); ++i) lines[i].append(rows[i][column]).append(width + 2 - width_of(rows[i][column]), ' ');
-    }
-    for (std::string& line : lines) line.erase(line.find_last_not_of(' ') + 1);
-    return lines;
 }
 
 bool is_terminal(std::FILE* output) {
@@ -99,9 +61,10 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
         }
     }
     std::vector<std::vector<std::string>> cells{{"trial", "state", "value", "step"}};
-    for (const std::string_view name : names) cells.front().push_back(printable(name, 24));
+    for (const std::string_view name : names) cells.front().push_back(util::printable(name, 24));
     for (const trial_record& trial : contents.rows) cells.push_back(cells_of(trial, names));
-    std::vector<std::string> lines = contents.rows.empty() ? std::vector<std::string>() : align(cells);
+    std::vector<std::string> lines = contents.rows.empty() ? std::vector<std::string>() : util::align_columns(std::move(cells));
+    for (std::string& line : lines) line.erase(line.find_last_not_of(' ') + 1);
     for (const trial_record& trial : contents.rows) {
         if (trial.state == trial_state::failed)
             lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(trial.error));
@@ -111,7 +74,8 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
                           std::to_string(contents.failed) + " failed, " + std::to_string(contents.running) + " running";
     if (contents.complete != 0) summary += "; leading value " + format_number(contents.rows.front().value(), 6);
     lines.insert(lines.begin(), std::move(summary));
-    for (std::string& line : lines) line = printable(line, columns);
+    // Bytes are counted, because no character is wider than its encoding.
+    for (std::string& line : lines) line = util::printable(line, columns != 0 ? columns : line.npos);
     return lines;
 }
 
