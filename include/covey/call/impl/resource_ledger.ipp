@@ -4,6 +4,7 @@
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 
@@ -254,6 +255,7 @@ COVEY_INLINE bool resource_ledger::take(resource_place& place) {
     if (what.cores > free_cores(place.m_parent != 0) || !what.fits_without_cores(m_free)) return false;
     const std::optional<std::uint64_t> devices = find_devices(what.gpus);
     if (!devices) return false;
+    COVEY_ASSERT(place.m_stage != resource_place::stage::taken);
     m_taken.push_back(&place);
     place.m_devices = *devices;
     place.m_stage = resource_place::stage::taken;
@@ -272,9 +274,13 @@ COVEY_INLINE bool resource_ledger::take(resource_place& place) {
 
 COVEY_INLINE void resource_ledger::give_back(const resource_place& place) noexcept {
     const quantities& what = place.m_what;
-    std::erase(m_taken, &place);
+    const std::size_t erased = std::erase(m_taken, &place);
+    COVEY_ASSERT(erased == 1 && what.cores <= m_used_cores);
+    COVEY_ASSERT(m_free.gpus + std::uint64_t{what.gpus} <= m_total.gpus);
+    COVEY_ASSERT(m_free.memory_mib + std::uint64_t{what.memory_mib} <= m_total.memory_mib);
     for (std::size_t i = 0; i < m_devices.size() && i < 64; ++i) {
         if ((place.m_devices >> i & 1) != 0) m_devices[i] += std::min<std::uint32_t>(what.gpus, 1000);
+        COVEY_ASSERT(m_devices[i] <= 1000);
     }
     m_used_cores -= what.cores;
     if (place.m_children != 0) m_lent_cores -= what.cores;
@@ -282,6 +288,7 @@ COVEY_INLINE void resource_ledger::give_back(const resource_place& place) noexce
     m_free.gpus += what.gpus;
     m_free.memory_mib += what.memory_mib;
     for (const auto& [name, count] : what.named) {
+        COVEY_ASSERT(m_free.of(name) + std::uint64_t{count} <= m_total.of(name));
         for (auto& [other, left] : m_free.named) left += other == name ? count : 0;
     }
 }

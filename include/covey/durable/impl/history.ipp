@@ -1,6 +1,7 @@
 #include <covey/durable/detail/history.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/storage/error.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 
@@ -88,6 +89,7 @@ byte_buffer history::make_claim(std::uint64_t new_writer, std::uint64_t new_toke
 }
 
 byte_buffer history::append_batch(bytes_view changes) {
+    COVEY_ASSERT(writer != 0 && damaged == 0);  // replay rejects a batch that does not continue a claim
     byte_buffer record = begin_record(record_kind::batch, ++last, writer);
     record.append(changes);
     log_cost += cost_of(record);

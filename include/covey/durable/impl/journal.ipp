@@ -4,6 +4,7 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/util/assert.hpp>
 #include <covey/util/backoff.hpp>
 
 #include <algorithm>
@@ -64,7 +65,9 @@ struct journal::flush_plan {
 };
 
 journal::journal(std::shared_ptr<journal_io> io, journal_options options, history replayed)
-    : m_io(std::move(io)), m_options(options), m_id(replayed.id), m_history(std::move(replayed)) {}
+    : m_io(std::move(io)), m_options(options), m_id(replayed.id), m_history(std::move(replayed)) {
+    COVEY_ASSERT(m_history.fences.contains(m_history.last));  // the log ends with a claim, which compaction keeps
+}
 
 std::uint64_t journal::access(function_ref<void(table&)> use) {
     const std::lock_guard lock(m_mutex);
@@ -99,6 +102,7 @@ journal::flush_plan journal::plan_flush() {
     const byte_buffer changes = m_history.contents.take_changes();
     if (changes.empty()) return plan;
     plan.batch = m_history.append_batch(changes);
+    COVEY_ASSERT(m_history.last == plan.slot);
     if (!m_is_compacting && m_history.log_cost > std::max(m_options.compact_bytes, m_history.snapshot_bytes)) {
         m_is_compacting = true;
         plan.snapshot = m_history.make_snapshot();
@@ -120,6 +124,7 @@ task<void> journal::flush(std::uint64_t ticket) {
         m_failure = std::current_exception();
         throw;
     }
+    COVEY_ASSERT(m_committed < ticket && ticket <= plan.ticket);
     m_committed = plan.ticket;
     turn.unlock();
     if (!plan.snapshot.empty()) co_await compact(&plan);
@@ -153,6 +158,7 @@ task<void> journal::compact(const flush_plan* plan) {
     } catch (const std::exception&) {  // NOLINT(bugprone-empty-catch): the commit is durable, and the next compaction catches up
     }
     const std::lock_guard lock(m_mutex);
+    COVEY_ASSERT(m_is_compacting);
     m_is_compacting = false;
 }
 

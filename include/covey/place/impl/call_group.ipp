@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/place/detail/call_group.hpp>
+#include <covey/util/assert.hpp>
 
 namespace covey::detail {
 
@@ -42,6 +43,7 @@ COVEY_INLINE void group_queue::remove(pending_call& call) noexcept {
     if (group.calls.size != 0) return;
     if (m_starving == &group) m_starving = nullptr;
     const auto at = m_by_id.find(group.id);
+    COVEY_ASSERT(at != m_by_id.end() && at->second->get() == &group);
     m_order.erase(at->second);
     m_by_id.erase(at);
 }

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/place/detail/fair_queue.hpp>
+#include <covey/util/assert.hpp>
 
 #include <bit>
 
@@ -20,6 +21,7 @@ COVEY_INLINE bool fair_queue::push(pending_call& call) noexcept {
 }
 
 COVEY_INLINE void fair_queue::remove(pending_call& call) noexcept {
+    COVEY_ASSERT(list_of(call).size != 0 && m_expected_ns >= call.expected_ns);
     list_of(call).remove(call);
     --m_size;
     m_expected_ns -= call.expected_ns;
@@ -27,6 +29,7 @@ COVEY_INLINE void fair_queue::remove(pending_call& call) noexcept {
 }
 
 COVEY_INLINE pending_call& fair_queue::pop(time_point now) noexcept {
+    COVEY_ASSERT(m_size != 0 && m_with_calls != 0);
     const job_shares::place slot = m_shares.next(m_with_calls);
     job_queue& job = m_jobs[slot];
     if (m_shares.has_several()) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/place/gang_plan.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 
@@ -56,6 +57,7 @@ COVEY_INLINE std::optional<std::vector<peer_id>> plan_gang(std::size_t n, gang_l
             places.push_back(each.id);
         }
     }
+    COVEY_ASSERT(places.size() == n);
     return places;
 }
 

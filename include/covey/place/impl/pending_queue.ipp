@@ -2,6 +2,7 @@
 
 #include <covey/place/detail/pending_queue.hpp>
 #include <covey/task/local_queue.hpp>
+#include <covey/util/assert.hpp>
 
 #include <cmath>
 
@@ -58,6 +59,7 @@ COVEY_INLINE bool pending_queue::submit(pending_call& call) {
     const time_point now = call.queued_at = m_workers.now();
 
     lock_type lock(m_lock);
+    COVEY_ASSERT(call.outcome != pending_call::state::queued && (!call.is_expected || m_arriving != 0));
     if (call.outcome == pending_call::state::stopped) return false;
     if (m_is_closed && (call.group != nullptr || call.from != pending_call::origin::local)) {
         call.outcome = pending_call::state::direct;
@@ -96,6 +98,7 @@ COVEY_INLINE void pending_queue::remove(pending_call& call) noexcept {
 }
 
 COVEY_INLINE void pending_queue::set_outcome(pending_call& call, pending_call::state outcome) noexcept {
+    COVEY_ASSERT(call.outcome == pending_call::state::queued && outcome != call.outcome);  // a call leaves the queue once
     if (call.expected_ns >= long_call.count()) m_long_calls.fetch_sub(1, std::memory_order_relaxed);
     call.outcome = outcome;
 }
@@ -135,6 +138,7 @@ COVEY_INLINE void pending_queue::finish(pending_call& call) noexcept {
         m_completions = recent_completions(now) + 1;
         m_completed_at = now;
     }
+    COVEY_ASSERT(!call.is_expected || m_arriving != 0);
     if (call.is_expected) --m_arriving;
     if (m_admission.release(call.ticket) || call.is_expected) unlock_and_wake(lock);
 }
@@ -270,6 +274,7 @@ COVEY_INLINE void pending_queue::wake() noexcept {
 COVEY_INLINE void pending_queue::suspend_stealing(int change) noexcept {
     lock_type lock(m_lock);
     m_suspensions += change;
+    COVEY_ASSERT(m_suspensions >= 0);
     unlock_and_wake(lock);
 }
 
