@@ -239,6 +239,7 @@ TEST_CASE("hex and percent encoding agree with printf", "[util][hex]") {
         std::snprintf(text.data(), text.size(), "%020" PRIx64, number);
         const std::size_t digits = random.below(21);
         REQUIRE(util::to_hex(number, digits) == text.data() + 20 - digits);
+        REQUIRE(util::from_hex(text.data()) == number);
     }
     for (unsigned byte = 0; byte < 256; ++byte) {
         const std::string one(1, static_cast<char>(byte));
@@ -246,8 +247,13 @@ TEST_CASE("hex and percent encoding agree with printf", "[util][hex]") {
         REQUIRE(util::to_hex(one + "A") == text.data());
         std::snprintf(text.data(), text.size(), "%%%02X", byte);
         REQUIRE(util::percent_encoded(one, "/") == (std::isalnum(static_cast<int>(byte)) != 0 || byte == '/' ? one : text.data()));
+        REQUIRE(util::percent_decoded(std::string("a+") + text.data() + "z", ' ') == "a " + one + "z");
+        REQUIRE(util::has_control("a" + one) == (std::iscntrl(static_cast<int>(byte)) != 0));
     }
     CHECK(util::percent_encoded("a-._~ /") == "a-._~%20%2F");
+    CHECK(util::from_hex("aB") == 0xab);
+    for (const char* bad : {"", "-1", "+1", " 1", "0x1", "1g", "10000000000000000"}) CHECK(!util::from_hex(bad));
+    for (const char* bad : {"%", "a%1", "%1g", "%-1", "%%41"}) CHECK(!util::percent_decoded(bad));
 }
 
 TEST_CASE("backoff doubles up to its bound without overflow", "[util][backoff]") {

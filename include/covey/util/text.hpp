@@ -14,6 +14,8 @@ using covey::detail::decode_utf8;
 /// `printable_length(text)` returns that length, but 0 also for control characters, line separators and overrides of text direction.
 using covey::detail::printable_length;
 
+/// Returns whether the text has an ASCII control character.
+bool has_control(std::string_view text) noexcept;
 /// Replaces each byte that is not part of a printable character with `?`, and keeps the whole characters that fit in `max_bytes`.
 std::string printable(std::string_view text, std::size_t max_bytes = std::string_view::npos);
 /// Returns the number of characters of UTF-8 text. A wide character counts as one.

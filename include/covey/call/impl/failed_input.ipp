@@ -4,6 +4,7 @@
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/call/detail/failed_input.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/util/text.hpp>
 
 #include <array>
 #include <charconv>
@@ -13,13 +14,7 @@ namespace covey::detail {
 
 COVEY_INLINE std::string quoted_input(std::string_view text) {
     constexpr std::size_t max_bytes = 200;
-    std::size_t end = std::min(text.size(), max_bytes);
-    while (end != 0 && end != text.size() && (static_cast<unsigned char>(text[end]) & 0xc0) == 0x80) --end;  // keeps UTF-8 whole
-    std::string shown(text.substr(0, end));
-    for (char& each : shown) {
-        if (static_cast<unsigned char>(each) < 0x20 || each == 0x7f) each = '?';
-    }
-    return concat({"\"", shown, end == text.size() ? "\"" : "\"..."});
+    return concat({"\"", util::printable(text, max_bytes), text.size() <= max_bytes ? "\"" : "\"..."});
 }
 
 COVEY_INLINE std::string printed_number(double number) {

@@ -24,20 +24,8 @@ namespace covey::detail {
 inline std::string escape_node_text(std::string_view text) { return util::percent_encoded(text, R"(!"#$&'()*+-./<>?@[\]^_`{|}~)"); }
 
 inline std::string unescape_node_text(std::string_view text) {
-    text = trim(text);
-    std::string out;
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        auto byte = static_cast<unsigned char>(text[i]);
-        if (byte == '%') {
-            const std::string digits(text.substr(i + 1, 2));
-            const char* const end = digits.data() + digits.size();
-            if (digits.size() != 2 || std::from_chars(digits.data(), end, byte, 16).ptr != end)
-                throw_bad_node_type(text, "has a % without two hex digits");
-            i += 2;
-        }
-        out += static_cast<char>(byte);
-    }
-    return out;
+    if (std::optional<std::string> plain = util::percent_decoded(trim(text))) return std::move(*plain);
+    throw_bad_node_type(trim(text), "has a % without two hex digits");
 }
 
 inline void set_node_type_field(node_type& type, std::string_view item) {

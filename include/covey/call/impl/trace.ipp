@@ -7,21 +7,6 @@ namespace covey {
 
 namespace detail {
 
-/// Lower case only, as the standard has it.
-inline bool read_hex(std::string_view text, std::uint64_t& bits) noexcept {
-    bits = 0;
-    for (const char c : text) {
-        const bool is_digit = c >= '0' && c <= '9';
-        if (!is_digit && (c < 'a' || c > 'f')) return false;
-        bits = bits << 4 | static_cast<std::uint64_t>(is_digit ? c - '0' : c - 'a' + 10);
-    }
-    return true;
-}
-
-}  // namespace detail
-
-namespace detail {
-
 COVEY_INLINE void append(byte_buffer& to, const trace_context& t) {
     byte_writer writer(to);
     writer.number(t.trace_high);
@@ -50,14 +35,12 @@ COVEY_INLINE std::string trace_context::traceparent() const {
 COVEY_INLINE std::optional<trace_context> trace_context::parse(std::string_view text) noexcept {
     constexpr std::size_t size = 55;
     if (text.size() < size || text[2] != '-' || text[35] != '-' || text[52] != '-') return std::nullopt;
-    std::uint64_t version = 0, low_bits = 0;
-    trace_context t;
-    const bool is_hex = detail::read_hex(text.substr(0, 2), version) && detail::read_hex(text.substr(3, 16), t.trace_high) &&
-                        detail::read_hex(text.substr(19, 16), t.trace_low) && detail::read_hex(text.substr(36, 16), t.span) &&
-                        detail::read_hex(text.substr(53, 2), low_bits);
-    if (!is_hex || version == 0xff || (version == 0 && text.size() != size) || (text.size() > size && text[size] != '-'))
-        return std::nullopt;
-    t.flags = static_cast<std::uint8_t>(low_bits);
+    // Lower case only, as the standard has it.
+    const auto field = [text](std::size_t at, std::size_t digits) { return util::from_hex(text.substr(at, digits)); };
+    const auto version = field(0, 2), high = field(3, 16), low = field(19, 16), span_id = field(36, 16), bits = field(53, 2);
+    if (!version || !high || !low || !span_id || !bits || text.find_first_of("ABCDEF") < size) return std::nullopt;
+    if (*version == 0xff || (text.size() > size && (*version == 0 || text[size] != '-'))) return std::nullopt;
+    const trace_context t{.trace_high = *high, .trace_low = *low, .span = *span_id, .flags = static_cast<std::uint8_t>(*bits)};
     if (!t) return std::nullopt;
     return t;
 }

@@ -75,7 +75,8 @@ private:
     }
 
     void read_target(std::string_view target) {
-        if (target.find('%') != std::string_view::npos && !percent_decode(target)) throw status_error(400, "invalid % escape in the URL");
+        if (target.find('%') != std::string_view::npos && (!util::percent_decoded(target) || target.find("%00") != target.npos))
+            throw status_error(400, "invalid % escape in the URL");
         std::string_view path = take_until(target, '?');
         if (!path.starts_with('/')) {
             const std::string scheme = lower_case(take_until(path, ':'));
@@ -88,7 +89,8 @@ private:
         while (!target.empty()) {
             std::string_view value = take_until(target, '&');
             const std::string_view name = take_until(value, '=');
-            if (!name.empty()) m_request.query_parameters.emplace_back(*percent_decode(name, ' '), *percent_decode(value, ' '));
+            if (!name.empty())
+                m_request.query_parameters.emplace_back(*util::percent_decoded(name, ' '), *util::percent_decoded(value, ' '));
         }
     }
 

@@ -51,8 +51,8 @@ inline bool matches(const route& candidate, std::string_view path, fields& param
         const std::string_view text = take_until(path, '/');
         if (text.empty()) return false;
         if (expected.is_placeholder) {
-            parameters.emplace_back(candidate.names[parameters.size()], *percent_decode(text));
-        } else if (text.find('%') == std::string_view::npos ? text != expected.text : percent_decode(text) != expected.text) {
+            parameters.emplace_back(candidate.names[parameters.size()], *util::percent_decoded(text));
+        } else if (text.find('%') == std::string_view::npos ? text != expected.text : util::percent_decoded(text) != expected.text) {
             return false;
         }
     }

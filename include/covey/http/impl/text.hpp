@@ -2,10 +2,10 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <charconv>
-#include <optional>
 #include <string>
 #include <string_view>
 
@@ -43,23 +43,6 @@ inline std::string_view take_until(std::string_view& text, char separator) noexc
     const std::string_view first = text.substr(0, text.find(separator));
     text.remove_prefix(std::min(text.size(), first.size() + 1));
     return first;
-}
-
-/// Returns nothing for an invalid escape or a zero byte. `plus` replaces a plus sign.
-inline std::optional<std::string> percent_decode(std::string_view text, char plus = '+') {
-    std::string decoded;
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        if (text[i] != '%') {
-            decoded += text[i] == '+' ? plus : text[i];
-            continue;
-        }
-        unsigned char value = 0;
-        const char* const digits = text.data() + i + 1;
-        if (text.size() - i < 3 || std::from_chars(digits, digits + 2, value, 16).ptr != digits + 2 || value == 0) return std::nullopt;
-        decoded += static_cast<char>(value);
-        i += 2;
-    }
-    return decoded;
 }
 
 inline void append_number(std::string& out, std::size_t number, int base = 10) {

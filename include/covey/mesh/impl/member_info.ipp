@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/mesh/member_info.hpp>
+#include <covey/util/text.hpp>
 
 namespace covey::mesh {
 
@@ -16,14 +17,7 @@ COVEY_INLINE std::string_view to_string(member_role role) noexcept {
 namespace detail {
 
 /// Names are printed on terminals.
-inline bool is_printable(std::string_view text) noexcept {
-    for (const char c : text) {
-        if (static_cast<unsigned char>(c) < 0x20 || c == 0x7f) return false;
-    }
-    return true;
-}
-
-inline bool is_good_text(std::string_view text) noexcept { return text.size() <= description::name_bytes_max && is_printable(text); }
+inline bool is_good_text(std::string_view text) noexcept { return text.size() <= description::name_bytes_max && !util::has_control(text); }
 
 /// What an encoded description takes at most beside its lists: two addresses, flags, hashes, numbers, lengths.
 inline constexpr std::size_t description_rest_bytes_max = 2 * 19 + 1 + 8 + 8 + 3 + 5 + 3 + 1 + 1 + 1;
@@ -53,7 +47,7 @@ COVEY_INLINE const char* fault(const description& what) noexcept {
     if (what.bulk.port != 0 && what.bulk.is_unspecified()) return "a bulk address that nobody can send to";
     if (what.bulk.port == 0 && !what.bulk.empty()) return "a bulk address without a port";
     if (what.name.size() > description::name_bytes_max) return "a name of more than 64 bytes";
-    if (!detail::is_printable(what.name)) return "a control character in a name";
+    if (util::has_control(what.name)) return "a control character in a name";
     if (what.role > member_role::observer) return "an unknown role";
     if (what.labels.size() > description::entries_max || what.resources.size() > description::entries_max)
         return "more than 16 labels or custom resources";

@@ -17,17 +17,6 @@
 
 namespace covey::net {
 
-namespace detail {
-
-inline int hex_value(char c) noexcept {
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
-}  // namespace detail
-
 COVEY_INLINE void wipe(std::span<std::byte> secret) noexcept { OPENSSL_cleanse(secret.data(), secret.size()); }
 
 namespace detail {
@@ -60,10 +49,9 @@ COVEY_INLINE cluster_key cluster_key::parse(std::string_view text) {
     }
     cluster_key key;
     for (std::size_t i = 0; i < size; ++i) {
-        const int high = detail::hex_value(text[2 * i]);
-        const int low = detail::hex_value(text[2 * i + 1]);
-        if (high < 0 || low < 0) throw error(errc::bad_argument, "a cluster key is hex digits only (0-9, a-f)");
-        key.m_secret[i] = static_cast<std::byte>(high * 16 + low);
+        const std::optional<std::uint64_t> byte = util::from_hex(text.substr(2 * i, 2));
+        if (!byte) throw error(errc::bad_argument, "a cluster key is hex digits only (0-9, a-f)");
+        key.m_secret[i] = static_cast<std::byte>(*byte);
     }
     return key;
 }
@@ -137,14 +125,8 @@ COVEY_INLINE key_fingerprint cluster_key::fingerprint() const {
 COVEY_INLINE std::string to_string(key_fingerprint f) { return util::to_hex(f.value, 8); }
 
 COVEY_INLINE std::optional<key_fingerprint> parse_key_fingerprint(std::string_view text) noexcept {
-    key_fingerprint f;
-    if (text.size() != 8) return std::nullopt;
-    for (const char c : text) {
-        const int digit = detail::hex_value(c);
-        if (digit < 0) return std::nullopt;
-        f.value = f.value << 4 | static_cast<std::uint32_t>(digit);
-    }
-    return f;
+    const std::optional<std::uint64_t> value = util::from_hex(text);
+    return value && text.size() == 8 ? std::optional(key_fingerprint{static_cast<std::uint32_t>(*value)}) : std::nullopt;
 }
 
 COVEY_INLINE bool cluster_key::operator==(const cluster_key& other) const noexcept {

@@ -264,7 +264,7 @@ COVEY_INLINE void tls_session::engine::fail_from_queue() {
         const bool is_covey = named.starts_with(detail::tls_identity_prefix) && named.size() == context->get().keys.front().identity.size();
         const std::string_view cluster =
             is_covey ? named.substr(detail::tls_identity_prefix.size(), detail::tls_cluster_digits) : std::string_view();
-        if (is_covey && std::all_of(cluster.begin(), cluster.end(), [](char c) { return detail::hex_value(c) >= 0; })) {
+        if (is_covey && cluster.find_first_not_of("0123456789abcdefABCDEF") == cluster.npos) {
             return fail(errc::wrong_cluster,
                         covey::detail::concat({"the other side belongs to cluster ", cluster, ", this peer to ", context->get().cluster}));
         }

@@ -6,20 +6,14 @@
 
 #include <openssl/rand.h>
 
-#include <algorithm>
 #include <array>
 
 namespace covey::storage::detail {
-namespace {
-
-bool is_control(char c) noexcept { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
-
-}  // namespace
 
 const char* key_fault(std::string_view key) noexcept {
     if (key.empty()) return "it is empty";
     if (key.size() > 1024) return "it is longer than 1024 bytes";
-    if (std::any_of(key.begin(), key.end(), is_control)) return "it has a control character";
+    if (util::has_control(key)) return "it has a control character";
     if (key.find('\\') != key.npos) return "it has a backslash, which some S3 servers take for a slash";
     for (std::size_t begin = 0; begin <= key.size();) {
         const std::string_view name = key.substr(begin, key.find('/', begin) - begin);

@@ -6,6 +6,10 @@
 
 namespace covey::util {
 
+COVEY_INLINE bool has_control(std::string_view text) noexcept {
+    return std::any_of(text.begin(), text.end(), [](unsigned char c) { return c < 0x20 || c == 0x7f; });
+}
+
 COVEY_INLINE std::string printable(std::string_view text, std::size_t max_bytes) {
     std::string shown;
     while (shown.size() < text.size()) {
