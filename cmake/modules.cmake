@@ -28,6 +28,7 @@ macro(covey_module name kind)
 endmacro()
 
 covey_module(core     lean)
+covey_module(util     lean)
 covey_module(task     lean)
 covey_module(sched    lean)
 covey_module(wire     lean)

@@ -1,23 +1,19 @@
 #include <covey/core/error.hpp>
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/error.hpp>
+#include <covey/util/hex.hpp>
+#include <covey/util/text.hpp>
 
 #include <openssl/rand.h>
 
-#include <algorithm>
 #include <array>
 
 namespace covey::storage::detail {
-namespace {
-
-bool is_control(char c) noexcept { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
-
-}  // namespace
 
 const char* key_fault(std::string_view key) noexcept {
     if (key.empty()) return "it is empty";
     if (key.size() > 1024) return "it is longer than 1024 bytes";
-    if (std::any_of(key.begin(), key.end(), is_control)) return "it has a control character";
+    if (util::has_control(key)) return "it has a control character";
     if (key.find('\\') != key.npos) return "it has a backslash, which some S3 servers take for a slash";
     for (std::size_t begin = 0; begin <= key.size();) {
         const std::string_view name = key.substr(begin, key.find('/', begin) - begin);
@@ -38,17 +34,13 @@ void check_key(std::string_view key, const char* what) {
 
 std::string printable(std::string_view text) {
     constexpr std::size_t length_max = 300;
-    std::string result(text.substr(0, length_max));
-    std::replace_if(result.begin(), result.end(), is_control, '?');
-    return text.size() > length_max ? result + "..." : result;
+    return util::printable(text, length_max) + (text.size() > length_max ? "..." : "");
 }
 
 std::string random_token() {
-    std::array<unsigned char, 32> random{};
+    std::array<unsigned char, 16> random{};
     if (RAND_bytes(random.data(), static_cast<int>(random.size())) != 1) throw storage_error("OpenSSL cannot generate random bytes");
-    std::string token;
-    for (const unsigned char byte : random) token += "0123456789abcdef"[byte & 15];
-    return token;
+    return util::to_hex(std::as_bytes(std::span(random)));
 }
 
 }  // namespace covey::storage::detail
