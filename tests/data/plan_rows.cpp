@@ -93,6 +93,7 @@ TEST_CASE("a conversion that would change a value names the column", "[data]") {
 
 TEST_CASE("a table shows control characters as text", "[data]") {
     CHECK(data::to_table(data::to_batch(std::vector<std::string>{"a\x1b[2J\n\xc2\x9bé"})) == "value\na\\x1b[2J\\n\\x9bé\n");
+    CHECK(data::to_table(data::to_batch(std::vector<std::string>{"a\xe2\x80\xaez"})) == "value\na\\xe2\\x80\\xaez\n");  // right-to-left
     CHECK(data::to_table(data::to_batch(std::vector<point>{{1.5F, {}}})) == "x    y\n1.5  null\n");
 }
 
