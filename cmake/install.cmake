@@ -32,11 +32,11 @@ if(COVEY_BUILD_TOOLS)
   install(TARGETS peerd RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd)
   install(FILES tools/deploy/peerd.service DESTINATION lib/systemd/system COMPONENT peerd)
   # Where shells look for what the Tab key completes.
-  install(FILES tools/peerd/completion/peerd.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME peerd COMPONENT peerd)
-  install(FILES tools/peerd/completion/peerd.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d COMPONENT peerd)
+  install(FILES tools/peerd/cli/completion/peerd.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME peerd COMPONENT peerd)
+  install(FILES tools/peerd/cli/completion/peerd.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d COMPONENT peerd)
   # Debian's zsh looks for what packages bring in the second one, and nowhere else below /usr.
   foreach(directory site-functions vendor-completions)
-    install(FILES tools/peerd/completion/peerd.zsh DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/${directory} RENAME _peerd COMPONENT peerd)
+    install(FILES tools/peerd/cli/completion/peerd.zsh DESTINATION ${CMAKE_INSTALL_DATADIR}/zsh/${directory} RENAME _peerd COMPONENT peerd)
   endforeach()
   # OPTIONAL, so that a build of only the library and peerd can be installed.
   install(TARGETS covey-operator RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT operator OPTIONAL)

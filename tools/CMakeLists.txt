@@ -1,18 +1,18 @@
 # peerd, the launcher. The scripts tools/demo and tools/test need no building.
 add_subdirectory(kubernetes)
 add_subdirectory(operator)
-file(GLOB sources CONFIGURE_DEPENDS peerd/*.cpp)
+file(GLOB sources CONFIGURE_DEPENDS peerd/*/*.cpp)
 if(sources)
   # The dashboard's page becomes part of the program.
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS peerd/dashboard.html)
-  file(READ peerd/dashboard.html page)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS peerd/cli/dashboard.html)
+  file(READ peerd/cli/dashboard.html page)
   file(CONFIGURE OUTPUT dashboard_page.cpp @ONLY CONTENT
-    "#include <peerd/dashboard.hpp>\n\nconst char* const peerd::dashboard_page = R\"page(@page@)page\";\n")
+    "#include <peerd/cli/dashboard.hpp>\n\nconst char* const peerd::dashboard_page = R\"page(@page@)page\";\n")
   # So do the scripts for shells, which cmake/install.cmake installs as well.
-  set(scripts "#include <peerd/completion_scripts.hpp>\n")
+  set(scripts "#include <peerd/cli/completion_scripts.hpp>\n")
   foreach(shell bash zsh fish)
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS peerd/completion/peerd.${shell})
-    file(READ peerd/completion/peerd.${shell} script)
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS peerd/cli/completion/peerd.${shell})
+    file(READ peerd/cli/completion/peerd.${shell} script)
     string(APPEND scripts "\nconst char* const peerd::${shell}_completion = R\"script(${script})script\";\n")
   endforeach()
   file(CONFIGURE OUTPUT completion_scripts.cpp @ONLY CONTENT "@scripts@")
@@ -58,7 +58,7 @@ if(sources)
     # libfabric_loader.cpp defines what would be imported, so the linker drops libfabric.
     target_link_options(peerd PRIVATE LINKER:--as-needed)
     target_link_libraries(peerd PRIVATE ${CMAKE_DL_LIBS})
-    set_source_files_properties(peerd/libfabric_loader.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+    set_source_files_properties(peerd/cli/libfabric_loader.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
     # To try GPUDirect, with CUDA's runtime in the program itself: machines that have none run it, too.
     if(COVEY_HAVE_CUDA AND TARGET CUDA::cudart_static)
       target_link_libraries(peerd PRIVATE $<TARGET_FILE:covey_gpu> covey::compiled CUDA::cudart_static)

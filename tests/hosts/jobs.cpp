@@ -1,5 +1,5 @@
 // A job on two machines with networks of their own.
-#include <cluster/machines.hpp>
+#include <peerd/remote/machines.hpp>
 #include <hosts/network.hpp>
 
 #include <catch2/catch.hpp>

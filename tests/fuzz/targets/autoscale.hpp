@@ -1,10 +1,10 @@
 // What peerd parses for autoscaling: a provider's list, the autoscaler's record, and a job's extras. Each input is tried as all.
 #pragma once
 
-#include <peerd/autoscale_names.hpp>
-#include <peerd/autoscale_record.hpp>
-#include <peerd/cost.hpp>
-#include <peerd/job_growth.hpp>
+#include <peerd/autoscale/autoscale_names.hpp>
+#include <peerd/autoscale/autoscale_record.hpp>
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_growth.hpp>
 
 #include <fuzz/targets/support.hpp>
 

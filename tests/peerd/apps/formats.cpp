@@ -1,0 +1,88 @@
+// Stored formats. The files in samples/ are frozen: add new ones, and change none.
+#include "support.hpp"
+
+#include <fuzz/targets/deployment.hpp>
+
+#include <random>
+
+namespace covey_test_apps {
+
+namespace {
+
+std::string replaced(std::string text, const std::string& from, const std::string& to) {
+    return text.replace(text.find(from), from.size(), to);
+}
+
+}  // namespace
+
+TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
+    const std::string stored = sample("bundle-v1");
+    const auto manifest = peerd::bundle_manifest::decode(stored);
+    CHECK(manifest.blobs().size() == 4);
+    CHECK(manifest.files.at(1).offset == 3);
+    CHECK(manifest.encode() == stored);
+    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":2")), Contains("upgrade"));
+    for (const char* const path : {"../x", "/etc/x", "a/../../x", "", ".", "a//b", "a\\u0000b"}) {
+        for (const char* const field : {"data/run.sh", "libw.so", "app"})
+            CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, field, path)), Contains("invalid bundle"));
+    }
+}
+
+TEST_CASE("version 1 schedules and apps open") {
+    const peerd::schedule_record schedule = peerd::decode_schedule(sample("schedule-v1"));
+    CHECK(schedule.rule.missed == peerd::missed_policy::skip);
+    CHECK(schedule.rule.overlap == peerd::overlap_policy::queue);
+    CHECK(schedule.progress.pending == 1774746000);
+    CHECK(peerd::encode_schedule(schedule) == sample("schedule-v1"));
+    CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+
+    const peerd::app_record app = peerd::decode_app(sample("app-v1"));
+    CHECK(app.builds.at(0).secrets == words{"TOKEN"});
+    CHECK(peerd::encode_app(app) == sample("app-v1"));
+    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+}
+
+TEST_CASE("a schedule or app with a number that does not fit its field is damaged") {
+    const std::string number = GENERATE(as<std::string>(), "1e30", "1.5", "18446744073709551615");
+    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), "300", number)), Contains("damaged"));
+    CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), "1774661400", number)), Contains("damaged"));
+    CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), R"("missed":1)", R"("missed":)" + number)),
+                      Contains("damaged"));
+}
+
+TEST_CASE("a secret opens only intact, with its key and under its name") {
+    const auto key = covey::net::cluster_key::parse(std::string(64, '1'));
+    const auto other = covey::net::cluster_key::generate();
+    const std::string stored = sample("secret-v1");
+    CHECK(peerd::open_secret({other, key}, "TOKEN", stored) == "dummy value");
+    CHECK_THROWS(peerd::open_secret({other}, "TOKEN", stored));
+    CHECK_THROWS(peerd::open_secret({key}, "OTHER", stored));
+    CHECK_THROWS_WITH(peerd::open_secret({key}, "TOKEN", replaced(stored, " 1\n", " 2\n")), Contains("upgrade"));
+    for (std::size_t i = 0; i < stored.size(); ++i) {
+        std::string damaged = stored;
+        damaged[i] = static_cast<char>(damaged[i] ^ 1);
+        CHECK_THROWS(peerd::open_secret({key}, "TOKEN", damaged));
+        CHECK_THROWS(peerd::open_secret({key}, "TOKEN", stored.substr(0, i)));
+    }
+    const std::string sealed = peerd::seal_secret(key, "TOKEN", "dummy value");
+    CHECK(peerd::open_secret({key}, "TOKEN", sealed) == "dummy value");
+    CHECK(sealed != stored);
+    CHECK_FALSE(has(sealed, "dummy"));
+    CHECK_THROWS(peerd::seal_secret(key, "TOKEN", std::string("a\0b", 3)));
+    CHECK_THROWS_WITH(peerd::check_secret_name("TOKEN=dummy"), !Contains("dummy"));
+}
+
+TEST_CASE("the deployment corpus and its mutations hold the fuzzer's properties") {
+    for (const auto& each : fs::directory_iterator(COVEY_TESTS_DIR "/fuzz/corpus/deployment")) {
+        for (unsigned seed = 0; seed < 300; ++seed) {
+            CAPTURE(each.path(), seed);
+            std::mt19937 random(seed);
+            std::string text = read_file(each.path());
+            for (unsigned i = 0; i < seed % 4; ++i) text[random() % text.size()] = text[random() % text.size()];
+            if (seed % 10 == 9) text.resize(random() % text.size());
+            REQUIRE_NOTHROW(covey_fuzz::deployment(std::as_bytes(std::span(text))));
+        }
+    }
+}
+
+}  // namespace covey_test_apps

@@ -1,0 +1,102 @@
+// The samples were written by the first release with these formats. Never regenerate them.
+#include <cluster/process.hpp>
+#include <peerd/jobs/job_log.hpp>
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/records/record_database.hpp>
+
+#include <catch2/catch.hpp>
+
+#include <filesystem>
+#include <thread>
+
+namespace covey_test_job_formats {
+
+using namespace covey_test;
+using Catch::Contains;
+
+TEST_CASE("a state file of format 1 opens with its identity and job record") {
+    const temporary_directory files;
+    std::string bytes = read_file(COVEY_JOB_SAMPLES "/state-1.db");
+    const std::string path = files.write("state.db", bytes);
+    peerd::record_database database(path, 1);
+    CHECK(database.boot() == 2);
+    CHECK(database.load_header().voters == std::vector<peerd::daemon_id>{database.id()});
+    std::string value = database.load_records().at("ended/sample").value;
+    const peerd::job_record job = peerd::decode_job(value);
+    CHECK(job.spec.argv == std::vector<std::string>{"sh", "-c", "echo out; echo err >&2; exit 7"});
+    CHECK(job.spec.environment == std::vector<std::string>{"A=b"});
+    CHECK(job.spec.priority == -2);
+    CHECK(job.spec.needs.custom.at("seats") == 1);
+    CHECK(job.phase == peerd::job_phase::failed);
+    CHECK(job.exit_code == 7);
+    CHECK(job.restarts == 1);
+    CHECK(job.shares.at(0).gpus == std::vector<std::string>{"0"});
+    CHECK(peerd::encode_job(job) == value);
+
+    CHECK_THROWS_WITH(peerd::record_database(path, 1), Contains("another daemon uses it"));
+    CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
+    value[0] = 2;
+    CHECK_THROWS_WITH(peerd::decode_job(value), Contains("newer peerd"));
+    bytes[63] = 2;  // SQLite's user_version
+    CHECK_THROWS_WITH(peerd::record_database(files.write("newer.db", bytes), 1), Contains("newer peerd"));
+    CHECK_THROWS_WITH(peerd::record_database(files.write("other.db", std::string(4096, 'x')), 1), Contains("not a database"));
+}
+
+TEST_CASE("a job log of format 1 is read, and so is every prefix of it") {
+    const temporary_directory files;
+    const std::string bytes = read_file(COVEY_JOB_SAMPLES "/log-1");
+    std::vector<peerd::log_piece> pieces;
+    peerd::log_cursor cursor;
+    for (std::size_t size = 0; size <= bytes.size(); ++size) {
+        files.write("job/1", bytes.substr(0, size));
+        const peerd::log_page page = peerd::read_job_log(files.path(), "job", cursor);
+        pieces.insert(pieces.end(), page.pieces.begin(), page.pieces.end());
+        cursor = page.next;
+    }
+    REQUIRE(pieces.size() == 2);
+    CHECK(pieces[0].text == "out\n");
+    CHECK(pieces[1].text == "err\n");
+    CHECK(pieces[1].is_error);
+    files.write("job/2", "covey-log 2\n");
+    CHECK_THROWS_WITH(peerd::read_job_log(files.path(), "job", cursor), Contains("newer peerd"));
+}
+
+TEST_CASE("a job log keeps only its latest output") {
+    const temporary_directory files;
+    peerd::job_log_writer log(files.path(), "job");
+    for (std::int64_t i = 0; i < 1000; ++i) log.append({i, 0, false, std::string(16384, 'x')});
+    std::vector<std::int64_t> times;
+    for (peerd::log_page page = peerd::read_job_log(files.path(), "job", {}); !page.pieces.empty();
+         page = peerd::read_job_log(files.path(), "job", page.next)) {
+        for (const peerd::log_piece& piece : page.pieces) times.push_back(piece.time_ms);
+    }
+    REQUIRE(times.size() > 448);
+    CHECK(times.size() <= 512);
+    CHECK(times.front() + static_cast<std::int64_t>(times.size()) == 1000);
+}
+
+TEST_CASE("jobs that print nothing do not displace the logs of others") {
+    const temporary_directory files;
+    peerd::job_log_writer(files.path(), "first").append({1, 0, false, "text"});
+    for (int i = 0; i < 300; ++i) const peerd::job_log_writer silent(files.path(), "silent-" + std::to_string(i));
+    CHECK(peerd::read_job_log(files.path(), "first", {}).pieces.size() == 1);
+    CHECK(std::distance(std::filesystem::directory_iterator(files.path()), {}) == 256);
+}
+
+TEST_CASE("a job's first output survives the start of other jobs") {
+    const temporary_directory files;
+    for (int i = 0; i < 256; ++i) peerd::job_log_writer(files.path(), "old-" + std::to_string(i)).append({1, 0, false, "text"});
+    const auto run_jobs = [&files](int first) {
+        for (int i = first; i < 100; i += 2) {
+            peerd::job_log_writer log(files.path(), std::to_string(i));
+            std::this_thread::sleep_for(std::chrono::microseconds(20 * i));
+            log.append({1, 0, false, "text"});
+        }
+    };
+    std::thread others(run_jobs, 1);
+    run_jobs(0);
+    others.join();
+    for (int i = 0; i < 100; ++i) CHECK(peerd::read_job_log(files.path(), std::to_string(i), {}).pieces.size() == 1);
+}
+
+}  // namespace covey_test_job_formats

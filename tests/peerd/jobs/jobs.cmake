@@ -1,0 +1,26 @@
+# Submitted jobs. test_records simulates the record store and the scheduler; test_jobs and test_job_hosts run real daemons.
+if(NOT TARGET peerd OR NOT TARGET covey_deps::sqlite)
+  return()
+endif()
+get_target_property(has_sqlite covey_deps::sqlite INTERFACE_COMPILE_DEFINITIONS)
+if(NOT has_sqlite)
+  add_test(NAME jobs COMMAND sh -c "echo 'SKIPPED: submitted jobs need SQLite'; exit 77")
+  set_tests_properties(jobs PROPERTIES LABELS cluster SKIP_RETURN_CODE 77)
+  return()
+endif()
+set(here ${CMAKE_CURRENT_LIST_DIR})
+set(parts jobs/autoscale_load jobs/cost jobs/job_growth jobs/job_log jobs/job_record jobs/job_scheduler jobs/job_scheduler_scaling records/record_database records/record_replica)
+list(TRANSFORM parts REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/tools/peerd/\\1.cpp")
+covey_add_test(test_records sim ${here}/formats.cpp ${here}/scheduler.cpp ${here}/../records/simulation.cpp
+  cluster/process.cpp ${parts})
+target_include_directories(test_records PRIVATE ${PROJECT_SOURCE_DIR}/tools)
+target_link_libraries(test_records PRIVATE covey_deps::sqlite)
+set_source_files_properties(${here}/formats.cpp PROPERTIES COMPILE_DEFINITIONS COVEY_JOB_SAMPLES="${here}/samples")
+
+covey_add_test(test_jobs cluster ${here}/commands.cpp cluster/process.cpp)
+add_dependencies(test_jobs peerd)
+if(TARGET nightly)
+  covey_add_test(test_job_hosts hosts ${here}/hosts.cpp cluster/process.cpp hosts/network.cpp)
+  add_dependencies(test_job_hosts peerd nightly)
+endif()
+set_source_files_properties(hosts/network.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)  # it has its own operator+

@@ -1,0 +1,11 @@
+# Jobs on real daemons that join and are drained.
+if(NOT TARGET test_jobs)
+  add_test(NAME scaling COMMAND sh -c "echo 'SKIPPED: needs peerd with SQLite'; exit 77")
+  set_tests_properties(scaling PROPERTIES LABELS cluster SKIP_RETURN_CODE 77)
+  return()
+endif()
+add_executable(scaling_job ${CMAKE_CURRENT_LIST_DIR}/programs/scaling.cpp)
+target_link_libraries(scaling_job PRIVATE covey::compiled)
+covey_test_code(scaling_job)
+covey_add_test(test_scaling cluster ${CMAKE_CURRENT_LIST_DIR}/scaling.cpp cluster/process.cpp)
+add_dependencies(test_scaling peerd scaling_job)

@@ -1,0 +1,152 @@
+#include <peerd/jobs/job_scheduler.hpp>
+
+#include <catch2/catch.hpp>
+
+namespace covey_test_job_scheduler {
+
+using namespace peerd;
+using namespace std::chrono_literals;
+
+/// Two daemons with two GPUs each.
+struct scene {
+    scene() {
+        for (const daemon_id id : {1u, 2u}) hosts.push_back({id, 1, "d" + std::to_string(id), 4000, false, {}, {"0", "1"}, {}, {}});
+    }
+    void submit(const std::string& id, std::uint32_t peers, std::uint32_t gpus, std::int32_t priority = 0) {
+        job_record job;
+        job.spec.id = id;
+        job.spec.peers = peers;
+        job.spec.needs = needs;
+        job.spec.needs.gpus = gpus;
+        job.spec.priority = priority;
+        job.spec.max_restarts = 1;
+        job.submitted_ms = ++now_ms;
+        active[active_jobs_prefix + id] = {1, encode_job(job)};
+        plan();
+    }
+    void exit(const std::string& id, int code) {
+        const job_record& job = jobs[id];
+        hosts[job.shares[0].daemon - 1].attempts.push_back({id, job.token, attempt_report::outcome::exited, code, "it ended", {}, {}});
+        plan();
+    }
+    void plan() {
+        for (const host_report& host : hosts) scheduler.hear(host, std::chrono::milliseconds(now_ms));
+        for (const record_write& write : scheduler.plan(active, std::chrono::milliseconds(now_ms), now_ms).writes) {
+            if (!write.value) active.erase(write.key);
+            if (write.value && active.contains(write.key)) active[write.key].value = *write.value;
+            if (write.value) jobs[write.key.substr(write.key.find('/') + 1)] = decode_job(*write.value);
+        }
+    }
+
+    job_scheduler scheduler{0ms};
+    std::vector<host_report> hosts;
+    job_resources needs;  // of the next job, besides its GPUs
+    record_map active;
+    std::map<std::string, job_record> jobs;
+    std::int64_t now_ms = 0;
+};
+
+TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves without using up a requeue") {
+    submit("a", 1, 0);
+    const daemon_id first = jobs["a"].shares.at(0).daemon;
+    hosts[first - 1].is_closing = true;
+    scheduler.hear(hosts[first - 1], std::chrono::milliseconds(now_ms));
+    hosts[first - 1].is_closing = false;  // an earlier report arrives late
+    plan();
+    CHECK(jobs["a"].phase == job_phase::running);
+    CHECK(jobs["a"].shares.at(0).daemon != first);
+    CHECK(jobs["a"].requeues == 0);
+}
+
+TEST_CASE_METHOD(scene, "queued jobs start by priority, and a large one does not starve") {
+    submit("first", 3, 1);
+    CHECK(jobs["first"].shares.size() == 2);
+    submit("impossible", 1, 3, 100);
+    CHECK(jobs["impossible"].reason == "the daemons cannot run 1 peer with gpus=3, even when idle");
+    submit("large", 2, 2);
+    CHECK(jobs["large"].reason == "waits for capacity for 2 peers with gpus=2");
+    submit("small", 1, 1);
+    CHECK(jobs["small"].reason == "waits behind job large");
+    submit("without-gpus", 1, 0);
+    CHECK(jobs["without-gpus"].phase == job_phase::running);
+    submit("urgent", 1, 1, 5);
+    CHECK(jobs["urgent"].shares.at(0).gpus == std::vector<std::string>{"1"});
+    exit("first", 0);
+    CHECK(jobs["small"].phase == job_phase::queued);
+    exit("urgent", 0);
+    CHECK(jobs["large"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(scene, "jobs queue for CPUs, memory and custom resources") {
+    hosts[1].capacity = {3, 0, 3, {{"seats", 3}}};
+    needs = GENERATE(job_resources{2, 0, 0, {}}, job_resources{0, 0, 2, {}}, job_resources{0, 0, 0, {{"seats", 2}}});
+    submit("first", 1, 0);
+    CHECK(jobs["first"].shares.at(0).daemon == 2);
+    submit("second", 1, 0);
+    CHECK_THAT(jobs["second"].reason, Catch::StartsWith("waits for capacity"));
+    exit("first", 0);
+    CHECK(jobs["second"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(scene, "a failed job restarts after a pause and within its limit, and a suspended one does not") {
+    submit("a", 1, 0);
+    const std::uint64_t token = jobs["a"].token;
+    exit("a", 3);
+    CHECK(jobs["a"].phase == job_phase::queued);
+    now_ms += 250;
+    plan();
+    CHECK(jobs["a"].token > token);
+    exit("a", 4);
+    CHECK(jobs["a"].phase == job_phase::failed);
+    CHECK(jobs["a"].exit_code == 4);
+    submit("b", 1, 0);
+    exit("b", suspended_exit_code);
+    CHECK(jobs["b"].phase == job_phase::suspended);
+}
+
+TEST_CASE_METHOD(scene, "a job leaves a silent daemon only after its lease and the margin") {
+    submit("a", 1, 0);
+    REQUIRE(jobs["a"].shares.at(0).daemon == 1);
+    hosts.erase(hosts.begin());
+    now_ms += 5000;
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 1);
+    ++now_ms;
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK(jobs["a"].restarts == 0);
+    CHECK(jobs["a"].spec.extras.at(left_storage_extra) == "d1");
+    CHECK(jobs["a"].spec.extras.at(std::string(earlier_daemon_extras) + "1") == "d1");
+}
+
+TEST_CASE_METHOD(scene, "a job neither spreads nor moves to a daemon with another storage") {
+    hosts[1].storage = "/shared";
+    submit("a", 2, 0);
+    REQUIRE(jobs["a"].shares.size() == 1);
+    CHECK(jobs["a"].shares[0].daemon == 2);
+    submit("wide", 4, 1);
+    CHECK_THAT(jobs["wide"].reason, Catch::StartsWith("waits for enough daemons with the same --storage"));
+    hosts.pop_back();
+    now_ms += 6000;
+    plan();
+    CHECK_THAT(jobs["a"].reason, Catch::StartsWith("waits for daemons with the --storage that it started with"));
+    hosts[0].storage = "/shared";
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 1);
+    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+}
+
+TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, although another is less busy") {
+    submit("first", 1, 0);
+    submit("a", 1, 0);
+    REQUIRE(jobs["a"].shares.at(0).daemon == 2);
+    exit("first", 0);
+    exit("a", 1);
+    now_ms += 250;
+    plan();
+    CHECK(jobs["a"].phase == job_phase::running);
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+}
+
+}  // namespace covey_test_job_scheduler

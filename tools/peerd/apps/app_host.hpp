@@ -1,0 +1,34 @@
+// The apps of a daemon: their records, and the remote functions that change them.
+#pragma once
+
+#include <peerd/apps/app_server.hpp>
+#include <peerd/apps/stored_formats.hpp>
+
+#include <covey/call/context.hpp>
+#include <covey/task/task.hpp>
+
+#include <map>
+#include <string>
+
+namespace peerd {
+
+class job_service;
+
+/// Serves this daemon's apps from `job_service::start` until `job_service::close`.
+void install_apps(job_service& service);
+
+// ---- Remote functions. They need the deploy role, and are called on the app's daemon unless stated otherwise.
+
+/// Starts the build, records it once it listens, and then retires the previous one. An empty `listen` keeps the address, or picks
+/// a loopback port.
+covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated);
+/// Exchanges the current and the previous build in the same way.
+covey::task<app_record> roll_back_app(covey::context& ctx, std::string name);
+/// Any daemon may be asked if the app's own is gone. Returns false if there is no such app.
+covey::task<bool> remove_app(covey::context& ctx, std::string name);
+/// Any daemon may be asked. Leaves out arguments and environment.
+covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx);
+app_status tell_app_status(covey::context& ctx, const std::string& name);
+std::string tell_app_log(covey::context& ctx, const std::string& name);
+
+}  // namespace peerd

@@ -1,0 +1,98 @@
+#include <peerd/autoscale/provider.hpp>
+
+#include <peerd/autoscale/autoscale_names.hpp>
+#include <peerd/launch/tool.hpp>
+
+#include <cstdio>
+#include <filesystem>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+/// Read once, because the link changes when the file is replaced.
+const std::string& own_executable() {
+    static const std::string path = std::filesystem::read_symlink("/proc/self/exe");
+    return path;
+}
+
+}  // namespace
+
+std::unique_ptr<provider> make_provider(const autoscale_config& config) {
+    own_executable();
+    switch (config.provider.kind) {
+        case provider_kind::local: return make_local_provider(config.provider);
+        case provider_kind::slurm: return make_slurm_provider(config.provider);
+        case provider_kind::kubernetes: return make_kubernetes_provider(config.provider, config.rules.name);
+        case provider_kind::commands: break;
+    }
+    return make_commands_provider(config.provider);
+}
+
+std::vector<std::string> node_command(const provider_config& config, const node_order& order, bool shares_files) {
+    const covey::node_type& type = order.rule.type;
+    std::vector<std::string> words{!config.peerd.empty() ? config.peerd : shares_files ? own_executable() : "peerd", "up", "--worker"};
+    const auto add = [&words](const char* option, const std::string& value) {
+        if (!value.empty()) words.push_back(option + ("=" + value));
+    };
+    add("--name", order.name);
+    add("--cluster", order.entrance.cluster);
+    for (const std::string& seed : order.entrance.seeds) add("--join", seed);
+    add("--key-file", config.key_file.empty() && shares_files ? order.entrance.key_file : config.key_file);
+    add("--storage", order.entrance.storage);
+    add("--cpus", std::to_string(type.cpus));
+    if (type.gpus != 0) add("--gpus", std::to_string(type.gpus));
+    if (type.memory_mib != 0) add("--memory-mib", std::to_string(type.memory_mib));
+    for (const auto& [name, count] : type.resources) add("--resource", std::string(name).append("=").append(std::to_string(count)));
+    for (const auto& [name, value] : type.labels) add("--label", std::string(name).append("=").append(value));
+    char price[32];
+    std::snprintf(price, sizeof price, "%.9g", order.rule.price);
+    if (order.rule.price > 0) add("--price", price);
+    words.insert(words.end(), config.arguments.begin(), config.arguments.end());
+    return words;
+}
+
+std::vector<std::string> machine_command(const provider_config& config, const node_order& order) {
+    std::vector<std::string> words = node_command(config, order, false);
+    words.push_back("--state-dir=" + (config.state_dir.empty() ? "/var/lib/covey" : config.state_dir) + "/" + order.name);
+    return words;
+}
+
+std::string shell_line(const std::vector<std::string>& words) {
+    std::string line;
+    for (const std::string& word : words) {
+        line += line.empty() ? "'" : " '";
+        for (const char c : word) line += c == '\'' ? std::string("'\\''") : std::string(1, c);
+        line += '\'';
+    }
+    return line;
+}
+
+std::vector<std::string> without_covey_variables() {
+    std::vector<std::string> changes;
+    for (char** entry = environ; *entry != nullptr; ++entry) {
+        const std::string_view text = *entry;
+        if (text.starts_with("COVEY_")) changes.emplace_back(text.substr(0, text.find('=')));
+    }
+    return changes;
+}
+
+std::string run_provider_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed) {
+    program what;
+    what.argv = std::move(argv);
+    what.directory = config.folder;
+    what.environment = without_covey_variables();
+    const std::string failure = what.argv.at(0) + " failed";
+    return run_tool(std::move(what), failure, std::chrono::ceil<std::chrono::seconds>(config.timeout), &is_closed);
+}
+
+std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed) {
+    const std::string output = run_provider_tool(std::move(argv), config, is_closed);
+    // Nodes that were cut off would seem to be gone, and be started again.
+    if (output.size() >= tool_output_bytes_max) throw std::runtime_error("the list is longer than 1 MiB; print only the nodes' names");
+    return names_in(output);
+}
+
+}  // namespace peerd

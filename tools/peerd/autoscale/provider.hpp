@@ -1,0 +1,67 @@
+// Where an autoscaler gets its machines.
+#pragma once
+
+#include <peerd/autoscale/autoscale_config.hpp>
+
+#include <atomic>
+#include <memory>
+
+namespace peerd {
+
+/// What a new node must know to join.
+struct cluster_entrance {
+    std::vector<std::string> seeds;
+    std::string cluster;
+    std::string key_file;  ///< absolute, on the autoscaler's machine; may be empty
+    std::string storage;
+};
+
+struct node_order {
+    std::string name;
+    node_rule rule;
+    cluster_entrance entrance;
+};
+
+/// Thread-safe. The operations block, for at most the configured timeout, and throw std::exception with a message for people.
+class provider {
+public:
+    provider() = default;
+    provider(const provider&) = delete;
+    provider& operator=(const provider&) = delete;
+    virtual ~provider() = default;
+
+    /// Returns the names of the nodes that are pending, running or ending. Other names do no harm.
+    virtual std::vector<std::string> list() = 0;
+    virtual void start(const node_order& order) = 0;
+    /// Stopping a node that is gone succeeds.
+    virtual void stop(const std::string& name, const std::string& type) = 0;
+    /// Returns an addition to the message about a node that has ended by itself, or an empty text.
+    virtual std::string explain_end(const std::string& /*name*/) { return ""; }
+    /// Makes running and later operations end soon.
+    virtual void close() = 0;
+};
+
+/// Throws std::exception if the configuration cannot work here. It starts and changes nothing.
+std::unique_ptr<provider> make_provider(const autoscale_config& config);
+
+// ---- for the providers
+
+std::unique_ptr<provider> make_local_provider(const provider_config& config);
+std::unique_ptr<provider> make_slurm_provider(const provider_config& config);
+std::unique_ptr<provider> make_commands_provider(const provider_config& config);
+std::unique_ptr<provider> make_kubernetes_provider(const provider_config& config, const std::string& owner);
+
+/// Returns the command of the node's daemon, without --state-dir. `shares_files`: the node sees the autoscaler's peerd and key file.
+std::vector<std::string> node_command(const provider_config& config, const node_order& order, bool shares_files);
+/// Returns the same with the configured state directory, for a machine that is discarded with the node.
+std::vector<std::string> machine_command(const provider_config& config, const node_order& order);
+/// Returns one line that a POSIX shell splits into exactly these words.
+std::string shell_line(const std::vector<std::string>& words);
+/// Returns the changes that remove the autoscaler's own COVEY_ variables from an environment.
+std::vector<std::string> without_covey_variables();
+/// Runs a command in the folder of the configuration, and returns its output.
+std::string run_provider_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
+/// The same for a command that prints the names of machines.
+std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
+
+}  // namespace peerd

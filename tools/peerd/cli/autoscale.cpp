@@ -1,0 +1,225 @@
+#include <peerd/cli/autoscale.hpp>
+
+#include <peerd/autoscale/autoscale_cluster.hpp>
+#include <peerd/autoscale/autoscale_names.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <deque>
+#include <thread>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+struct autoscale_options {
+    mesh_options mesh;
+    std::string config_file;
+    bool is_dry_run = false;
+    bool stops_all = false;
+};
+
+void print_scaling_event(const scaling_event& event, bool json) {
+    if (json) {
+        print_json({{"event", event.what}, {"node", event.node}, {"type", event.type}, {"reason", event.why}, {"at_ms", wall_ms()}}, -1);
+    } else if (event.what == "error") {
+        std::fprintf(stderr, "peerd: autoscale: %s\n", printable(event.why).c_str());
+    } else {
+        const std::string line = event.what + (event.node.empty() ? "" : " " + event.node) + (event.why.empty() ? "" : ": " + event.why);
+        std::printf("autoscale: %s\n", printable(line).c_str());
+    }
+}
+
+cluster_load wait_for_load(scaled_cluster& cluster, const std::vector<covey::node_type>& types, const autoscale_record& stored) {
+    for (int attempt = 0; attempt < 100; ++attempt) {
+        if (std::optional<cluster_load> load = cluster.load(types, stored.types)) return std::move(*load);
+        std::this_thread::sleep_for(200ms);
+    }
+    throw covey::error(covey::errc::unreachable, "the daemons have no leader; see `peerd state`");
+}
+
+/// Plans as if all delays were over.
+nlohmann::json plan_without_acting(const autoscale_config& config, provider& nodes, scaled_cluster& cluster) {
+    scaling_rules rules = config.rules;
+    rules.idle_timeout = rules.start_delay = 0s;
+    rules.parallel = SIZE_MAX;
+    const autoscale_record stored = decode_autoscale(cluster.read_record().value);
+    scaling_policy policy(rules, stored.intents, 0, 0ms);
+    policy.see_list(nodes.list(), 0ms);
+    const cluster_load load = wait_for_load(cluster, node_types_of(rules), stored);
+    const scaling_plan plan = policy.step(load, 1ms);
+    std::map<std::string, std::string> states = policy.node_states();
+    policy.step(load, 2ms);  // a node that has just been seen to join is not idle yet
+    const node_intents intents = policy.intents();
+
+    nlohmann::json result{{"nodes", nlohmann::json::array()}, {"start", nlohmann::json::object()}, {"unmet", plan.unmet}};
+    double added_price = 0;
+    for (const node_rule& rule : rules.types) {
+        const auto is_of_type = [&rule](const scaling_event& start) { return start.type == rule.type.name; };
+        const auto count = std::count_if(plan.starts.begin(), plan.starts.end(), is_of_type);
+        if (count != 0) result["start"][rule.type.name] = count;
+        added_price += static_cast<double>(count) * rule.price;
+    }
+    result["added_price"] = added_price;
+    result["unsuited"] = load.unsuited;
+    for (const scaling_event& start : plan.starts) states.erase(start.node);
+    for (const auto& [name, state] : states) {
+        const bool stops = intents.draining.contains(name) || intents.stopping.contains(name);
+        const std::string type = type_of_node(rules.name, name).value_or("");
+        result["nodes"].push_back({{"node", name}, {"type", type}, {"state", state}, {"plan", stops ? "stop" : "keep"}});
+    }
+    return result;
+}
+
+void print_dry_run(const nlohmann::json& plan) {
+    std::vector<std::vector<std::string>> rows{{"NODE", "TYPE", "STATE", "PLAN"}};
+    rows.reserve(1 + plan["nodes"].size());
+    for (const nlohmann::json& node : plan["nodes"]) {
+        const auto text = [&node](const char* key) { return node[key].get<std::string>(); };
+        rows.push_back({text("node"), text("type"), text("state"), text("plan")});
+    }
+    if (rows.size() > 1) print_columns(rows);
+    for (const auto& each : plan["start"].items()) std::printf("would start %d of type %s\n", each.value().get<int>(), each.key().c_str());
+    if (plan["start"].empty()) std::puts("would start nothing");
+    if (const double price = plan["added_price"].get<double>(); price > 0) std::printf("that adds %g per hour\n", price);
+    for (const nlohmann::json& job : plan["unmet"])
+        std::printf("job %s would use more nodes than max allows\n", printable(job.get<std::string>()).c_str());
+    for (const nlohmann::json& job : plan["unsuited"]) std::puts(printable(describe_unsuited(job.get<std::string>())).c_str());
+}
+
+/// Needs no daemon, so that nodes can be removed after the cluster is gone.
+int stop_all_nodes(const autoscale_config& config, provider& nodes, const autoscale_options& options) {
+    std::set<std::string> stopped;
+    const scaling_time give_up = scaling_now() + 5min;
+    for (bool is_first_list = true;; is_first_list = false) {
+        std::size_t left = 0;
+        std::deque<std::future<void>> running;
+        for (const std::string& name : nodes.list()) {
+            const std::optional<std::string> type = type_of_node(config.rules.name, name);
+            if (type) ++left;
+            if (!type || !stopped.insert(name).second) continue;
+            const char* const note = is_first_list ? "" : "it is new; end the autoscaler, or it keeps starting nodes";
+            print_scaling_event({"stop", name, *type, options.is_dry_run ? "not done, because of --dry-run" : note}, options.mesh.json);
+            if (options.is_dry_run) continue;
+            if (running.size() >= config.rules.parallel) running[running.size() - config.rules.parallel].wait();
+            running.push_back(std::async(std::launch::async, [&nodes, name, type] { nodes.stop(name, *type); }));
+        }
+        for (std::future<void>& each : running) each.get();
+        if (left == 0 || options.is_dry_run) return worked;
+        if (scaling_now() > give_up) throw std::runtime_error(std::to_string(left) + " nodes are still listed after five minutes");
+        std::this_thread::sleep_for(config.provider.list_interval);
+    }
+}
+
+int run_autoscale(const autoscale_options& options) {
+    std::setvbuf(stdout, nullptr, _IOLBF, 0);
+    if (options.is_dry_run || options.stops_all) {
+        const autoscale_config config = read_autoscale_config(options.config_file);
+        const std::unique_ptr<provider> nodes = make_provider(config);
+        if (options.stops_all) return stop_all_nodes(config, *nodes, options);
+        const nlohmann::json plan = plan_without_acting(config, *nodes, *connect_to_cluster(options.mesh, nullptr));
+        options.mesh.json ? print_json(plan) : print_dry_run(plan);
+        return worked;
+    }
+    sigset_t ending;
+    sigemptyset(&ending);
+    sigaddset(&ending, SIGINT);
+    sigaddset(&ending, SIGTERM);
+    pthread_sigmask(SIG_BLOCK, &ending, nullptr);
+    autoscaler running(options.config_file, options.mesh);
+    running.start(nullptr);
+    int number = 0;
+    sigwait(&ending, &number);
+    return worked;
+}
+
+void check_price(const std::string& text) {
+    char* end = nullptr;
+    const double price = std::strtod(text.c_str(), &end);
+    if (text.empty() || *end != '\0' || !(price >= 0 && price <= 1e6)) throw std::runtime_error("expected a number from 0 to 1000000");
+}
+
+}  // namespace
+
+struct autoscaler::state {
+    mesh_options mesh;
+    autoscale_config config;
+    std::unique_ptr<provider> nodes;
+    std::unique_ptr<scaled_cluster> cluster;
+    std::optional<autoscale_loop> loop;
+    std::thread thread;
+};
+
+autoscaler::autoscaler(const std::string& config_file, mesh_options mesh) : m_state(std::make_unique<state>()) {
+    m_state->mesh = std::move(mesh);
+    m_state->config = read_autoscale_config(config_file);
+    m_state->nodes = make_provider(m_state->config);
+}
+
+autoscaler::~autoscaler() {
+    if (!m_state->thread.joinable()) return;
+    m_state->loop->request_stop();
+    m_state->thread.join();
+}
+
+void autoscaler::start(covey::peer* own) {
+    state& s = *m_state;
+    s.cluster = connect_to_cluster(s.mesh, own);
+    const auto report = [json = s.mesh.json](const scaling_event& event) { print_scaling_event(event, json); };
+    s.thread = std::thread(&autoscale_loop::run, &s.loop.emplace(s.config, *s.nodes, *s.cluster, report));
+}
+
+void add_autoscale(command_line& line) {
+    auto [command, options] =
+        line.add<autoscale_options>("autoscale", "Start and stop nodes as the jobs of a mesh need them", run_autoscale);
+    command.footer(
+        "It runs until SIGINT or SIGTERM, and then leaves the nodes running. Of several, one is active and the others stand by.");
+    command.add_option("CONFIG", options.config_file, "The provider and the node types, in TOML")->required()->type_name("FILE");
+    command.add_flag("--dry-run", options.is_dry_run, "Print the nodes and the plan, and change nothing");
+    command.add_flag("--stop-all", options.stops_all, "Stop all nodes, busy or not, and return when they are gone");
+    add_json_option(command, options.mesh.json, "one object per line, or the plan");
+    add_mesh_options(command, options.mesh);
+}
+
+void add_scaling_options(CLI::App& up, scaling_options& options) {
+    up.add_flag("--worker", options.is_worker, "Run jobs, but never keep the records; listens toward --join unless --bind is given")
+        ->needs("--state-dir", "--join")
+        ->excludes("--create-store", "--recover");
+    up.add_option("--price", options.price, "What this machine costs per hour, for the cost of jobs")
+        ->type_name("NUMBER")
+        ->needs("--state-dir")
+        ->check(check_by(check_price));
+    up.add_option("--autoscale", options.config_file, "Also run `peerd autoscale` with this configuration")
+        ->type_name("FILE")
+        ->needs("--state-dir")
+        ->excludes("--worker");
+}
+
+up_options with_scaling_defaults(up_options options, bool has_bind) {
+    const scaling_options& scaling = options.scaling;
+    if (scaling.is_worker && !options.labels.empty())
+        setenv("COVEY_LABELS", CLI::detail::join(options.labels, ",").c_str(), 1);  // for jobs
+    if (scaling.is_worker) options.labels.push_back(std::string(worker_label) + "=yes");
+    if (!scaling.price.empty()) options.labels.push_back(price_label + ("=" + scaling.price));
+    for (std::size_t i = 0; scaling.is_worker && !has_bind && i < options.join.size(); ++i) {
+        try {
+            options.mesh.address = address_toward(options.join[i]);
+            break;
+        } catch (const covey::error&) {
+            if (i + 1 == options.join.size()) throw;
+        }
+    }
+    return options;
+}
+
+}  // namespace peerd

@@ -1,0 +1,250 @@
+#include <peerd/cli/calls.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/observe/job_sources.hpp>
+#include <peerd/remote/machines.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <covey/call/chrome_trace.hpp>
+#include <covey/covey.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+using covey::call_counts;
+using covey::errc;
+
+const char* name_of(errc code) {
+    switch (code) {
+        case errc::timed_out: return "timed_out";
+        case errc::peer_lost: return "peer_lost";
+        case errc::link_lost: return "link_lost";
+        case errc::unreachable: return "unreachable";
+        case errc::unknown_peer: return "unknown_peer";
+        case errc::unknown_function: return "unknown_function";
+        case errc::build_mismatch: return "build_mismatch";
+        case errc::bad_message: return "bad_message";
+        case errc::message_too_large: return "message_too_large";
+        case errc::protocol_error: return "protocol_error";
+        case errc::auth_failed: return "auth_failed";
+        case errc::wrong_cluster: return "wrong_cluster";
+        case errc::insecure_bind: return "insecure_bind";
+        case errc::address_in_use: return "address_in_use";
+        case errc::bad_address: return "bad_address";
+        case errc::overloaded: return "overloaded";
+        case errc::no_such_resources: return "no_such_resources";
+        case errc::shut_down: return "shut_down";
+        case errc::no_peer: return "no_peer";
+        case errc::bad_argument: return "bad_argument";
+        case errc::no_gpu: return "no_gpu";
+        case errc::gpu_failed: return "gpu_failed";
+        case errc::gpu_context_lost: return "gpu_context_lost";
+        case errc::group_broken: return "group_broken";
+        case errc::out_of_memory: return "out_of_memory";
+        case errc::object_lost: return "object_lost";
+        case errc::actor_lost: return "actor_lost";
+        case errc::deadlock_suspected: return "deadlock_suspected";
+        case errc::name_taken: return "name_taken";
+    }
+    return "unknown";
+}
+
+std::vector<error_count> errors_of(const call_counts& counts) {
+    std::vector<error_count> all;
+    if (counts.exceptions() != 0) all.push_back({"exception", counts.exceptions()});
+    if (counts.stops() != 0) all.push_back({"stopped", counts.stops()});
+    for (std::size_t i = 1; i < call_counts::exception; ++i) {
+        if (counts.ends[i] != 0) all.push_back({name_of(static_cast<errc>(i)), counts.ends[i]});
+    }
+    return all;
+}
+
+namespace {
+
+std::vector<std::string> row_of(const std::string& name, const char* direction, const call_counts& counts) {
+    std::string errors;
+    for (const error_count& e : errors_of(counts)) errors += (errors.empty() ? "" : ",") + std::string(e.what) + "=" + std::to_string(e.n);
+    return {direction,
+            std::to_string(counts.calls()),
+            errors.empty() ? "-" : errors,
+            time_text(counts.latency.quantile(0.5)),
+            time_text(counts.latency.quantile(0.99)),
+            time_text(counts.latency.longest()),
+            std::to_string(counts.bytes_in),
+            std::to_string(counts.bytes_out),
+            name};
+}
+
+nlohmann::json json_of(const call_counts& counts) {
+    nlohmann::json errors = nlohmann::json::object();
+    for (const error_count& e : errors_of(counts)) errors[e.what] = e.n;
+    return {{"calls", counts.calls()},
+            {"values", counts.values()},
+            {"errors", std::move(errors)},
+            {"bytes_in", counts.bytes_in},
+            {"bytes_out", counts.bytes_out},
+            {"p50_ns", counts.latency.quantile(0.5).count()},
+            {"p99_ns", counts.latency.quantile(0.99).count()},
+            {"longest_ns", counts.latency.longest().count()}};
+}
+
+}  // namespace
+
+int run_calls(const mesh_options& options) {
+    observer looking(options, "peerd-calls");
+    const covey::peer_id id = looking.view().members.front().id();
+    covey::peer& self = looking.self();
+    looking.wait_for(id);
+    const covey::call_statistics seen = self.run(self.call_statistics_of(id));
+    if (options.json) {
+        nlohmann::json functions = nlohmann::json::array(), refused = nlohmann::json::object();
+        for (const covey::function_statistics& f : seen.functions)
+            functions.push_back({{"name", f.name}, {"made", json_of(f.made)}, {"served", json_of(f.served)}});
+        for (std::size_t i = 1; i < seen.refused.size(); ++i) {
+            if (seen.refused[i] != 0) refused[name_of(static_cast<errc>(i))] = seen.refused[i];
+        }
+        print_json({{"functions", std::move(functions)}, {"refused", std::move(refused)}});
+        return 0;
+    }
+    std::vector<std::vector<std::string>> rows{{"CALLS", "NUMBER", "ERRORS", "P50", "P99", "LONGEST", "BYTES-IN", "BYTES-OUT", "FUNCTION"}};
+    for (const covey::function_statistics& f : seen.functions) {
+        if (f.made.calls() != 0) rows.push_back(row_of(f.name, "made", f.made));
+        if (f.served.calls() != 0) rows.push_back(row_of(f.name, "served", f.served));
+    }
+    print_columns(rows);
+    for (std::size_t i = 1; i < seen.refused.size(); ++i) {
+        if (seen.refused[i] != 0)
+            std::printf("refused: %llu (%s)\n", static_cast<unsigned long long>(seen.refused[i]), name_of(static_cast<errc>(i)));
+    }
+    return 0;
+}
+
+namespace {
+
+/// The waiting calls, as a table and as JSON.
+class wait_listing {
+public:
+    /// `job` is empty for a member of the mesh itself.
+    void add(const std::string& job, const std::string& member, const std::vector<covey::waiting_calls>& waits) {
+        for (const covey::waiting_calls& each : waits) {
+            if (each.function.starts_with("peerd::")) continue;
+            m_rows.push_back({job.empty() ? "-" : job, member, std::to_string(each.count),
+                              each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", each.function, each.text});
+            m_json.push_back({{"member", member},
+                              {"function", each.function},
+                              {"calls", each.count},
+                              {"longest_ns", each.longest_ns},
+                              {"why", each.text}});
+            if (!job.empty()) m_json.back()["job"] = job;
+            m_has_jobs = m_has_jobs || !job.empty();
+        }
+    }
+    void add_job(const std::string& job, const mesh_sample& sample) {
+        for (const member_record& m : sample.members) {
+            const auto news = std::find_if(sample.news.begin(), sample.news.end(), [&m](const auto& each) { return each.from == m.id; });
+            if (news != sample.news.end()) {
+                add(job, m.what.name, news->waiting);
+            } else {
+                std::fprintf(stderr, "peerd: job %s: %s does not answer\n", printable(job).c_str(), printable(m.what.name).c_str());
+            }
+        }
+    }
+    void print(bool as_json) {
+        if (as_json) return print_json(m_json);
+        if (m_json.empty()) {
+            std::puts("no calls are waiting");
+            return;
+        }
+        for (std::vector<std::string>& row : m_rows) {
+            if (!m_has_jobs) row.erase(row.begin());
+        }
+        print_columns(m_rows);
+    }
+
+private:
+    std::vector<std::vector<std::string>> m_rows{{"JOB", "MEMBER", "CALLS", "LONGEST", "FUNCTION", "WAIT"}};
+    nlohmann::json m_json = nlohmann::json::array();
+    bool m_has_jobs = false;
+};
+
+int run_why(const view_options& options) {
+    one_look look(options, "peerd-why");
+    wait_listing listing;
+    for (const covey::member& m : look.members()) {
+        covey::peer& self = look.client()->self();
+        try {
+            listing.add({}, m.name(), self.run(self.why_at(m.id())));
+        } catch (const covey::error& e) {
+            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+        }
+    }
+    look.for_each_job([&listing](const std::string& job, job_reader&, const mesh_sample& sample) { listing.add_job(job, sample); });
+    for (const auto& [id, job] : look.jobs()) {
+        if (!job.queued_for) continue;
+        covey::waiting_calls queued;
+        queued.function = "(queued job)";
+        queued.count = job.queued_peers.count;
+        queued.text = *job.queued_for;
+        listing.add(id, "-", {queued});
+    }
+    listing.print(options.mesh.json);
+    return 0;
+}
+
+int run_trace(const view_options& options) {
+    one_look look(options, "peerd-trace");
+    std::vector<covey::span_list> all;
+    look.for_each_job([&](const std::string& job, job_reader& reader, const mesh_sample& sample) {
+        const std::string shown = printable(job);
+        bool has_spans = false;
+        for (const member_record& m : sample.members) {
+            try {
+                all.push_back(reader.spans_of(look.client(), m.id));
+                all.back().name = m.what.name + " of job " + job;
+                has_spans = has_spans || !all.back().spans.empty();
+            } catch (const std::exception& e) {
+                std::fprintf(stderr, "peerd: job %s: %s: %s\n", shown.c_str(), m.what.name.c_str(), printable(words_of(e)).c_str());
+            }
+        }
+        if (!has_spans) std::fprintf(stderr, "peerd: job %s has recorded no spans; start it with COVEY_TRACE=FILE\n", shown.c_str());
+    });
+    for (const covey::member& m : look.members()) {
+        covey::peer& self = look.client()->self();
+        try {
+            all.push_back(self.run(self.spans_of(m.id())));
+        } catch (const covey::error& e) {
+            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+        }
+    }
+    std::fputs(covey::chrome_trace(all).c_str(), stdout);
+    return 0;
+}
+
+}  // namespace
+
+void add_calls(command_line& line) {
+    auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
+    add_mesh_options(command, mesh);
+    add_json_option(command, mesh.json, "an object");
+}
+
+void add_why(command_line& line) {
+    auto [command, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);
+    add_view_options(command, view);
+    add_json_option(command, view.mesh.json, "an array");
+}
+
+void add_trace(command_line& line) {
+    auto [command, view] =
+        line.add<view_options>("trace", "Print the recorded spans (COVEY_TRACE) as JSON for https://ui.perfetto.dev", run_trace);
+    add_view_options(command, view);
+    add_json_option(command, view.mesh.json, "always on");
+}
+
+}  // namespace peerd

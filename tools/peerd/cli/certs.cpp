@@ -1,0 +1,118 @@
+#include <peerd/cli/certs.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <covey/core/error.hpp>
+#include <covey/net/authority.hpp>
+#include <covey/net/detail/files.hpp>
+
+#include <nlohmann/json.hpp>
+#include <openssl/pem.h>
+#include <openssl/x509.h>
+
+#include <cstdio>
+#include <filesystem>
+#include <memory>
+
+namespace peerd {
+
+namespace {
+
+using covey::net::authority;
+namespace files = covey::net::detail;
+
+void make_directory(const std::string& path) {
+    std::error_code why;
+    std::filesystem::create_directories(path, why);
+    if (why) throw covey::error(covey::errc::bad_argument, "directory " + path + ": " + why.message());
+}
+
+/// The secret one first: it is what must not be overwritten.
+void write_files(const authority::texts& made, const std::string& stem) {
+    const std::string key = stem + ".key", certificate = stem + ".crt";
+    files::write_new_file({"private key file", key, {}}, made.private_key, files::read_by::owner_only);
+    files::write_new_file({"certificate file", certificate, {}}, made.certificate, files::read_by::anybody);
+}
+
+/// As `openssl x509 -fingerprint -sha256` has it, without the colons.
+std::string hash_of(const std::string& pem) {
+    const std::unique_ptr<BIO, int (*)(BIO*)> text(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
+    const std::unique_ptr<X509, void (*)(X509*)> certificate(PEM_read_bio_X509(text.get(), nullptr, nullptr, nullptr), X509_free);
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    unsigned size = 0;
+    if (certificate == nullptr || X509_digest(certificate.get(), EVP_sha256(), digest, &size) != 1) return {};
+    std::string hex;
+    for (unsigned i = 0; i < size; ++i) {
+        hex += "0123456789abcdef"[digest[i] >> 4];
+        hex += "0123456789abcdef"[digest[i] & 15];
+    }
+    return hex;
+}
+
+nlohmann::json json_of(const authority::texts& made, const std::string& stem) {
+    return {{"certificate", stem + ".crt"}, {"private_key", stem + ".key"}, {"sha256", hash_of(made.certificate)}};
+}
+
+covey::net::validity valid_for(int days, int days_usual) { return {.until = std::chrono::hours(24) * (days != 0 ? days : days_usual)}; }
+
+}  // namespace
+
+int make_authority(const certs_options& options) {
+    make_directory(options.directory);
+    const authority::texts made = authority::create("covey authority", valid_for(options.days, 3650)).own();
+    write_files(made, options.directory + "/authority");
+    if (options.json) {
+        print_json(json_of(made, options.directory + "/authority"));
+        return 0;
+    }
+    std::printf(
+        "wrote %s/authority.crt, for every peer, and %s/authority.key: keep it private, it can issue certificates\n"
+        "next: peerd certs issue %s NAME, for each machine\n",
+        options.directory.c_str(), options.directory.c_str(), options.directory.c_str());
+    return 0;
+}
+
+int issue_certificate(const certs_options& options) {
+    const authority by = authority::load(options.directory + "/authority.crt", options.directory + "/authority.key");
+    using covey::net::link_role;
+    const link_role role = options.role == "call" ? link_role::call : options.role == "deploy" ? link_role::deploy : link_role::peer;
+    const covey::net::certified_name who{role, options.name};
+    const authority::texts made = by.issue(who, valid_for(options.days, 365));
+    const std::string out = options.out.empty() ? options.directory : options.out;
+    make_directory(out);
+    write_files(made, out + "/" + options.name);
+    if (options.json) {
+        print_json(json_of(made, out + "/" + options.name));
+        return 0;
+    }
+    std::printf("wrote %s/%s.crt and %s/%s.key for %s; copy them to its machine, with %s/authority.crt\n", out.c_str(),
+                options.name.c_str(), out.c_str(), options.name.c_str(), covey::net::to_string(who).c_str(), options.directory.c_str());
+    return 0;
+}
+
+void add_certs(command_line& line) {
+    CLI::App& certs = *line.app.add_subcommand("certs", "Create a certificate authority and issue certificates");
+    certs.require_subcommand(1);
+    certs.footer("See docs/security.md. To renew a certificate, replace its files.");
+    const auto add = [&](const char* name, const char* help, int (*run)(const certs_options&)) {
+        const auto added = line.add<certs_options>(certs, name, help, run);
+        added.syntax.add_option("DIRECTORY", added.options.directory, "Directory of the authority")->required();
+        added.syntax.add_option("--days", added.options.days, "Validity in days (default: 365; 3650 for an authority)")
+            ->check(CLI::Range(1, 36500))
+            ->type_name("N");
+        add_json_option(added.syntax, added.options.json, "an object with the paths and the certificate's SHA-256");
+        return added;
+    };
+    add("authority", "Write a new authority: authority.crt and authority.key", make_authority);
+    auto [issue, options] = add("issue", "Write a new certificate and its key: NAME.crt and NAME.key", issue_certificate);
+    issue.add_option("NAME", options.name, "Name of the machine or client")->required();
+    issue
+        .add_option("--role", options.role,
+                    "peer: a member; call: may observe and call exposed functions; deploy: may also start programs (peerd run --address)")
+        ->check(CLI::IsMember({"peer", "call", "deploy"}))
+        ->capture_default_str();
+    issue.add_option("--out", options.out, "Output directory (default: DIRECTORY)")->type_name("DIRECTORY");
+}
+
+}  // namespace peerd

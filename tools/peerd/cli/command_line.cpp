@@ -1,0 +1,83 @@
+#include <peerd/cli/command_line.hpp>
+
+#include <covey/core/detail/setting_numbers.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+static std::string check_address(const std::string& text) {
+    const std::size_t colon = text.rfind(':');
+    const bool has_both = colon != std::string::npos && colon != 0 && colon + 1 < text.size();
+    if (has_both && text.find_first_of(" \t,/") == std::string::npos) {
+        const std::string port = text.substr(colon + 1);
+        const bool is_number = port.size() <= 5 && std::all_of(port.begin(), port.end(), [](char c) { return c >= '0' && c <= '9'; });
+        if (is_number && std::stoi(port) <= 65535) return {};
+    }
+    return "\"" + text + "\" is not an address; write HOST:PORT, such as 127.0.0.1:7400";
+}
+
+CLI::Validator as_address(std::uint16_t port) {
+    return {[port](std::string& text) { return check_address(text = covey::detail::with_default_port(text, port)); }, ""};
+}
+
+CLI::Validator as_seconds() {
+    const auto convert = [](std::string& text) -> std::string {
+        constexpr std::uint64_t second = 1'000'000'000;
+        const std::optional<std::uint64_t> ns = covey::detail::read_duration(text, second);
+        if (!ns) return "\"" + text + "\" is not a duration; write 30, 30s or 2m";
+        text = std::to_string(*ns / second + (*ns % second != 0 ? 1 : 0));
+        return {};
+    };
+    return {convert, ""};
+}
+
+CLI::Validator as_mib() {
+    const auto convert = [](std::string& text) -> std::string {
+        const std::optional<std::uint64_t> mib = covey::detail::read_mib(text);
+        if (!mib) return "\"" + text + "\" is not a size; write 4096 (MiB), 512M or 1.5GiB";
+        text = std::to_string(*mib);
+        return {};
+    };
+    return {convert, ""};
+}
+
+void add_json_option(CLI::App& command, bool& json, const char* what) {
+    command.add_flag("--json", json, std::string("Print JSON: ") + what);
+}
+
+void add_certificate_options(CLI::App& command, mesh_options& options) {
+    command
+        .add_option("--certificate", options.certificates.certificate,
+                    "Authenticate with this certificate instead of the key (peerd certs)")
+        ->envname("COVEY_CERTIFICATE_FILE")
+        ->type_name("FILE");
+    command.add_option("--private-key", options.certificates.private_key, "The certificate's private key")
+        ->envname("COVEY_PRIVATE_KEY_FILE")
+        ->type_name("FILE");
+    command.add_option("--authority", options.certificates.authority, "Trusted authority certificates")
+        ->envname("COVEY_AUTHORITY_FILE")
+        ->type_name("FILE");
+    command.add_option("--cluster", options.cluster, "The cluster's name")
+        ->envname("COVEY_CLUSTER")
+        ->type_name("NAME")
+        ->capture_default_str();
+}
+
+void add_trust_options(CLI::App& command, mesh_options& options) {
+    command.add_option("--key-file", options.key_file, "The cluster key; required for non-loopback addresses")
+        ->envname("COVEY_KEY_FILE")
+        ->type_name("FILE");
+    add_certificate_options(command, options);
+}
+
+void add_mesh_options(CLI::App& command, mesh_options& options) {
+    command.add_option("--address", options.address, "The member to ask")
+        ->envname("COVEY_ADDRESS")
+        ->type_name("HOST:PORT")
+        ->transform(as_address())
+        ->capture_default_str();
+    add_trust_options(command, options);
+}
+
+}  // namespace peerd

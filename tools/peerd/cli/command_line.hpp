@@ -1,0 +1,77 @@
+// How peerd's commands are declared, each next to its code, with options that mean the same everywhere; and how peerd ends.
+#pragma once
+
+#include <peerd/daemon/mesh.hpp>
+
+#include <covey/core/detail/setting_text.hpp>
+
+#include <CLI/CLI.hpp>
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+
+namespace peerd {
+
+/// Of all commands. `run` gives that of the program instead, and 126, 127 or 128 + a signal as shells do.
+enum exit_code : int {
+    worked = 0,
+    failed = 1,     ///< a line on standard error says why
+    misused = 2,    ///< the command line cannot be meant; nothing was done
+    no_answer = 3,  ///< no member answers at the address: another time it may
+};
+
+/// The parser, and what it found is to be done.
+struct command_line {
+    template <class Options>
+    struct command {
+        CLI::App& syntax;
+        Options& options;  ///< as they are by default, until the command line is read
+    };
+
+    CLI::App app{"peerd launches covey programs and monitors running meshes.", "peerd"};
+    std::function<int()> chosen;  ///< gives the exit code
+
+    /// A command, or one of a group of them. `run(options)` is called when it was chosen.
+    template <class Options, class Run>
+    command<Options> add(CLI::App& group, const char* name, const char* help, Run run) {
+        const auto options = std::make_shared<Options>();
+        CLI::App* const syntax = group.add_subcommand(name, help);
+        syntax->callback([this, options, run] { chosen = [options, run] { return run(*options); }; });
+        return {*syntax, *options};
+    }
+    template <class Options, class Run>
+    command<Options> add(const char* name, const char* help, Run run) {
+        return add<Options>(app, name, help, std::move(run));
+    }
+};
+
+/// --json. `what`: "a JSON array".
+void add_json_option(CLI::App& command, bool& json, const char* what);
+/// Certificates and the cluster's name.
+void add_certificate_options(CLI::App& command, mesh_options& options);
+/// The same, and the key.
+void add_trust_options(CLI::App& command, mesh_options& options);
+/// The same, and the member to ask.
+void add_mesh_options(CLI::App& command, mesh_options& options);
+
+/// For CLI::Option::transform: accepts HOST:PORT or HOST.
+CLI::Validator as_address(std::uint16_t port = covey::detail::default_port);
+/// For CLI::Option::transform: converts a duration to seconds and a size to MiB, rounded up. A number alone already has that unit.
+CLI::Validator as_seconds();
+CLI::Validator as_mib();
+/// For CLI::Option::check: wraps a function that throws for texts that it does not take.
+template <class F>
+std::function<std::string(const std::string&)> check_by(F f) {
+    return [f](const std::string& text) -> std::string {
+        try {
+            f(text);
+        } catch (const std::exception& e) {
+            return e.what();
+        }
+        return {};
+    };
+}
+
+}  // namespace peerd

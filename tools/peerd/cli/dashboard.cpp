@@ -1,0 +1,211 @@
+#include <peerd/cli/dashboard.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/observe/watch.hpp>
+
+#include <covey/core/endpoint.hpp>
+#include <covey/core/error.hpp>
+
+#include <httplib.h>
+
+#include <atomic>
+#include <cerrno>
+#include <chrono>
+#include <condition_variable>
+#include <csignal>
+#include <cstddef>
+#include <cstdio>
+#include <cstring>
+#include <deque>
+#include <functional>
+#include <mutex>
+#include <string_view>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include <arpa/inet.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+/// Answers are at hand, so a few threads do for many who look. So many connections are served at a time and as many more wait; for others there is
+/// the system's queue, which is short too.
+class few_threads final : public httplib::TaskQueue {
+    // Of what type it is depends on the version.
+    using taken = decltype(std::declval<httplib::TaskQueue&>().enqueue(nullptr));
+
+public:
+    static constexpr std::size_t threads = 8;
+
+    few_threads() {
+        for (std::size_t i = 0; i < threads; ++i) m_threads.emplace_back([this] { run(); });
+    }
+
+    taken enqueue(std::function<void()> connection) override {
+        std::unique_lock lock(m_mutex);
+        m_changed.wait(lock, [this] { return m_waiting.size() < threads; });
+        m_waiting.push_back(std::move(connection));
+        m_changed.notify_all();
+        return static_cast<taken>(true);
+    }
+
+    void shutdown() override {
+        {
+            const std::lock_guard lock(m_mutex);
+            m_is_ending = true;
+        }
+        m_changed.notify_all();
+        for (std::thread& t : m_threads) t.join();
+    }
+
+private:
+    void run() {
+        for (;;) {
+            std::unique_lock lock(m_mutex);
+            m_changed.wait(lock, [this] { return m_is_ending || !m_waiting.empty(); });
+            if (m_waiting.empty()) return;
+            const std::function<void()> next = std::move(m_waiting.front());
+            m_waiting.pop_front();
+            lock.unlock();
+            m_changed.notify_all();
+            next();
+        }
+    }
+
+    std::mutex m_mutex;
+    std::condition_variable m_changed;
+    std::deque<std::function<void()>> m_waiting;
+    bool m_is_ending = false;
+    std::vector<std::thread> m_threads;
+};
+
+/// Of "host:port" or "[host]:port".
+std::string host_of(std::string_view text) {
+    const std::size_t colon = text.rfind(':');
+    if (colon != std::string_view::npos && text.find(']', colon) == std::string_view::npos) text = text.substr(0, colon);
+    if (text.size() > 2 && text.front() == '[' && text.back() == ']') text = text.substr(1, text.size() - 2);
+    return std::string(text);
+}
+
+/// A page of somebody else may have its own name point to this machine, and read what is here; it cannot do so under a number.
+bool is_named_by_us(const std::string& host) {
+    in6_addr unused;
+    return host.empty() || host == "localhost" || inet_pton(AF_INET, host.c_str(), &unused) == 1 ||
+           inet_pton(AF_INET6, host.c_str(), &unused) == 1;
+}
+
+void set_up(httplib::Server& server, const watch& mesh, bool is_local) {
+    server.new_task_queue = [] { return new few_threads; };
+    // A connection that stays open would keep a thread.
+    server.set_keep_alive_max_count(1);
+    server.set_keep_alive_timeout(2);
+    server.set_read_timeout(2);
+    server.set_write_timeout(5);
+    server.set_payload_max_length(1024);
+    // The one that is set otherwise would let a second dashboard have the same port.
+    server.set_socket_options([](auto socket) {
+        const int yes = 1;
+        setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
+    });
+    server.set_default_headers(
+        {{"Cache-Control", "no-store"},
+         {"X-Content-Type-Options", "nosniff"},
+         {"Referrer-Policy", "no-referrer"},
+         {"Content-Security-Policy",
+          "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; "
+          "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"}});
+    if (is_local) {
+        server.set_pre_routing_handler([](const httplib::Request& request, httplib::Response& response) {
+            if (is_named_by_us(host_of(request.get_header_value("Host")))) return httplib::Server::HandlerResponse::Unhandled;
+            response.status = 403;
+            response.set_content("Use localhost or a numeric address, such as http://127.0.0.1\n", "text/plain");
+            return httplib::Server::HandlerResponse::Handled;
+        });
+    }
+    server.Get("/", [](const httplib::Request&, httplib::Response& response) {
+        response.set_content(dashboard_page, "text/html; charset=utf-8");
+    });
+    server.Get("/state.json",
+               [&mesh](const httplib::Request&, httplib::Response& response) { response.set_content(*mesh.state(), "application/json"); });
+    server.Get("/metrics", [&mesh](const httplib::Request&, httplib::Response& response) {
+        response.set_content(*mesh.metrics(), "text/plain; version=0.0.4; charset=utf-8");
+    });
+}
+
+struct dashboard_options {
+    view_options view;
+    std::string listen = "127.0.0.1:7480";
+    bool publishes_logs = false;
+};
+
+/// Serves until SIGINT or SIGTERM. Throws covey::error for a bad listen address; a mesh that does not answer is no error.
+int run_dashboard(const dashboard_options& options) {
+    const std::string& listen = options.listen;
+    covey::endpoint at = covey::endpoint::parse(listen);
+    // Before there are threads, which inherit the mask: only the wait below takes these signals.
+    sigset_t heeded;
+    sigemptyset(&heeded);
+    sigaddset(&heeded, SIGINT);
+    sigaddset(&heeded, SIGTERM);
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    std::setvbuf(stdout, nullptr, _IOLBF, 0);
+
+    httplib::Server server;
+    const bool shows_logs = at.is_loopback() || options.publishes_logs;
+    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows logs only with --publish-logs");
+    set_up(server, mesh, at.is_loopback());
+    const std::string host = host_of(to_string(at));
+    errno = 0;
+    const int port = at.port == 0 ? server.bind_to_any_port(host) : server.bind_to_port(host, at.port) ? at.port : -1;
+    if (port <= 0) {
+        throw covey::error(errno == EADDRINUSE ? covey::errc::address_in_use : covey::errc::bad_address,
+                           "cannot listen on " + listen + (errno != 0 ? std::string(": ") + std::strerror(errno) : std::string()) +
+                               "; choose another address with --listen (port 0 picks a free port)");
+    }
+    at.port = static_cast<std::uint16_t>(port);
+    std::atomic<bool> has_ended{false};
+    std::thread serving([&] {
+        server.listen_after_bind();
+        // Nobody may have asked for that: then the wait below is over, too.
+        has_ended = true;
+        kill(getpid(), SIGTERM);
+    });
+    // Before that it cannot be stopped.
+    while (!server.is_running() && !has_ended) std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    std::printf("dashboard at http://%s/, metrics at http://%s/metrics\n", to_string(at).c_str(), to_string(at).c_str());
+    if (!at.is_loopback()) {
+        std::fprintf(stderr,
+                     "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines, jobs and functions "
+                     "(read-only)\n",
+                     to_string(at).c_str());
+    }
+    int number = 0;
+    sigwait(&heeded, &number);
+    const bool is_broken = has_ended;
+    server.stop();
+    serving.join();
+    if (is_broken) std::fprintf(stderr, "peerd: cannot accept connections at %s any more\n", to_string(at).c_str());
+    return is_broken ? 1 : 0;
+}
+
+}  // namespace
+
+void add_dashboard(command_line& line) {
+    auto [command, options] =
+        line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C", run_dashboard);
+    command.footer(
+        "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
+        "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
+    command.add_option("--listen", options.listen, "HTTP listen address; port 0 picks a free port")
+        ->type_name("ADDRESS:PORT")
+        ->transform(as_address(7480))
+        ->capture_default_str();
+    command.add_flag("--publish-logs", options.publishes_logs, "Show the logs of jobs even if --listen is not a loopback address");
+    add_view_options(command, options.view);
+}
+
+}  // namespace peerd

@@ -1,0 +1,200 @@
+#include <peerd/cli/doctor.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <covey/core/endpoint.hpp>
+#include <covey/core/error.hpp>
+#include <covey/net/certificate.hpp>
+#include <covey/net/key.hpp>
+#ifdef COVEY_HAVE_FABRIC
+#include <covey/fabric/provider.hpp>
+#endif
+
+#include <nlohmann/json.hpp>
+
+#include <cerrno>
+#include <chrono>
+#include <cstdint>
+#include <cstring>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <netdb.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/statvfs.h>
+#include <sys/timex.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+struct finding {
+    enum class kind { good, note, bad };
+
+    const char* about;
+    kind is;
+    std::string found;
+    std::string advice = {};  ///< what to do, unless it is good
+};
+using kind = finding::kind;
+
+const char* name_of(kind k) { return k == kind::good ? "good" : k == kind::note ? "note" : "bad"; }
+
+/// 0, or why that kind of socket cannot be there.
+int try_to_bind(const addrinfo& at, int type) {
+    const int fd = socket(at.ai_family, type | SOCK_CLOEXEC, 0);
+    if (fd < 0) return errno;
+    const int yes = 1;
+    // What is left of connections of before is in nobody's way.
+    if (type == SOCK_STREAM) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
+    const int why = bind(fd, at.ai_addr, at.ai_addrlen) == 0 ? 0 : errno;
+    close(fd);
+    return why;
+}
+
+finding look_at_port(const mesh_options& mesh) {
+    const std::size_t colon = mesh.address.rfind(':');
+    std::string host = mesh.address.substr(0, colon);
+    if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
+    addrinfo hints{};
+    hints.ai_flags = AI_PASSIVE;
+    hints.ai_socktype = SOCK_STREAM;
+    addrinfo* found = nullptr;
+    if (const int error = getaddrinfo(host.c_str(), mesh.address.c_str() + colon + 1, &hints, &found); error != 0)
+        return {"port", kind::bad, mesh.address + ": " + gai_strerror(error), "give --bind a numeric address, such as 10.0.0.1:7400"};
+    const int tcp = try_to_bind(*found, SOCK_STREAM), udp = try_to_bind(*found, SOCK_DGRAM);
+    freeaddrinfo(found);
+    const int why = tcp != 0 ? tcp : udp;
+    if (why == 0) return {"port", kind::good, mesh.address + " is free, for TCP and UDP"};
+    const std::string what = mesh.address + (tcp != 0 ? ", TCP: " : ", UDP: ") + std::strerror(why);
+    if (why == EADDRINUSE) {
+        return {"port", kind::note, what,
+                "unless one of your members uses it (peerd members --address " + mesh.address + "), choose another port"};
+    }
+    if (why == EADDRNOTAVAIL) return {"port", kind::bad, what, "use an address of this machine; `ip address` lists them"};
+    return {"port", kind::bad, what, why == EACCES ? "choose a port above 1023" : "choose another address"};
+}
+
+finding look_at_key(const mesh_options& mesh) {
+    if (mesh.key_file.empty()) {
+        bool is_local = false;
+        try {
+            is_local = covey::endpoint::parse(mesh.address).is_loopback();
+        } catch (const covey::error&) {
+            // It is a name.
+        }
+        if (is_local) return {"key", kind::good, "none; not needed on loopback"};
+        if (!mesh.certificates.empty())
+            return {"key", kind::bad, "none", "members need a key as well as certificates: peerd keygen cluster.key"};
+        return {"key", kind::bad, "none, but " + mesh.address + " can be reached by others",
+                "peerd keygen cluster.key, copy it to every machine, and give it by --key-file or COVEY_KEY_FILE"};
+    }
+    try {
+        return {"key", kind::good,
+                mesh.key_file + " has key " + covey::net::to_string(covey::net::cluster_key::load(mesh.key_file).fingerprint())};
+    } catch (const covey::error& e) {
+        return {"key", kind::bad, e.what(), "chmod 600 the file, if that is it, or make a new one: peerd keygen"};
+    }
+}
+
+finding look_at_certificate(const mesh_options& mesh) {
+    try {
+        const auto certificate = covey::net::certificate::load(mesh.certificates);
+        const std::string name = covey::net::to_string(certificate->name());
+        const std::string anew = "make a new one in its place: peerd certs issue";
+        if (const std::string fault = certificate->fault(); !fault.empty()) return {"certificate", kind::bad, name + ": " + fault, anew};
+        const auto days = std::chrono::duration_cast<std::chrono::hours>(certificate->time_left()).count() / 24;
+        return {"certificate", days < 14 ? kind::note : kind::good, name + " expires in " + std::to_string(days) + " days", anew};
+    } catch (const covey::error& e) {
+        return {"certificate", kind::bad, e.what(), "give all of --certificate, --private-key and --authority (peerd certs)"};
+    }
+}
+
+finding look_at_clock() {
+    timex clock{};
+    const int state = adjtimex(&clock);
+    if (state >= 0 && state != TIME_ERROR) return {"clock", kind::good, "synchronized with a time server"};
+    return {"clock", kind::note, "not synchronized", "certificates and multi-host traces need accurate clocks: timedatectl set-ntp true"};
+}
+
+finding look_at_files() {
+    rlimit limit{};
+    getrlimit(RLIMIT_NOFILE, &limit);
+    const std::string found = std::to_string(limit.rlim_cur) + " open files for each process";
+    // A link to each member, and what the program itself opens.
+    if (limit.rlim_cur >= 1024) return {"files", kind::good, found};
+    return {"files", kind::note, found, "each link needs a descriptor: ulimit -n 65536, or LimitNOFILE= in systemd"};
+}
+
+finding look_at_shared_memory() {
+    struct statvfs shm{};
+    if (statvfs("/dev/shm", &shm) != 0)
+        return {"shared memory", kind::note, std::string("/dev/shm: ") + std::strerror(errno),
+                "NCCL needs it: mount -t tmpfs tmpfs /dev/shm"};
+    const std::uint64_t mib = (std::uint64_t{shm.f_bavail} * shm.f_frsize) >> 20;
+    const std::string found = std::to_string(mib) + " MiB free in /dev/shm";
+    if (mib >= 256) return {"shared memory", kind::good, found};
+    return {"shared memory", kind::note, found,
+            "covey itself uses none of it, but NCCL does: remove old files there, or mount -o remount,size=4G /dev/shm (docker run "
+            "--shm-size=4g)"};
+}
+
+finding look_at_fabric() {
+#ifdef COVEY_HAVE_FABRIC
+    std::string taken;
+    try {
+        for (const covey::fabric::provider& p : covey::fabric::providers()) {
+            if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
+        }
+    } catch (const std::exception& e) {
+        return {"RDMA", kind::note, e.what(), "objects go through TCP; install libfabric to use RDMA"};
+    }
+    if (!taken.empty()) return {"RDMA", kind::good, taken};
+    return {"RDMA", kind::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
+#else
+    return {"RDMA", kind::note, "this peerd was built without libfabric",
+            "objects go through TCP; apt install libfabric-dev, and build again"};
+#endif
+}
+
+int run_doctor(const mesh_options& mesh) {
+    std::vector<finding> all{look_at_port(mesh), look_at_key(mesh)};
+    if (!mesh.certificates.empty()) all.push_back(look_at_certificate(mesh));
+    for (finding (*const look)() : {look_at_clock, look_at_files, look_at_shared_memory, look_at_fabric}) all.push_back(look());
+    int code = worked;
+    std::vector<std::vector<std::string>> rows;
+    nlohmann::json list = nlohmann::json::array();
+    for (finding& f : all) {
+        if (f.is == kind::bad) code = failed;
+        if (f.is == kind::good) f.advice.clear();
+        rows.push_back({name_of(f.is), f.about, f.found});
+        if (!f.advice.empty()) rows.push_back({"", "", "-> " + f.advice});
+        list.push_back({{"about", f.about}, {"is", name_of(f.is)}, {"found", f.found}, {"advice", f.advice}});
+    }
+    if (mesh.json) {
+        print_json(list);
+    } else {
+        print_columns(rows);
+    }
+    return code;
+}
+
+}  // namespace
+
+void add_doctor(command_line& line) {
+    auto [command, mesh] = line.add<mesh_options>("doctor", "Check this machine's setup and suggest fixes", run_doctor);
+    command.footer("The exit code is 1 if a check is bad. Notes are informational.");
+    command.add_option("--bind", mesh.address, "The listen address to check")
+        ->envname("COVEY_BIND")
+        ->type_name("ADDRESS:PORT")
+        ->transform(as_address())
+        ->capture_default_str();
+    add_trust_options(command, mesh);
+    add_json_option(command, mesh.json, "an array");
+}
+
+}  // namespace peerd

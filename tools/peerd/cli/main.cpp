@@ -1,0 +1,160 @@
+// peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
+#include <peerd/cli/app_commands.hpp>
+#include <peerd/cli/autoscale.hpp>
+#include <peerd/cli/calls.hpp>
+#include <peerd/cli/certs.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/cli/completion.hpp>
+#include <peerd/cli/dashboard.hpp>
+#include <peerd/cli/doctor.hpp>
+#include <peerd/remote/drain.hpp>
+#include <peerd/cli/fabric.hpp>
+#include <peerd/cli/jobs.hpp>
+#include <peerd/cli/keys.hpp>
+#include <peerd/daemon/mesh.hpp>
+#include <peerd/cli/names.hpp>
+#include <peerd/apps/schedules.hpp>
+#include <peerd/apps/secrets.hpp>
+#include <peerd/cli/stack.hpp>
+#include <peerd/cli/submit.hpp>
+#include <peerd/cli/top.hpp>
+
+#include <covey/core/config.hpp>
+#include <covey/core/detail/variables.hpp>
+#include <covey/core/error.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <exception>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace {
+
+constexpr const char* footer = R"(examples:
+  peerd run -n 4 ./app --its options     four processes of ./app on this machine, one mesh
+  peerd keygen cluster.key               a key, to be copied to every machine of a cluster
+  peerd up --bind 10.0.0.1:7400 --key-file cluster.key
+                                         this machine's member, until Ctrl-C
+  peerd up --bind 10.0.0.2:7400 --join 10.0.0.1:7400 --key-file cluster.key
+                                         on a second machine
+  peerd run --address 10.0.0.1:7400 --key-file cluster.key ./app
+                                         a process on each machine whose peerd up has --deploy
+  export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
+                                         then the commands that query a mesh need no options:
+  peerd submit --id nightly ./app        a job that outlives this command; needs peerd up --state-dir
+  peerd autoscale cluster.toml           start and stop nodes as jobs need them
+  peerd top                              members, load and calls, live
+  peerd members                          list the members; --json for scripts
+  peerd calls                            call statistics by function
+  peerd why                              waiting calls and the reasons
+  peerd stack                            running calls and their age
+  peerd dashboard                        web dashboard and Prometheus metrics
+  peerd keys list                        each member's keys; see also keys install, use, remove
+  peerd certs authority ca               an authority; then for each machine: peerd certs issue ca NAME
+  source <(peerd completion bash)        the Tab key completes commands, options and files; also for zsh and fish
+
+exit codes:
+  0  success
+  1  failure; the reason is on standard error
+  2  invalid command line; nothing was done
+  3  no member answers at that address; a retry may succeed
+  peerd run, submit, wait: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
+
+/// What is wrong, and whose --help tells more.
+std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
+    std::string command = "peerd", what = e.what();
+    for (; !app->get_subcommands().empty(); command += " " + app->get_name()) app = app->get_subcommands().front();
+    const std::vector<const CLI::App*> commands = app->get_subcommands([](const CLI::App*) { return true; });
+    if (!commands.empty() && e.get_name() == "RequiredError") {
+        const std::vector<std::string> unknown = app->remaining();
+        what = unknown.empty() ? "a command is missing; commands:" : "unknown command \"" + unknown.front() + "\"; commands:";
+        for (const CLI::App* const each : commands) what += (each == commands.front() ? " " : ", ") + each->get_name();
+    }
+    if (commands.empty() && (e.get_name() == "RequiredError" || e.get_name() == "RequiresError")) {
+        // The value of a mistyped option is taken for the program, which hides the options after it.
+        const std::vector<std::string> rest = app->remaining();
+        if (!rest.empty() && rest[0].starts_with('-') && rest[0] != "--") what = "unknown option " + rest[0];
+    }
+    return "peerd: " + what + "; see " + command + " --help\n";
+}
+
+/// The library's errors name what programs set; here there are options for that.
+const char* option_for(const std::error_code& code) {
+    if (code == covey::errc::wrong_cluster) return " (select the cluster with --cluster NAME)";
+    if (code == covey::errc::insecure_bind) return " (here: --key-file FILE)";
+    return "";
+}
+
+/// CLI11 ends a command at "--" unless it lacks a positional argument. So each command that takes a program gets one that nothing fills.
+void accept_separator(CLI::App& group) {
+    for (CLI::App* const command : group.get_subcommands([](CLI::App*) { return true; })) {
+        accept_separator(*command);
+        if (!command->get_prefix_command()) continue;
+        command->validate_positionals();
+        command->add_option("PROGRAM")->check([](const std::string&) { return std::string("it remains"); });
+    }
+}
+
+int run(int argc, char** argv) {
+    peerd::command_line line;
+    line.app.footer(footer);
+    line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
+    line.app.require_subcommand(1);
+    line.app.failure_message(say_misuse);
+    peerd::add_run(line);
+    peerd::add_submit(line);
+    peerd::add_jobs(line);
+    peerd::add_apps(line);
+    peerd::add_schedules(line);
+    peerd::add_secrets(line);
+    peerd::add_up(line);
+    peerd::add_autoscale(line);
+    peerd::add_drain(line);
+    peerd::add_members(line);
+    peerd::add_top(line);
+    peerd::add_calls(line);
+    peerd::add_why(line);
+    peerd::add_stack(line);
+    peerd::add_names(line);
+    peerd::add_dashboard(line);
+    peerd::add_trace(line);
+    peerd::add_keys(line);  // and keygen
+    peerd::add_certs(line);
+    peerd::add_fabric(line);
+    peerd::add_settings(line);
+    peerd::add_doctor(line);
+    peerd::add_completion(line);
+
+    if (peerd::is_asked_for_words(argc, argv)) return peerd::print_words(line.app, {argv + 2, argv + argc});
+    if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);
+    try {
+        line.app.parse(argc, argv);
+    } catch (const CLI::ParseError& e) {
+        return line.app.exit(e) == 0 ? peerd::worked : peerd::misused;
+    }
+    if (!line.app.got_subcommand("run")) covey::detail::warn_of_misspelt_variables();  // a program warns by itself
+    return line.chosen();
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+    int code = peerd::failed;
+    try {
+        code = run(argc, argv);
+    } catch (const covey::error& e) {
+        std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
+        if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
+    } catch (const covey::remote_error& e) {
+        std::fprintf(stderr, "peerd: %s\n", e.message().c_str());
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "peerd: %s\n", e.what());
+    }
+    if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
+        std::perror("peerd: cannot write the output");
+        if (code == peerd::worked) code = peerd::failed;
+    }
+    return code;
+}

@@ -1,0 +1,113 @@
+#include <peerd/cli/stack.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/launch/local_jobs.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <stdexcept>
+
+namespace peerd {
+
+namespace {
+
+struct stack_options {
+    mesh_options mesh;
+    int pid = 0;
+};
+
+/// The answers of the members, as a table and as JSON.
+class stack_listing {
+public:
+    /// Throws as `observer` does.
+    void add_mesh(const mesh_options& mesh) {
+        observer client(mesh, "peerd-stack");
+        const covey::mesh::view view = client.view();
+        std::vector<covey::member> members = view.members;
+        std::sort(members.begin(), members.end(), [](const auto& a, const auto& b) { return a.name() < b.name(); });
+        for (const covey::member& each : members) {
+            if (each.role() == covey::member_role::observer) continue;
+            try {
+                client.wait_for(each.id());
+                add_member(each, client.self().run(client.self().running_at(each.id())), view);
+            } catch (const covey::error& e) {
+                add_failure(each.name(), e);
+            }
+        }
+    }
+    void add_failure(const std::string& who, const covey::error& failure) {
+        std::fprintf(stderr, "peerd: %s: %s\n", printable(who).c_str(), printable(failure.what()).c_str());
+        m_code = failed;
+    }
+    int print(bool as_json) const {
+        if (as_json) {
+            print_json(m_json);
+        } else {
+            print_columns(m_rows);
+        }
+        return m_code;
+    }
+
+private:
+    static constexpr std::size_t max_suspended_rows = 10;  // of one member
+
+    void add_member(const covey::member& member, const std::vector<covey::running_call>& calls, const covey::mesh::view& view) {
+        const std::string name = printable(member.name());
+        nlohmann::json listed = nlohmann::json::array();
+        std::size_t suspended = 0;
+        for (const covey::running_call& call : calls) {
+            const covey::member* const from = view.find(call.caller);
+            const std::string caller = from != nullptr ? from->name() : to_string(call.caller);
+            const char* const state = call.is_on_thread ? "running" : "suspended";
+            listed.push_back({{"function", call.function}, {"state", state}, {"elapsed_ns", call.elapsed_ns}, {"caller", caller}});
+            if (!call.is_on_thread && ++suspended > max_suspended_rows) continue;
+            m_rows.push_back({name, state, time_text(covey::duration(call.elapsed_ns)), printable(caller), printable(call.function)});
+        }
+        if (suspended > max_suspended_rows)
+            m_rows.push_back({name, "suspended", "-", "-", std::to_string(suspended - max_suspended_rows) + " more; see --json"});
+        if (calls.empty()) m_rows.push_back({name, "idle", "-", "-", "-"});
+        m_json.push_back({{"member", member.name()}, {"id", to_string(member.id())}, {"calls", std::move(listed)}});
+    }
+
+    std::vector<std::vector<std::string>> m_rows{{"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"}};
+    nlohmann::json m_json = nlohmann::json::array();
+    int m_code = worked;
+};
+
+int run_stack(const stack_options& options, bool has_address) {
+    std::vector<local_job> jobs;
+    if (!has_address || options.pid != 0) jobs = find_local_jobs();
+    if (options.pid != 0) {
+        std::erase_if(jobs, [&options](const local_job& job) { return job.pid != options.pid; });
+        if (jobs.empty()) throw std::runtime_error("process " + std::to_string(options.pid) + " is not a `peerd run` of this user");
+    }
+    stack_listing listing;
+    if (jobs.empty()) listing.add_mesh(options.mesh);
+    for (const local_job& job : jobs) {
+        try {
+            listing.add_mesh(job.mesh);
+        } catch (const covey::error& e) {
+            listing.add_failure("the job of process " + std::to_string(job.pid), e);
+        }
+    }
+    return listing.print(options.mesh.json);
+}
+
+}  // namespace
+
+void add_stack(command_line& line) {
+    const auto run = [&line](const stack_options& chosen) {
+        return run_stack(chosen, line.app.get_subcommand("stack")->count("--address") != 0);
+    };
+    auto [command, options] = line.add<stack_options>("stack", "Show what every worker is running, and for how long", run);
+    command.footer("Without --address or COVEY_ADDRESS it shows the jobs that you have started on this machine with `peerd run`, if any.");
+    command.add_option("--pid", options.pid, "Only the job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
+    add_mesh_options(command, options.mesh);
+    add_json_option(command, options.mesh.json, "an array");
+}
+
+}  // namespace peerd

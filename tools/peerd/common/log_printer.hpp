@@ -1,0 +1,35 @@
+// Prints what the peers of a job have written.
+#pragma once
+
+#include <peerd/launch/output.hpp>
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <utility>
+
+#include <unistd.h>
+
+namespace peerd {
+
+/// Prints whole lines as `peerd run` does, or an object for each line.
+class log_printer {
+public:
+    explicit log_printer(bool json) : m_json(json) {}
+
+    void print(std::uint32_t peer, bool is_error, const std::string& text);
+    /// Prints last lines that have no end.
+    void finish();
+
+private:
+    using source = std::pair<std::uint32_t, bool>;
+    static void print_object(const source& from, const std::string& line);
+
+    const bool m_json;
+    sink m_out{STDOUT_FILENO};
+    sink m_err{STDERR_FILENO};
+    std::map<source, line_prefixer> m_lines;
+    std::map<source, std::string> m_parts;  // lines whose end has not come
+};
+
+}  // namespace peerd

@@ -1,0 +1,162 @@
+#include <peerd/jobs/job_files.hpp>
+
+#include <peerd/remote/deploy.hpp>
+#include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/remote/machines.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/channel.hpp>
+#include <covey/task/scope.hpp>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+namespace peerd {
+
+/// Returns nothing if this daemon lacks the file.
+covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, std::string hash) {
+    job_service& jobs = job_service::here();
+    jobs.records().require_daemon(ctx);
+    const auto look = [&]() -> std::optional<std::uint64_t> {
+        const std::optional<std::string> path = jobs.host().programs().find(hash);
+        if (!path) return std::nullopt;
+        return std::filesystem::file_size(*path);
+    };
+    co_return co_await covey::blocking(look);
+}
+
+covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) {
+    job_service& jobs = job_service::here();
+    jobs.records().require_daemon(ctx);
+    std::ifstream file(jobs.host().programs().peek(hash).value_or(""), std::ios::binary);
+    while (file) {
+        std::string piece(std::size_t{64} << 10, '\0');
+        file.read(piece.data(), static_cast<std::streamsize>(piece.size()));
+        piece.resize(static_cast<std::size_t>(file.gcount()));
+        co_yield covey::moved(piece);
+    }
+}
+
+covey::task<void> keep_job_files(covey::context& ctx, std::vector<std::string> hashes) {
+    job_service& jobs = job_service::here();
+    jobs.records().require_daemon(ctx);
+    co_await jobs.fetch(std::move(hashes));
+}
+
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Returns false if that daemon lacks the file or does not answer. Throws if this daemon cannot store it.
+covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const std::string& hash) {
+    try {
+        const std::optional<std::uint64_t> bytes = co_await covey::remote(covey::on(from, {.deadline = 30s}), size_of_job_file, hash);
+        if (!bytes) co_return false;
+        program_store::arrival arriving = store.receive(hash, *bytes);
+        covey::stream<std::string> pieces = covey::remote_stream(covey::on(from), read_job_file, hash);
+        co_await keep_pieces(arriving, pieces);
+        co_return true;
+    } catch (const covey::error&) {
+        co_return false;
+    } catch (const covey::remote_error&) {
+        co_return false;
+    }
+}
+
+/// Sends an empty text for success, and otherwise the reason.
+covey::task<void> ask_to_keep(covey::member voter, const std::vector<std::string>& hashes, covey::channel<std::string>& answers) {
+    std::string failure;
+    try {
+        co_await covey::remote(covey::on(voter.id()), keep_job_files, hashes);
+    } catch (const std::exception& e) {
+        failure = voter.name() + ": " + words_of(e);
+    }
+    answers.try_send(std::move(failure));
+}
+
+/// Returns an empty text once a majority has the files.
+covey::task<std::string> copy_to_majority(record_store& records, const std::vector<std::string>& hashes) {
+    const std::vector<daemon_id> voters = records.status().voters;
+    std::vector<covey::member> asked = records.daemons();
+    std::erase_if(asked, [&](const covey::member& m) { return std::count(voters.begin(), voters.end(), daemon_id_of(m)) == 0; });
+    covey::channel<std::string> answers(asked.size());
+    covey::scope calls;
+    for (const covey::member& voter : asked) calls.spawn(ask_to_keep(voter, hashes, answers));
+    std::string failure = "too few of them answer";
+    std::size_t copies = 0;
+    try {
+        for (std::size_t i = 0; i < asked.size() && 2 * copies <= voters.size(); ++i) {
+            const std::optional<std::string> answer = co_await answers.receive();
+            if (answer.value_or("").empty()) {
+                ++copies;
+            } else {
+                failure = answer.value_or("");
+            }
+        }
+    } catch (const covey::stopped&) {
+        // The calls are joined first, and the caller's next await throws.
+    }
+    calls.request_stop();  // the remaining voter fetches the files when it sees the record
+    co_await calls.join();
+    if (2 * copies > voters.size()) failure.clear();
+    co_return failure;
+}
+
+}  // namespace
+
+std::vector<std::string> files_of(const job_spec& spec) {
+    std::vector<std::string> hashes = spec.blobs;
+    hashes.push_back(spec.program);
+    return hashes;
+}
+
+covey::task<void> fetch_files(record_store& records, program_store& store, std::vector<std::string> hashes) {
+    const auto drop_present = [&] { std::erase_if(hashes, [&](const std::string& hash) { return store.find(hash).has_value(); }); };
+    co_await covey::blocking(drop_present);
+    std::vector<covey::member> sources = records.daemons();
+    std::erase_if(sources, [&](const covey::member& m) { return daemon_id_of(m) == records.id(); });
+    std::partition(sources.begin(), sources.end(), [](const covey::member& m) { return m.state() == covey::member_state::alive; });
+    for (const std::string& hash : hashes) {
+        bool is_here = false;
+        for (std::size_t i = 0; i < sources.size() && !is_here; ++i) {
+            is_here = co_await copy_job_file(store, sources[i].id(), hash);
+            if (is_here) std::swap(sources[0], sources[i]);
+        }
+        if (!is_here) throw covey::error(covey::errc::unreachable, "no daemon in reach has the job's file " + hash);
+    }
+}
+
+covey::task<void> replicate_files(record_store& records, std::vector<std::string> hashes) {
+    co_await records.create_if_first();
+    std::string failure;
+    for (int attempt = 0; attempt < 3; ++attempt) {
+        record_request nothing;  // it waits for a leader, and so for the current voters
+        co_await records.execute(std::move(nothing));
+        failure = co_await copy_to_majority(records, hashes);
+        if (failure.empty()) co_return;
+        co_await covey::schedule_after(500ms);
+    }
+    throw std::runtime_error("cannot copy the program to a majority of the daemons that keep the records: " + failure);
+}
+
+std::set<std::string> pinned_files(const record_store& records) {
+    std::set<std::string> hashes;
+    for (const job_record& job : decode_jobs(records.local_copy(active_jobs_prefix))) {
+        for (std::string& hash : files_of(job.spec)) hashes.insert(std::move(hash));
+    }
+    for (const auto& [key, pins] : records.local_copy(pinned_files_prefix)) {
+        std::istringstream words(pins.value);
+        for (std::string hash; words >> hash;) hashes.insert(hash);
+    }
+    return hashes;
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::size_of_job_file>;
+template struct covey::expose<peerd::read_job_file>;
+template struct covey::expose<peerd::keep_job_files>;

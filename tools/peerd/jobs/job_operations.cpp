@@ -1,0 +1,148 @@
+// The part of job_service that clients use: the operations on a job's record, and their remote functions.
+#include <peerd/jobs/job_service.hpp>
+
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_files.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_scheduler.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+namespace {
+
+constexpr std::size_t active_jobs_max = 1000;
+constexpr int record_attempts_max = 20;
+
+/// A resumed job keeps its storage, its logs, its cost and the order of its tokens.
+void inherit_job_history(job_record& job, const job_record& ended) {
+    job.token = ended.token;
+    job.shares = ended.shares;
+    for (const auto& [key, value] : ended.spec.extras) {
+        if (key.starts_with(history_extras) || key == usage_extra) job.spec.extras[key] = value;
+    }
+}
+
+/// A job's record under either prefix.
+struct stored_job {
+    std::uint64_t version = 0;
+    std::optional<job_record> job;
+};
+
+covey::task<stored_job> read_job(record_store& records, const std::string& id) {
+    check_job_id(id);
+    record_request request;
+    request.keys = {active_jobs_prefix + id, ended_jobs_prefix + id};
+    const record_result result = co_await records.execute(std::move(request));
+    stored_job found;
+    for (const auto& [key, stored] : result.records) found = {stored.version, decode_job(stored.value)};
+    co_return found;
+}
+
+}  // namespace
+
+covey::task<submission> job_service::submit(job_spec spec, bool resume) {
+    check_job_spec(spec);
+    submission made;
+    made.job.spec = spec;
+    made.job.submission = random_id();
+    made.job.submitted_ms = wall_ms();
+    co_await replicate(files_of(spec));
+    for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
+        stored_job found = co_await read_job(records(), spec.id);
+        made.is_new = !found.job || found.job->submission == made.job.submission;
+        if (found.job && (made.is_new || !resume || !found.job->has_ended() || found.job->phase == job_phase::succeeded)) {
+            made.job = std::move(*found.job);
+            co_return made;
+        }
+        const record_map active = co_await records().list(active_jobs_prefix);
+        if (active.size() >= active_jobs_max) throw std::runtime_error("1000 jobs are queued or running; wait for some to end");
+        if (found.job) inherit_job_history(made.job, *found.job);
+        record_request request;
+        request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
+        request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
+        const record_result result = co_await records().execute(std::move(request));
+        if (result.status != record_status::done) continue;
+        announce_change();
+        made.is_new = true;
+        co_return made;
+    }
+    throw std::runtime_error("the job may or may not have been recorded; submit it again with --id " + spec.id);
+}
+
+covey::task<std::optional<job_record>> job_service::find(std::string id) {
+    stored_job found = co_await read_job(records(), id);
+    co_return std::move(found.job);
+}
+
+covey::task<std::vector<job_record>> job_service::list(bool with_ended) {
+    record_request request;
+    request.prefixes.emplace_back(active_jobs_prefix);
+    if (with_ended) request.prefixes.emplace_back(ended_jobs_prefix);
+    const record_result result = co_await records().execute(std::move(request));
+    co_return decode_jobs(result.records);
+}
+
+covey::task<std::optional<job_record>> job_service::stop(std::string id, std::string by) {
+    for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
+        stored_job found = co_await read_job(records(), id);
+        if (!found.job || found.job->has_ended()) co_return std::nullopt;
+        found.job->stopped_by = by.empty() ? "an unnamed user" : by.substr(0, 200);
+        const std::string key = active_jobs_prefix + id;
+        const std::string value = encode_job(*found.job);
+        const bool is_written = co_await records().put(key, found.version, value);
+        announce_change();
+        if (is_written) co_return std::move(found.job);
+    }
+    throw std::runtime_error("job " + id + " keeps changing; try again");
+}
+
+covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume) {
+    co_return co_await job_service::for_deployer(ctx).submit(std::move(spec), resume);
+}
+
+covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id) {
+    co_return co_await job_service::for_deployer(ctx).find(std::move(id));
+}
+
+covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by) {
+    co_return co_await job_service::for_deployer(ctx).stop(std::move(id), std::move(by));
+}
+
+covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended) {
+    std::vector<job_record> jobs = co_await job_service::here().list(with_ended);
+    for (job_record& job : jobs) {
+        job.spec.argv.resize(1);
+        job.spec.environment.clear();
+        const bool has_grown = job.has_ended() && may_grow(job.spec);
+        std::erase_if(job.spec.extras, [has_grown](const auto& extra) {
+            return extra.first != usage_extra && !(has_grown && tells_of_growth(extra.first));
+        });
+        job.spec.blobs.clear();
+        if (job.reason.starts_with("cannot start on "))
+            job.reason.erase(std::min(job.reason.size(), job.reason.find(':'))).append("; its log has the cause");
+    }
+    co_return jobs;
+}
+
+std::string tell_job_storage(covey::context& ctx) { return job_service::for_deployer(ctx).storage(); }
+
+covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from) {
+    const std::string directory = job_service::for_deployer(ctx).log_directory();
+    check_job_id(id);
+    const auto read = [&] { return read_job_log(directory, id, from); };
+    co_return co_await covey::blocking(read);
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::submit_job>;
+template struct covey::expose<peerd::find_job>;
+template struct covey::expose<peerd::stop_job>;
+template struct covey::expose<peerd::list_jobs>;
+template struct covey::expose<peerd::tell_job_log>;
+template struct covey::expose<peerd::tell_job_storage>;

@@ -1,0 +1,87 @@
+#include <peerd/jobs/job_record.hpp>
+
+#include <covey/wire/codec.hpp>
+
+#include <algorithm>
+#include <stdexcept>
+
+namespace peerd {
+
+namespace {
+
+constexpr char job_format_version = 1;
+constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
+
+}  // namespace
+
+const char* phase_name(job_phase phase) noexcept {
+    switch (phase) {
+        case job_phase::queued: return "queued";
+        case job_phase::running: return "running";
+        case job_phase::succeeded: return "succeeded";
+        case job_phase::failed: return "failed";
+        case job_phase::stopped: return "stopped";
+        case job_phase::suspended: return "suspended";
+    }
+    return "unknown";
+}
+
+void check_job_id(const std::string& id) {
+    const auto is_alphanumeric = [](char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9'); };
+    const auto is_allowed = [&](char c) { return is_alphanumeric(c) || c == '.' || c == '_' || c == '-'; };
+    if (id.empty() || id.size() > 128 || !is_alphanumeric(id[0]) || !std::all_of(id.begin(), id.end(), is_allowed))
+        throw std::runtime_error("a job id has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit");
+}
+
+std::string variable_name(const std::string& variable) {
+    if (variable.empty() || variable[0] == '=') throw std::runtime_error("a variable needs a name; write NAME=VALUE");
+    return variable.substr(0, variable.find('='));
+}
+
+void check_job_variable(const std::string& variable) {
+    const std::string name = variable_name(variable);
+    for (const char* const reserved :
+         {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE", "COVEY_BIND",
+          "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
+        if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; it cannot be overridden");
+    }
+}
+
+void check_job_spec(const job_spec& spec) {
+    check_job_id(spec.id);
+    for (const std::string& variable : spec.environment) check_job_variable(variable);
+    if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
+    if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
+    job_record job;
+    job.spec = spec;
+    if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
+}
+
+void note_earlier_daemon(job_spec& spec, const job_share& share) {
+    constexpr std::size_t max_extras = 256;
+    if (spec.extras.size() < max_extras) spec.extras[std::string(earlier_daemon_extras).append(std::to_string(share.daemon))] = share.name;
+}
+
+std::map<std::string, std::string> daemons_used_by(const job_record& job) {
+    std::map<std::string, std::string> names;
+    for (const job_share& share : job.shares) names[std::to_string(share.daemon)] = share.name;
+    for (const auto& [key, name] : job.spec.extras) {
+        if (key.starts_with(earlier_daemon_extras)) names.emplace(key.substr(earlier_daemon_extras.size()), name);
+    }
+    return names;
+}
+
+std::string encode_job(const job_record& job) {
+    covey::byte_buffer encoded;
+    covey::wire::encode(encoded, job);
+    return std::string(1, job_format_version).append(covey::as_text(encoded.view()));
+}
+
+job_record decode_job(std::string_view value) {
+    if (value.empty() || value[0] != job_format_version) throw std::runtime_error("a job record has a format that needs a newer peerd");
+    job_record job;
+    covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);
+    return job;
+}
+
+}  // namespace peerd

@@ -1,0 +1,68 @@
+// Runs what the scheduler has assigned to this daemon, for as long as the daemon's lease lasts.
+#pragma once
+
+#include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+#include <covey/task/scope.hpp>
+
+#include <mutex>
+
+namespace peerd {
+
+/// Thread-safe.
+class job_runner {
+public:
+    struct setup {
+        host_report identity;  ///< without attempts
+        std::string address;   ///< of this machine, without a port
+        std::string storage;
+        std::string log_directory;
+        std::vector<launch_step> steps;
+        std::function<void()> on_change;  ///< the next report would differ
+    };
+
+    job_runner(job_host& host, covey::scope& tasks, setup how) : m_host(host), m_tasks(tasks), m_setup(std::move(how)) {}
+
+    host_report report() const;
+    /// Takes the answer to a report that was sent at `sent`, which renews the lease.
+    void apply(const std::vector<job_assignment>& assigned, std::chrono::milliseconds sent);
+    /// Kills all processes if the lease has expired.
+    void check_lease();
+    /// Starts nothing more. A main peer that ends from now on counts as lost.
+    void begin_closing();
+    bool is_idle() const;
+
+private:
+    struct attempt {
+        job_assignment assignment;  // does not change
+        attempt_report report;
+        std::shared_ptr<hosted_job> processes;
+        bool is_over = false;     // it has no processes, and will start none
+        bool is_dropped = false;  // it is forgotten once it is over
+        bool is_stopping = false;
+
+        bool has_main() const noexcept { return assignment.share.first == 0; }
+    };
+
+    void end(attempt& each, bool now);
+    void expire();
+    bool may_start(const job_assignment& assignment) const;
+    void settle(attempt& each, attempt_report::outcome state, int exit_code, std::string reason);
+    void note(attempt& each, const happening& what);
+    job_order order_of(const attempt& each) const;
+    covey::task<void> run(std::shared_ptr<attempt> each);
+    covey::task<void> launch(attempt& each);
+    covey::task<void> follow(attempt& each);
+    covey::task<void> add_to_log(const attempt& each, std::string line);
+
+    job_host& m_host;
+    covey::scope& m_tasks;
+    const setup m_setup;
+    mutable std::mutex m_mutex;  // guards the rest, and the attempts
+    std::vector<std::shared_ptr<attempt>> m_attempts;
+    std::chrono::milliseconds m_lease_end{};
+    bool m_is_closing = false;
+};
+
+}  // namespace peerd

@@ -1,0 +1,355 @@
+#include <peerd/jobs/job_scheduler.hpp>
+
+#include <peerd/jobs/job_growth.hpp>
+
+#include <algorithm>
+#include <csignal>
+#include <exception>
+#include <iterator>
+#include <tuple>
+
+namespace peerd {
+
+namespace {
+
+/// What a daemon has left to give.
+struct host_capacity {
+    const host_report* host;
+    job_resources free;
+    std::vector<std::string> gpus;
+    std::uint32_t peers = 0;
+    bool is_autoscaled = is_autoscaled_daemon(host->labels);
+    std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
+
+    bool fits(const job_spec& spec) const {
+        const auto has_label = [this](const auto& label) {
+            const auto found = host->labels.find(label.first);
+            return found != host->labels.end() && found->second == label.second;
+        };
+        const auto has_resource = [this](const auto& need) {
+            const auto found = free.custom.find(need.first);
+            return need.second <= (found == free.custom.end() ? 0 : found->second);
+        };
+        return spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
+               std::all_of(spec.where.begin(), spec.where.end(), has_label) &&
+               std::all_of(spec.needs.custom.begin(), spec.needs.custom.end(), has_resource);
+    }
+    /// Takes all that one peer needs, except GPUs. A daemon may have restarted with less than its jobs have.
+    void take(const job_resources& needs) {
+        free.cpus -= std::min(free.cpus, needs.cpus);
+        free.memory_mib -= std::min(free.memory_mib, needs.memory_mib);
+        for (const auto& [name, count] : needs.custom) free.custom[name] -= std::min(free.custom[name], count);
+        ++peers;
+    }
+    /// Fixed daemons come first, the least busy first. Autoscaled ones are filled one by one, so that others become idle.
+    bool is_better_than(const host_capacity& other, const job_resources& needs) const {
+        if (is_autoscaled != other.is_autoscaled) return !is_autoscaled;
+        if (!is_autoscaled || (needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0)) return peers < other.peers;
+        return std::tuple(gpus.size(), peers == 0, free.cpus) < std::tuple(other.gpus.size(), other.peers == 0, other.free.cpus);
+    }
+};
+
+/// `hosts` are ordered by their ids.
+void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
+    for (const job_share& share : job.shares) {
+        const auto is_before = [&share](const host_capacity& each) { return each.host->daemon < share.daemon; };
+        const auto found = std::partition_point(hosts.begin(), hosts.end(), is_before);
+        if (found == hosts.end() || found->host->daemon != share.daemon) continue;
+        const job_resources needs = needs_of_share(job.spec, share);
+        for (std::uint32_t i = 0; i < share.count; ++i) found->take(needs);
+        for (const std::string& gpu : share.gpus) std::erase(found->gpus, gpu);
+    }
+}
+
+/// Puts the main peer on `home` if it fits. Returns no shares unless all peers fit.
+std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_spec& spec, daemon_id home = 0) {
+    std::vector<job_share> shares;
+    for (std::uint32_t peer = 0; peer < spec.peers; ++peer) {
+        host_capacity* best = nullptr;
+        for (host_capacity& each : hosts) {
+            if (!each.fits(spec)) continue;
+            const bool is_home = peer == 0 && each.host->daemon == home;
+            if (is_home || best == nullptr || each.is_better_than(*best, spec.needs)) best = &each;
+            if (is_home) break;
+        }
+        if (best == nullptr) return {};
+        const host_report& host = *best->host;
+        auto share = std::find_if(shares.begin(), shares.end(), [&](const job_share& each) { return each.daemon == host.daemon; });
+        if (share == shares.end()) share = shares.insert(share, {host.daemon, host.boot, host.name, host.lease_ms, 0, 0, {}});
+        ++share->count;
+        best->take(spec.needs);
+        share->gpus.insert(share->gpus.end(), best->gpus.begin(), best->gpus.begin() + spec.needs.gpus);
+        best->gpus.erase(best->gpus.begin(), best->gpus.begin() + spec.needs.gpus);
+    }
+    for (std::size_t i = 1; i < shares.size(); ++i) shares[i].first = shares[i - 1].first + shares[i - 1].count;
+    return shares;
+}
+
+/// Places a job on daemons with the same --storage, and on no others once it has started with one. A job that has used a daemon's default
+/// storage returns to that daemon if it can.
+std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
+    const daemon_id home = job.spec.extras.contains(storage_extra) || job.shares.empty() ? 0 : job.shares[0].daemon;
+    std::map<std::string, std::vector<host_capacity>> groups;
+    for (const host_capacity& each : hosts) {
+        if (may_use_storage(job, each.host->storage)) groups[each.host->storage].push_back(each);
+    }
+    std::vector<job_share> best;
+    std::tuple<bool, bool, std::size_t> best_rank;
+    for (const auto& [storage, group] : groups) {
+        std::vector<job_share> shares = place_peers(group, job.spec, home);
+        if (shares.empty()) continue;
+        const std::tuple<bool, bool, std::size_t> rank{shares[0].daemon == home, !storage.empty(), group.size()};
+        if (rank <= best_rank) continue;
+        best = std::move(shares);
+        best_rank = rank;
+    }
+    return best;
+}
+
+/// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
+void note_job_history(job_record& job, const host_report& main) {
+    std::map<std::string, std::string>& extras = job.spec.extras;
+    extras.erase(left_storage_extra);
+    const bool had_default = !job.shares.empty() && !extras.contains(storage_extra);
+    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) extras[left_storage_extra] = job.shares[0].name;
+    if (!main.storage.empty()) extras[storage_extra] = main.storage;
+    for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
+}
+
+bool compete_for_resources(const job_resources& a, const job_resources& b) {
+    return (a.cpus != 0 && b.cpus != 0) || (a.gpus != 0 && b.gpus != 0) || (a.memory_mib != 0 && b.memory_mib != 0) ||
+           std::any_of(a.custom.begin(), a.custom.end(), [&](const auto& need) { return b.custom.contains(need.first); });
+}
+
+/// Returns the waiting job for which this daemon is kept from `spec`, or null.
+const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) {
+    const auto competes = [&spec](const job_record* other) { return compete_for_resources(other->spec.needs, spec.needs); };
+    const auto found = std::find_if(host.kept_for.begin(), host.kept_for.end(), competes);
+    return found != host.kept_for.end() ? *found : nullptr;
+}
+
+/// Keeps the daemons on which a waiting job could run for it. Returns a job for which one of them is kept already, or null.
+const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {
+    const job_record* ahead = nullptr;
+    for (std::size_t i = 0; i < hosts.size(); ++i) {
+        if (!idle[i].fits(job.spec) || !may_use_storage(job, idle[i].host->storage)) continue;
+        const job_record* const here = job_ahead_on(hosts[i], job.spec);
+        if (here == nullptr) hosts[i].kept_for.push_back(&job);
+        if (ahead == nullptr) ahead = here;
+    }
+    return ahead;
+}
+
+std::string describe_needs(const job_spec& spec) {
+    std::string text = std::to_string(spec.peers) + (spec.peers == 1 ? " peer" : " peers");
+    const char* separator = " with ";
+    const auto add = [&](const std::string& name, const std::string& value) {
+        text.append(std::exchange(separator, ", ")).append(name).append("=").append(value);
+    };
+    if (spec.needs.cpus != 0) add("cpus", std::to_string(spec.needs.cpus));
+    if (spec.needs.gpus != 0) add("gpus", std::to_string(spec.needs.gpus));
+    if (spec.needs.memory_mib != 0) add("memory_mib", std::to_string(spec.needs.memory_mib));
+    for (const auto& [name, count] : spec.needs.custom) add(name, std::to_string(count));
+    for (const auto& [name, value] : spec.where) add(name, value);
+    return text;
+}
+
+std::string describe_wait(const job_spec& spec, const std::string& node_types) {
+    return (node_types.empty() ? "waits for capacity" : "waits for a node of type " + node_types) + " for " + describe_needs(spec);
+}
+
+void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
+    job.phase = phase;
+    job.exit_code = exit_code;
+    job.reason = std::move(reason);
+    job.ended_ms = wall_ms;
+}
+
+void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
+    finish_job(job, job_phase::stopped, 128 + SIGTERM, "stopped by " + job.stopped_by, wall_ms);
+}
+
+void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall_ms) {
+    if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
+    if (main.exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
+    if (main.exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, main.exit_code, main.reason, wall_ms);
+    if (job.restarts >= job.spec.max_restarts) return finish_job(job, job_phase::failed, main.exit_code, main.reason, wall_ms);
+    job.phase = job_phase::queued;
+    job.reason = "restarting after " + main.reason;
+    job.not_before_ms = wall_ms + (std::int64_t{250} << std::min(job.restarts++, 7u));
+}
+
+}  // namespace
+
+std::vector<job_record> decode_jobs(const record_map& records) {
+    std::vector<job_record> jobs;
+    jobs.reserve(records.size());
+    for (const auto& [key, stored] : records) {
+        try {
+            jobs.push_back(decode_job(stored.value));
+        } catch (const std::exception&) {
+            // Commands that name this job report the error.
+        }
+    }
+    return jobs;
+}
+
+bool may_use_storage(const job_record& job, const std::string& storage) {
+    const auto kept = job.spec.extras.find(storage_extra);
+    return kept != job.spec.extras.end() ? kept->second == storage : job.phase != job_phase::running || storage.empty();
+}
+
+bool is_ahead_in_queue(const job_record* a, const job_record* b) {
+    return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
+}
+
+void job_scheduler::hear(host_report report, time now) {
+    host& known = m_hosts[report.daemon];
+    if (report.boot < known.report.boot) return;
+    if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
+    known.report = std::move(report);
+    known.heard = now;
+}
+
+const attempt_report* job_scheduler::attempt_on(daemon_id daemon, const job_record& job) const {
+    const auto found = m_hosts.find(daemon);
+    if (found == m_hosts.end()) return nullptr;
+    for (const attempt_report& each : found->second.report.attempts) {
+        if (each.id == job.spec.id && each.token == job.token) return &each;
+    }
+    return nullptr;
+}
+
+std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const record_map& active) const {
+    std::vector<job_assignment> all;
+    for (const job_record& job : decode_jobs(active)) {
+        if (job.phase != job_phase::running) continue;
+        for (const job_share& share : job.shares) {
+            if (share.daemon != daemon) continue;
+            all.push_back({job.spec, job.token, share, job.stopped_by, {}, {}});
+            all.back().spec.needs = needs_of_share(job.spec, share);
+            if (may_grow(job.spec)) set_growth_types(all.back().spec, growth_types(job));
+            if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
+                all.back().main_address = main->main_address;
+                all.back().key = main->key;
+            }
+        }
+    }
+    return all;
+}
+
+std::string job_scheduler::main_address(const job_record& job) const {
+    const attempt_report* const main = job.shares.empty() ? nullptr : attempt_on(job.shares[0].daemon, job);
+    return main != nullptr ? main->main_address : "";
+}
+
+/// Returns an empty text while the main peer may still run.
+std::string job_scheduler::why_lost(const job_record& job, time now) const {
+    const job_share& share = job.shares[0];
+    const auto found = m_hosts.find(share.daemon);
+    if (found != m_hosts.end() && found->second.report.boot > share.boot) return "daemon " + share.name + " restarted";
+    const attempt_report* const main = attempt_on(share.daemon, job);
+    if (main != nullptr && main->state == attempt_report::outcome::lost) return main->reason;
+    const time heard = found != m_hosts.end() ? found->second.heard : m_since;
+    return now - heard > time(share.lease_ms + share.lease_ms / 4) ? "daemon " + share.name + " stopped answering" : "";
+}
+
+void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) const {
+    if (job.phase == job_phase::queued) {
+        if (!job.stopped_by.empty()) finish_stopped_job(job, wall_ms);
+        return;
+    }
+    const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
+    if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, *main, wall_ms);
+    for (const job_share& share : job.shares) {
+        const attempt_report* const attempt = attempt_on(share.daemon, job);
+        if (attempt == nullptr || attempt->state != attempt_report::outcome::cannot_start) continue;
+        std::string reason = std::string("cannot start on ").append(share.name).append(": ").append(attempt->reason);
+        if (!is_extra_share(job.spec, share)) return finish_job(job, job_phase::failed, attempt->exit_code, std::move(reason), wall_ms);
+        note_failed_worker(job, reason);
+    }
+    const auto home = m_hosts.find(job.shares[0].daemon);
+    if (main == nullptr && home != m_hosts.end() && home->second.report.is_closing && home->second.report.boot == job.shares[0].boot) {
+        job.phase = job_phase::queued;  // it has not started there and never will, so this is no requeue
+        return;
+    }
+    std::string why = why_lost(job, now);
+    if (why.empty()) return;
+    if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
+    if (job.requeues >= job.spec.max_requeues) return finish_job(job, job_phase::failed, 128 + SIGKILL, std::move(why), wall_ms);
+    ++job.requeues;
+    job.phase = job_phase::queued;
+    job.reason = std::move(why);
+}
+
+/// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
+void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
+    constexpr std::int64_t longest_backoff_ms = 250 << 7;
+    std::vector<host_capacity> empty;
+    for (const auto& [id, each] : m_hosts) {
+        if (takes_jobs(each, now)) empty.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
+    }
+    std::vector<host_capacity> hosts = empty;
+    std::vector<job_record*> queue;
+    for (job_record& job : jobs) {
+        if (job.phase == job_phase::running) reserve_shares(hosts, job);
+        const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
+        if (job.phase == job_phase::queued && !backs_off) queue.push_back(&job);
+    }
+    std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
+    for (job_record* const job : queue) {
+        std::vector<host_capacity> open;
+        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open),
+                     [job](const host_capacity& each) { return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr; });
+        std::vector<job_share> shares = place_job(open, *job);
+        if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
+            job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
+            if (!m_wishes.types.empty())
+                job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
+        } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
+            job->reason = job->spec.extras.contains(storage_extra)
+                              ? "waits for daemons with the --storage that it started with; see peerd state"
+                              : "waits for enough daemons with the same --storage; see peerd state";
+        } else if (shares.empty()) {
+            const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
+            job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(*job));
+        } else {
+            job->phase = job_phase::running;
+            note_job_history(*job, m_hosts.at(shares[0].daemon).report);
+            job->shares = std::move(shares);
+            // The clock keeps tokens growing when an id is used again after its record is gone.
+            job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));
+            job->started_ms = wall_ms;
+            job->reason.clear();
+            forget_failed_workers(job->spec);
+            reserve_shares(hosts, *job);
+        }
+    }
+}
+
+job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {
+    std::vector<job_record> jobs = decode_jobs(active);
+    for (job_record& job : jobs) follow(job, now, wall_ms);
+    for (job_record& job : jobs) {
+        if (may_grow(job.spec)) remove_ended_workers(job, now);
+    }
+    start_queued(jobs, now, wall_ms);
+    add_extra_workers(jobs, now);
+    decision decided;
+    for (job_record& job : jobs) {
+        meter(job, now, wall_ms);
+        const std::string key = active_jobs_prefix + job.spec.id;
+        const record& stored = active.at(key);
+        std::string value = encode_job(job);
+        if (job.has_ended()) {
+            decided.writes.push_back({key, stored.version, std::nullopt});
+            decided.writes.push_back({ended_jobs_prefix + job.spec.id, 0, std::move(value)});
+            decided.has_ended_jobs = true;
+        } else if (value != stored.value) {
+            decided.writes.push_back({key, stored.version, std::move(value)});
+        }
+    }
+    return decided;
+}
+
+}  // namespace peerd

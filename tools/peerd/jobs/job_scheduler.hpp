@@ -1,0 +1,138 @@
+// Decides where submitted jobs run, without I/O. The leader of the record store has one scheduler for each of its terms.
+//
+// A daemon holds a lease on its jobs from the moment that it sends a report, if the answer comes from a confirmed read of the records.
+// It kills them when the lease expires. The scheduler waits a quarter longer, from when it last heard the daemon or became the leader.
+#pragma once
+
+#include <peerd/jobs/autoscale_load.hpp>
+#include <peerd/jobs/job_record.hpp>
+
+#include <chrono>
+#include <functional>
+#include <utility>
+
+namespace peerd {
+
+/// One start of a job on one daemon.
+struct attempt_report {
+    /// Values are part of the wire format: never renumber.
+    enum class outcome : std::uint8_t { running, exited, lost, cannot_start };
+
+    std::string id;
+    std::uint64_t token = 0;
+    outcome state = outcome::running;
+    std::int32_t exit_code = 0;
+    std::string reason;
+    std::string main_address;  ///< these two are for the daemons of the workers, and are never stored
+    std::string key;
+};
+
+struct host_report {
+    daemon_id daemon = 0;
+    std::uint64_t boot = 0;
+    std::string name;
+    std::uint32_t lease_ms = 0;
+    bool is_closing = false;
+    job_resources capacity;
+    std::vector<std::string> gpus;
+    std::map<std::string, std::string> labels;
+    std::vector<attempt_report> attempts;
+    std::string storage = {};  ///< its --storage; empty: the default, which no other daemon has
+};
+
+/// What a daemon tells the scheduler several times a second, while there is anything.
+struct host_activity {
+    daemon_id daemon = 0;
+    bool has_processes = false;                       ///< also those of `peerd run`
+    std::map<std::string, covey::job_demand> demand;  ///< of the jobs whose main peer it runs
+};
+
+/// What the scheduler reads from the autoscaler's record.
+struct autoscaler_wishes {
+    std::vector<covey::node_type> types;
+    std::set<std::string> refused;   ///< names of types
+    std::set<std::string> cordoned;  ///< names of daemons that get no more jobs
+};
+
+struct job_assignment {
+    job_spec spec;
+    std::uint64_t token = 0;
+    job_share share;
+    std::string stopped_by;
+    std::string main_address;  ///< empty: the main peer does not listen yet
+    std::string key;
+};
+
+class job_scheduler {
+public:
+    using time = std::chrono::milliseconds;
+
+    /// `node_storage`: the --storage of the leader, which autoscaled nodes get too.
+    explicit job_scheduler(time now, std::string node_storage = {}) : m_since(now), m_node_storage(std::move(node_storage)) {}
+
+    /// Call it before the read that answers the report, and not between `plan` and the execution of its writes.
+    void hear(host_report report, time now);
+    /// `active`: the records of the active jobs.
+    std::vector<job_assignment> assignments(daemon_id daemon, const record_map& active) const;
+
+    /// Returns an empty text until the main peer listens.
+    std::string main_address(const job_record& job) const;
+
+    struct decision {
+        std::vector<record_write> writes;  ///< to be executed as one request, in this scheduler's term only
+        bool has_ended_jobs = false;
+    };
+    /// `wall_ms` counts from 1970, and may jump.
+    decision plan(const record_map& active, time now, std::int64_t wall_ms) const;
+
+    void hear(host_activity activity, time now);
+    /// Call it before `plan` and `load`, with the version of the autoscaler's record. `read` is called if that has changed.
+    void see_autoscaler(std::uint64_t version, const std::function<autoscaler_wishes()>& read, time now);
+    /// Returns nothing until the daemons have had time to report. Do not call it between `plan` and the execution of its writes.
+    std::optional<cluster_load> load(const record_map& active, const std::vector<covey::node_type>& types, time now) const;
+
+private:
+    struct host {
+        host_report report;
+        time heard;
+        host_activity activity{};
+        time activity_until{};
+    };
+    const attempt_report* attempt_on(daemon_id daemon, const job_record& job) const;
+    std::string why_lost(const job_record& job, time now) const;
+    void follow(job_record& job, time now, std::int64_t wall_ms) const;
+    void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
+
+    // In job_scheduler_scaling.cpp.
+    static bool is_answering(const host& daemon, time now);
+    bool takes_jobs(const host& daemon, time now) const;
+    /// Returns true if the job would fit with all daemons idle and all node types at their maximum.
+    bool could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const;
+    /// Returns the node types that could run one of its peers, for people.
+    std::string types_for(const job_record& job) const;
+    std::vector<covey::node_type> growth_types(const job_record& job) const;
+    std::map<daemon_id, host_load> host_loads(const std::vector<job_record>& jobs, time now) const;
+    job_need need_of_running(const job_record& job, time now) const;
+    std::vector<job_need> needs_of(const std::vector<job_record>& jobs, const std::vector<covey::node_type>& types, time now) const;
+    void remove_ended_workers(job_record& job, time now) const;
+    void add_extra_workers(std::vector<job_record>& jobs, time now) const;
+    void meter(job_record& job, time now, std::int64_t wall_ms) const;
+
+    time m_since;
+    std::string m_node_storage;
+    std::map<daemon_id, host> m_hosts;
+    autoscaler_wishes m_wishes;
+    std::uint64_t m_wishes_version = 0;
+    time m_wishes_until{};
+};
+
+/// Returns false if the job is tied to another --storage, because it has started with one or is running.
+bool may_use_storage(const job_record& job, const std::string& storage);
+
+/// The order of the queue: by priority, then by age.
+bool is_ahead_in_queue(const job_record* a, const job_record* b);
+
+/// Decodes job records, and skips those that this build cannot read.
+std::vector<job_record> decode_jobs(const record_map& records);
+
+}  // namespace peerd

@@ -1,0 +1,82 @@
+// Records what observers may ask about the processes that this one runs for a job.
+#pragma once
+
+#include <peerd/launch/job_report.hpp>
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace peerd {
+
+struct happening;
+struct job_order;
+class line_prefixer;
+class process_table;
+
+/// Thread-safe. It only stores; processes are measured when somebody asks for a report.
+class job_monitor {
+public:
+    static constexpr std::size_t max_log_lines = 100;
+    static constexpr std::size_t max_line_bytes = 500;
+    static constexpr std::size_t max_failures = 20;
+
+    /// How to join the job's own mesh.
+    struct mesh_access {
+        std::string address, cluster, key;
+    };
+
+    /// For a daemon, while the order still has its key. `hosted` lists the monitor as long as it lives.
+    static std::shared_ptr<job_monitor> for_order(const job_order& order);
+    /// For `peerd run`. `cluster`: "run-" and the digits that begin with the job's id.
+    static std::shared_ptr<job_monitor> for_launcher(const std::string& cluster, const std::string& program);
+    /// Returns the monitors made by `for_order`, oldest first.
+    static std::vector<std::shared_ptr<job_monitor>> hosted();
+
+    job_monitor(std::string job, const std::string& program, std::string by);
+
+    const std::string& job() const noexcept { return m_job; }
+    /// Sets the main peer's address, where the order has no COVEY_JOIN.
+    void set_address(std::string address);
+
+    /// A peer was started or restarted.
+    void on_start(std::uint32_t number, int pid);
+    /// A launcher's child has ended. `failure`: why; empty if it ended on purpose.
+    void on_end(std::uint32_t number, std::string failure);
+    /// Copies a launcher's child's lines. The monitor must outlive their use.
+    void follow(std::uint32_t number, line_prefixer& out, line_prefixer& err);
+    /// Takes a daemon's output, crashes and exits.
+    void record(const happening& what);
+    /// The job was asked to end, so exits are no failures any more.
+    void on_stop();
+    /// No process runs or will run. Forgets the key.
+    void finish();
+
+    /// Returns nothing once the job has ended here, or if the address or the key is unknown.
+    std::optional<mesh_access> access() const;
+    job_report report(const process_table& processes) const;
+
+private:
+    void add_output(std::uint32_t number, bool is_error, std::string_view bytes);
+    void add_failure(std::uint32_t number, std::string summary, std::string details);
+    bool can_inspect() const { return !m_access.address.empty() && !m_access.key.empty(); }
+
+    const std::string m_job;
+    mutable std::mutex m_mutex;
+    job_report m_report;  // the fields that are not kept below
+    mesh_access m_access;
+    bool m_is_stopping = false;
+    std::map<std::uint32_t, int> m_pids;
+    std::deque<peer_failure> m_failures;
+    std::deque<log_line> m_log;
+    std::map<std::pair<std::uint32_t, bool>, std::string> m_partial_lines;
+};
+
+}  // namespace peerd

@@ -1,0 +1,99 @@
+#include <peerd/launch/process_table.hpp>
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <memory>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+/// Calls f(directory, name) for each entry whose name is a number.
+template <class F>
+void for_each_numbered(const std::string& path, F f) {
+    const std::unique_ptr<DIR, int (*)(DIR*)> directory(opendir(path.c_str()), closedir);
+    if (directory == nullptr) return;
+    for (const dirent* each = readdir(directory.get()); each != nullptr; each = readdir(directory.get())) {
+        if (each->d_name[0] >= '0' && each->d_name[0] <= '9') f(dirfd(directory.get()), each->d_name);
+    }
+}
+
+std::uint64_t object_store_bytes(int pid) {
+    std::uint64_t bytes = 0;
+    for_each_numbered("/proc/" + std::to_string(pid) + "/fd", [&bytes](int directory, const char* name) {
+        std::array<char, 64> target{};
+        if (readlinkat(directory, name, target.data(), target.size() - 1) < 0) return;
+        if (!std::string_view(target.data()).starts_with("/memfd:covey-objects")) return;
+        // A neighbour's segment is open read-only, and counts there.
+        struct stat status{};
+        if (fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) != 0 || (status.st_mode & S_IWUSR) == 0) return;
+        if (fstatat(directory, name, &status, 0) == 0) bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
+    });
+    return bytes;
+}
+
+}  // namespace
+
+process_table::process_table() : m_measured_ns(std::chrono::nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count()) {
+    const std::int64_t tick_ns = 1'000'000'000 / sysconf(_SC_CLK_TCK);
+    const auto page_bytes = static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
+    for_each_numbered("/proc", [&](int directory, const char* name) {
+        const int file = openat(directory, (std::string(name) + "/stat").c_str(), O_RDONLY | O_CLOEXEC);
+        if (file < 0) return;
+        std::array<char, 1024> text{};
+        const ssize_t size = read(file, text.data(), text.size() - 1);
+        close(file);
+        char* at = std::strrchr(text.data(), ')');  // the end of the name, which may contain anything
+        if (size <= 0 || at == nullptr || std::strlen(at) < 4) return;
+        at += 3;
+        std::array<std::int64_t, 25> field{};  // numbered as in proc(5)
+        for (std::size_t i = 4; i < field.size(); ++i) field[i] = std::strtoll(at, &at, 10);
+        const auto pid = static_cast<int>(std::strtol(name, nullptr, 10));
+        m_entries[pid] = {(field[14] + field[15]) * tick_ns, (field[16] + field[17]) * tick_ns,
+                          static_cast<std::uint64_t>(field[24]) * page_bytes};
+        m_children.emplace(static_cast<int>(field[4]), pid);
+    });
+}
+
+process_usage process_table::of_process(int pid) const {
+    const auto at = m_entries.find(pid);
+    if (at == m_entries.end()) return {m_measured_ns};
+    return {m_measured_ns, at->second.cpu_ns, at->second.resident_bytes};
+}
+
+process_usage process_table::of_tree(int pid) const {
+    process_usage sum{m_measured_ns};
+    std::set<int> seen;  // pids may be reused while the table is read
+    for (std::vector<int> left{pid}; !left.empty();) {
+        const auto at = m_entries.find(left.back());
+        left.pop_back();
+        if (at == m_entries.end() || !seen.insert(at->first).second) continue;
+        sum.cpu_ns += at->second.cpu_ns + at->second.reaped_cpu_ns;
+        sum.resident_bytes += at->second.resident_bytes;
+        sum.object_bytes += object_store_bytes(at->first);
+        const auto [first, last] = m_children.equal_range(at->first);
+        for (auto child = first; child != last; ++child) left.push_back(child->second);
+    }
+    return sum;
+}
+
+unsigned usable_cpus() {
+    cpu_set_t set;
+    return sched_getaffinity(0, sizeof set, &set) == 0 ? static_cast<unsigned>(std::max(CPU_COUNT(&set), 1)) : 1;
+}
+
+}  // namespace peerd

@@ -1,0 +1,61 @@
+// Explains why a process of a job ended, and decides whether to replace it.
+#pragma once
+
+#include <peerd/launch/process.hpp>
+
+#include <covey/impl/launcher_socket.hpp>
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+
+namespace peerd {
+
+using covey::detail::crash_report;
+
+/// The limit of `peerd run --max-restarts`. In a job_order's environment it also says that the launcher understands crash reports.
+inline constexpr const char* max_restarts_variable = "COVEY_MAX_RESTARTS";
+
+/// Follows one peer of a job through its restarts. All supervisors of a process belong to one thread.
+class supervisor {
+public:
+    using clock = std::chrono::steady_clock;
+
+    /// `max_restarts` counts restarts in a row; a process that lives for ten seconds or reports progress resets the count.
+    supervisor(unsigned number, unsigned max_restarts) noexcept : m_number(number), m_max_restarts(max_restarts) {}
+
+    /// Starts the process or its replacement. Throws as `child` does.
+    child start(program what);
+    /// The process has ended with this wait status. Returns nothing if it ended on purpose, or never ran a peer and exited.
+    std::optional<crash_report> on_end(int status, bool may_restart);
+
+    /// Returns when to call `start` again, if at all.
+    std::optional<clock::time_point> restart_time() const noexcept { return m_restart_time; }
+    void cancel_restart() noexcept { m_restart_time.reset(); }
+    /// Returns true for a replacement that may not have joined yet.
+    bool was_just_restarted() const noexcept { return m_restarts != 0 && clock::now() < m_started + std::chrono::seconds(1); }
+    /// Valid after `on_end`.
+    bool has_run_peer() const noexcept { return m_has_run_peer; }
+    /// Returns true if the last crash was one too many.
+    bool has_given_up() const noexcept { return m_has_given_up; }
+
+    /// Tells the process about the crash of another one.
+    void notify(const crash_report& report) const { m_socket.send({covey::detail::launcher_message::type::crashed, report}); }
+
+private:
+    bool was_out_of_memory() const;
+    void plan_restart(covey::crash_cause cause);
+
+    unsigned m_number;
+    unsigned m_max_restarts;
+    unsigned m_restarts = 0;
+    bool m_has_run_peer = false;  // otherwise the program cannot start here, and a restart would not help
+    bool m_has_given_up = false;
+    std::uint64_t m_oom_kills_at_start = 0;
+    clock::time_point m_started{};
+    std::optional<clock::time_point> m_restart_time;
+    covey::detail::restart_pauses m_pauses;
+    covey::detail::launcher_socket m_socket;
+};
+
+}  // namespace peerd

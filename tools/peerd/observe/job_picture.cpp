@@ -1,0 +1,154 @@
+#include <peerd/observe/job_picture.hpp>
+
+#include <peerd/apps/app_monitor.hpp>
+#include <peerd/observe/mesh_reader.hpp>
+
+#include <covey/impl/demand_metrics.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <utility>
+
+namespace peerd {
+
+namespace {
+
+/// Returns the latest entries of all reports, oldest first.
+template <class Entry>
+std::vector<const Entry*> latest_of(const job_parts& parts, std::vector<Entry> job_report::* list, std::size_t max_size) {
+    std::multimap<std::int64_t, const Entry*> by_time;
+    for (const auto& [source, report] : parts) {
+        for (const Entry& each : report.*list) by_time.emplace(each.at_ms, &each);
+    }
+    while (by_time.size() > max_size) by_time.erase(by_time.begin());
+    std::vector<const Entry*> all;
+    all.reserve(by_time.size());
+    for (const auto& [at_ms, each] : by_time) all.push_back(each);
+    return all;
+}
+
+}  // namespace
+
+bool has_ended(const job_parts& parts) {
+    return !parts.empty() && std::all_of(parts.begin(), parts.end(), [](const auto& each) { return each.second.ended_ms != 0; });
+}
+
+std::optional<double> cpu_meters::update(const std::string& process, const process_usage& now) {
+    constexpr std::int64_t min_interval_ns = 1'500'000'000;  // the kernel reports in steps of 10 ms
+    meter& m = m_meters.try_emplace(process, meter{now, std::nullopt}).first->second;
+    m.is_used = true;
+    if (const std::int64_t elapsed = now.measured_ns - m.start.measured_ns; elapsed >= min_interval_ns) {
+        m.cores = static_cast<double>(std::max<std::int64_t>(now.cpu_ns - m.start.cpu_ns, 0)) / static_cast<double>(elapsed);
+        m.start = now;
+    }
+    return m.cores;
+}
+
+void cpu_meters::forget_unused() {
+    std::erase_if(m_meters, [](const auto& each) { return !each.second.is_used; });
+    for (auto& [process, m] : m_meters) m.is_used = false;
+}
+
+void job_picture::see_processes(job_parts parts, time_point now) {
+    m_parts = std::move(parts);
+    m_use.clear();
+    for (const auto& [source, report] : m_parts) {
+        if (report.failure_count != 0) m_failure_counts[source] = report.failure_count;
+        for (const peer_report& each : report.peers) {
+            const std::optional<double> cores = m_meters.update(source + "/" + std::to_string(each.pid), each.usage);
+            m_use[each.name] = {report.host, each.pid, cores, each.usage};
+        }
+    }
+    m_meters.forget_unused();
+    m_state = "running";
+    if (has_ended(m_parts)) see_no_processes(true, now);
+    m_mesh.set_use_by_name(m_use);
+}
+
+void job_picture::see_no_processes(bool has_exited, time_point now) {
+    if (m_state != "ended") m_state = has_exited ? "ended" : "unknown";
+    m_use.clear();
+    m_mesh.set_use_by_name(m_use);
+    m_mesh.see_nothing(m_state == "ended" ? "the job has ended" : "no daemon reports on the job", now);
+}
+
+void job_picture::see_queued(const std::string& why, const covey::demand& peers, time_point now) {
+    m_queued_demand.families = {covey::detail::demand_family({&peers, 1}, "job")};
+    m_state = "queued";
+    m_mesh.see_nothing(why.empty() ? "it is about to start" : why, now);
+}
+
+void job_picture::see_mesh(const mesh_sample& sample, time_point now) {
+    // Each process of an app has a mesh of its own, so no member knows how the previous one ended.
+    const bool has_new_failure = std::exchange(m_failures_at_sample, failure_count()) != failure_count();
+    const bool is_app = m_id.starts_with(app_job_prefix);
+    const auto end_of = [&](covey::peer_id id) -> std::optional<covey::member_state> {
+        for (const auto& [gone, has_left] : sample.gone) {
+            if (gone == id) return has_left ? covey::member_state::left : covey::member_state::dead;
+        }
+        if (is_app) return has_new_failure ? covey::member_state::dead : covey::member_state::left;
+        return std::nullopt;
+    };
+    m_mesh.see(view_of(sample), end_of, now);
+    for (const member_news& each : sample.news) m_mesh.hear(each);
+    m_mesh.set_use_by_name(m_use);
+}
+
+const job_report& job_picture::first_part() const {
+    static const job_report none;
+    const auto is_earlier = [](const auto& a, const auto& b) { return a.second.since_ms < b.second.since_ms; };
+    return m_parts.empty() ? none : std::min_element(m_parts.begin(), m_parts.end(), is_earlier)->second;
+}
+
+std::uint64_t job_picture::failure_count() const {
+    std::uint64_t sum = 0;
+    for (const auto& [source, count] : m_failure_counts) sum += count;
+    return sum;
+}
+
+nlohmann::json job_picture::failures_json(bool with_details) const {
+    nlohmann::json all = nlohmann::json::array();
+    for (const peer_failure* each : latest_of(m_parts, &job_report::failures, max_failures))
+        all.push_back(
+            {{"at_ms", each->at_ms}, {"peer", each->number}, {"summary", each->summary}, {"details", with_details ? each->details : ""}});
+    return all;
+}
+
+nlohmann::json job_picture::log_json() const {
+    nlohmann::json all = nlohmann::json::array();
+    for (const log_line* each : latest_of(m_parts, &job_report::log, max_log_lines))
+        all.push_back({{"at_ms", each->at_ms}, {"peer", each->number}, {"is_error", each->is_error}, {"text", each->text}});
+    return all;
+}
+
+nlohmann::json job_picture::state(time_point now, std::int64_t wall_ms, const std::string& log_refusal) const {
+    nlohmann::json cores;
+    std::uint64_t resident_bytes = 0, object_bytes = 0;
+    for (const auto& [name, use] : m_use) {
+        if (use.cores) cores = (cores.is_null() ? 0.0 : cores.get<double>()) + *use.cores;
+        resident_bytes += use.usage.resident_bytes;
+        object_bytes += use.usage.object_bytes;
+    }
+    const bool has_log =
+        m_parts.empty() || std::any_of(m_parts.begin(), m_parts.end(), [](const auto& each) { return each.second.has_log; });
+    const std::string refusal = has_log ? log_refusal : "reading logs needs a certificate for the role deploy";
+    const job_report& first = first_part();
+    return {{"id", m_id},
+            {"program", first.program},
+            {"by", first.by},
+            {"age_ms", m_parts.empty() ? 0 : std::max<std::int64_t>(wall_ms - first.since_ms, 0)},
+            {"state", m_state},
+            {"cpu_cores", std::move(cores)},
+            {"resident_bytes", resident_bytes},
+            {"object_bytes", object_bytes},
+            {"node_seconds", m_usage ? nlohmann::json(m_usage->node_seconds) : nlohmann::json()},
+            {"cost", m_usage ? nlohmann::json(m_usage->cost) : nlohmann::json()},
+            {"failure_count", failure_count()},
+            {"failures", failures_json(refusal.empty())},
+            {"log", refusal.empty() ? log_json() : nlohmann::json::array()},
+            {"log_refusal", refusal},
+            {"mesh", m_mesh.state(now, wall_ms)}};
+}
+
+}  // namespace peerd

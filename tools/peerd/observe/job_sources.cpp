@@ -1,0 +1,214 @@
+#include <peerd/observe/job_sources.hpp>
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/observe/job_inspection.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/launch/local_jobs.hpp>
+#include <peerd/remote/machines.hpp>
+#include <peerd/launch/output.hpp>
+
+#include <covey/call/remote.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <cstring>
+#include <stdexcept>
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+bool accepts_connections(const covey::endpoint& loopback) {
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_port = htons(loopback.port);
+    std::memcpy(&address.sin_addr, &loopback.address[12], sizeof address.sin_addr);
+    const descriptor probe(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    const timeval limit{1, 0};
+    setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+    return connect(probe.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
+}
+
+covey::task<std::optional<daemon_report>> try_describe_host(covey::peer_id daemon) {
+    std::optional<daemon_report> report;
+    try {
+        report = co_await covey::remote(covey::on(daemon, {.deadline = 3s}), describe_host);
+    } catch (const std::exception&) {
+        // It is gone, busy or too old.
+    }
+    co_return report;
+}
+
+covey::task<std::vector<std::optional<daemon_report>>> describe_hosts(const std::vector<covey::member>& daemons) {
+    std::vector<covey::task<std::optional<daemon_report>>> all;
+    all.reserve(daemons.size());
+    for (const covey::member& each : daemons) all.push_back(try_describe_host(each.id()));
+    co_return co_await covey::when_all(std::move(all));
+}
+
+void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {
+    std::vector<covey::member> daemons;
+    for (const covey::member& m : seen.members) {
+        if (m.label(deploy_label) && daemons.size() < picture::members_max) daemons.push_back(m);
+    }
+    std::vector<std::optional<daemon_report>> answers = client.self().run(describe_hosts(daemons));
+    for (std::size_t i = 0; i < daemons.size(); ++i) {
+        if (!answers[i]) {
+            census.silent_daemons.push_back(daemons[i].name());
+            continue;
+        }
+        daemon_report& host = census.daemons[daemons[i].id()] = std::move(*answers[i]);
+        for (job_report report : host.jobs) {
+            found_job& job = census.jobs[report.job];
+            if (report.can_inspect) job.relays.push_back(daemons[i].id());
+            if (report.host.empty()) report.host = daemons[i].name();
+            job.parts[report.source] = report;
+        }
+    }
+}
+
+covey::demand demand_of_queued(const job_spec& spec) {
+    covey::demand peers;
+    peers.count = spec.peers;
+    peers.cores = spec.needs.cpus;
+    peers.gpus = spec.needs.gpus;
+    peers.memory_mib = spec.needs.memory_mib;
+    peers.resources = spec.needs.custom;
+    peers.labels = spec.where;
+    return peers;
+}
+
+void add_queued_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {
+    const auto keeps_jobs = [&census](const covey::member& m) { return m.label(state_label) && census.daemons.contains(m.id()); };
+    const auto daemon = std::find_if(seen.members.begin(), seen.members.end(), keeps_jobs);
+    if (daemon == seen.members.end()) return;
+    try {
+        for (const job_record& each :
+             client.self().run(client.self().remote(covey::on(daemon->id(), {.deadline = 1s}), list_jobs, false))) {
+            if (census.jobs.contains(each.spec.id)) census.jobs[each.spec.id].usage = usage_of(each, wall_clock_ms());
+            if (each.phase != job_phase::queued || each.spec.argv.empty()) continue;
+            found_job& job = census.jobs[each.spec.id];
+            job.queued_for = each.reason;
+            job.queued_peers = demand_of_queued(each.spec);
+            if (!job.parts.empty()) continue;  // of an earlier attempt
+            job_report& report = job.parts["record"];
+            report.program = each.spec.argv[0].substr(each.spec.argv[0].rfind('/') + 1);
+            report.by = each.spec.by;
+            report.since_ms = report.ended_ms = each.submitted_ms;
+            report.has_log = true;
+        }
+    } catch (const std::exception&) {
+        // The records have no quorum. Running jobs are still shown.
+    }
+}
+
+/// With an address, only those count that were launched on that mesh.
+void add_local_jobs(job_census& census, const view_options& options, const covey::mesh::view& seen) {
+    const auto is_of_mesh = [&](const std::string& address) {
+        const auto listens_there = [&address](const covey::member& m) { return to_string(m.address()) == address; };
+        return address == options.mesh.address || std::any_of(seen.members.begin(), seen.members.end(), listens_there);
+    };
+    for (const local_job& each : find_local_jobs()) {
+        if (!options.job.empty() && each.id != options.job) continue;
+        if (options.has_address && !is_of_mesh(each.launched_at)) continue;
+        found_job& job = census.jobs[each.id];
+        job.local = each.mesh;
+        if (const std::optional<job_report> report = ask_launcher(each)) job.parts[report->source] = *report;
+    }
+}
+
+}  // namespace
+
+void add_view_options(CLI::App& command, view_options& options) {
+    command.add_option("--job", options.job, "Only this job")->type_name("ID");
+    add_mesh_options(command, options.mesh);
+    command.get_option("--address")->each([&options](const std::string&) { options.has_address = true; });
+}
+
+bool needs_mesh(const view_options& options, bool has_local_jobs) {
+    return options.has_address || !has_local_jobs || accepts_connections(covey::endpoint::parse(options.mesh.address));
+}
+
+job_census find_jobs(const view_options& options, observer* client, const covey::mesh::view& seen) {
+    job_census census;
+    if (client != nullptr) {
+        add_hosted_jobs(census, *client, seen);
+        add_queued_jobs(census, *client, seen);
+    }
+    add_local_jobs(census, options, seen);
+    if (!options.job.empty()) std::erase_if(census.jobs, [&options](const auto& each) { return each.first != options.job; });
+    return census;
+}
+
+job_reader::job_reader(std::string id, const found_job& job) : m_id(std::move(id)) {
+    if (job.local) m_local.emplace(*job.local);
+}
+
+mesh_sample job_reader::sample(observer* client, const std::vector<covey::peer_id>& relays) {
+    if (m_local) return m_local->sample();
+    if (client == nullptr || relays.empty()) throw std::runtime_error("its program has started no covey peer yet");
+    // It stays with one daemon, because counts from two could arrive out of order.
+    auto at = std::find(relays.begin(), relays.end(), m_relay);
+    if (at != relays.end() && m_has_failed) ++at;
+    m_relay = at != relays.end() ? *at : relays.front();
+    m_has_failed = true;
+    mesh_sample result = client->self().run(client->self().remote(covey::on(m_relay, {.deadline = 15s}), inspect_job, m_id));
+    m_has_failed = false;
+    return result;
+}
+
+covey::span_list job_reader::spans_of(observer* client, covey::peer_id member) {
+    if (m_local) return m_local->spans_of(member);
+    return client->self().run(client->self().remote(covey::on(m_relay, {.deadline = 15s}), spans_of_job, m_id, member));
+}
+
+void job_reader::stop() {
+    if (m_local) m_local->stop();
+}
+
+one_look::one_look(const view_options& options, const char* name) {
+    const bool has_local_jobs = !options.has_address && !find_local_jobs().empty();
+    covey::mesh::view seen;
+    try {
+        if (needs_mesh(options, has_local_jobs)) {
+            m_client = std::make_unique<observer>(options.mesh, name);
+            seen = m_client->view();
+        }
+    } catch (const covey::error&) {
+        if (!has_local_jobs) throw;
+        m_client.reset();
+    }
+    for (const covey::member& m : seen.members) {
+        if (m.role() == covey::member_role::observer) continue;
+        try {
+            m_client->wait_for(m.id());
+            if (options.job.empty()) m_members.push_back(m);
+        } catch (const covey::error& e) {
+            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+        }
+    }
+    m_census = find_jobs(options, m_client.get(), seen);
+    if (!options.job.empty() && m_census.jobs.empty())
+        throw std::runtime_error("no job " + printable(options.job) + " is running; `peerd top` lists the jobs");
+}
+
+void one_look::for_each_job(const std::function<void(const std::string&, job_reader&, const mesh_sample&)>& f) {
+    for (const std::string& name : m_census.silent_daemons) std::fprintf(stderr, "peerd: %s does not report its jobs\n", name.c_str());
+    for (const auto& [id, job] : m_census.jobs) {
+        if (has_ended(job.parts)) continue;
+        try {
+            job_reader reader(id, job);
+            f(id, reader, reader.sample(client(), job.relays));
+        } catch (const std::exception& e) {
+            std::fprintf(stderr, "peerd: job %s: %s\n", printable(id).c_str(), printable(words_of(e)).c_str());
+        }
+    }
+}
+
+}  // namespace peerd

@@ -1,0 +1,183 @@
+#include <peerd/observe/watch.hpp>
+
+#include <peerd/launch/local_jobs.hpp>
+#include <peerd/remote/machines.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <exception>
+#include <utility>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+using clock = std::chrono::steady_clock;
+
+constexpr auto between_looks = 1s;
+constexpr auto sample_wait = 500ms;
+constexpr auto missing_job_shown_for = 1min;
+
+}  // namespace
+
+watch::watch(const view_options& options, std::string log_refusal)
+    : m_options(options),
+      m_log_refusal(std::move(log_refusal)),
+      m_picture(options.mesh.cluster, options.mesh.address, clock::now()),
+      m_reader(options.mesh) {
+    publish();
+    m_thread = std::thread([this] { run(); });
+}
+
+watch::~watch() {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_is_ending = true;
+    }
+    m_reader.stop();
+    m_end.notify_all();
+    m_thread.join();
+}
+
+watch::text watch::state() const {
+    const std::lock_guard lock(m_mutex);
+    return m_state;
+}
+
+watch::text watch::metrics() const {
+    const std::lock_guard lock(m_mutex);
+    return m_metrics;
+}
+
+bool watch::is_ending() const {
+    const std::lock_guard lock(m_mutex);
+    return m_is_ending;
+}
+
+void watch::run() {
+    while (!is_ending()) {
+        const clock::time_point begun = clock::now();
+        try {
+            look_at_jobs(look_at_mesh());
+        } catch (const std::exception& e) {
+            m_picture.see_nothing(e.what(), clock::now());
+        } catch (const covey::stopped&) {
+            // The watch is ending.
+        }
+        publish();
+        std::unique_lock lock(m_mutex);
+        m_end.wait_until(lock, begun + between_looks, [this] { return m_is_ending; });
+    }
+}
+
+/// Returns an empty view if no member answers.
+covey::mesh::view watch::look_at_mesh() {
+    const bool is_optional = !m_options.has_address && !m_was_reached && (!m_jobs.empty() || !find_local_jobs().empty());
+    m_has_mesh = !is_optional;
+    if (!needs_mesh(m_options, is_optional)) return {};
+    try {
+        covey::mesh::view seen = m_reader.view();
+        m_has_mesh = m_was_reached = true;
+        m_picture.see(seen, [this](covey::peer_id id) { return m_reader.end_of(id); }, clock::now());
+        publish();  // what follows takes longer if a member does not answer
+        for (const member_news& each : m_reader.ask_all(seen)) m_picture.hear(each);
+        return seen;
+    } catch (const std::exception& e) {
+        m_picture.see_nothing(e.what(), clock::now());
+        return {};
+    }
+}
+
+void watch::look_at_jobs(const covey::mesh::view& seen) {
+    job_census census = find_jobs(m_options, m_reader.client().get(), seen);
+    measure_daemons(census);
+    follow(std::move(census));
+    collect_samples();
+}
+
+void watch::measure_daemons(const job_census& census) {
+    std::map<covey::peer_id, measured_use> all;
+    for (const auto& [id, host] : census.daemons) {
+        measured_use& use = all[id];
+        use.usage = host.daemon;
+        use.cores = m_meters.update(to_string(id), host.daemon);
+        use.cpus = std::max(host.cpus, 1u);
+        for (const job_report& job : host.jobs) {
+            if (!job.host.empty()) continue;  // a launcher's
+            for (const peer_report& each : job.peers) {
+                const double cores = m_meters.update(job.source + "/" + std::to_string(each.pid), each.usage).value_or(0);
+                if (use.cores) *use.cores += cores;
+                use.hosted_bytes += each.usage.resident_bytes;
+            }
+        }
+    }
+    m_meters.forget_unused();
+    m_picture.set_use(all);
+}
+
+void watch::follow(job_census census) {
+    const clock::time_point now = clock::now();
+    m_jobs_left_out = 0;
+    // Running jobs take the places of ended ones.
+    const auto is_over = [](const auto& each) { return has_ended(each.second.parts); };
+    if (census.jobs.size() > max_jobs) m_jobs_left_out = std::erase_if(census.jobs, is_over);
+    for (auto& [id, found] : census.jobs) {
+        if (!m_jobs.contains(id) && m_jobs.size() >= max_jobs) {
+            ++m_jobs_left_out;
+            continue;
+        }
+        followed_job& job = m_jobs.try_emplace(id, id, found, now).first->second;
+        job.last_found = now;
+        job.shown.see_processes(std::move(found.parts), now);
+        if (found.usage) job.shown.see_usage(*found.usage);
+        if (found.queued_for) job.shown.see_queued(*found.queued_for, found.queued_peers, now);
+        if (!job.shown.is_running() || job.pending.valid()) continue;
+        job.pending = std::async(std::launch::async, [&job, client = m_reader.client(), relays = std::move(found.relays)] {
+            return job.reader.sample(client.get(), relays);
+        });
+    }
+    for (auto& [id, job] : m_jobs) {
+        if (job.last_found != now) job.shown.see_no_processes(job.is_local, now);
+    }
+    std::erase_if(m_jobs, [now](const auto& each) { return now - each.second.last_found > missing_job_shown_for; });
+}
+
+void watch::collect_samples() {
+    const clock::time_point deadline = clock::now() + sample_wait;
+    for (auto& [id, job] : m_jobs) {
+        if (!job.pending.valid() || job.pending.wait_until(deadline) != std::future_status::ready) continue;
+        try {
+            const mesh_sample sample = job.pending.get();
+            if (job.shown.is_running()) job.shown.see_mesh(sample, clock::now());
+        } catch (const std::exception& e) {
+            if (job.shown.is_running()) job.shown.see_no_mesh(words_of(e), clock::now());
+        }
+    }
+}
+
+void watch::publish() {
+    const clock::time_point now = clock::now();
+    const std::int64_t wall_ms = wall_clock_ms();
+    nlohmann::json all = m_picture.state(now, wall_ms);
+    all["has_mesh"] = m_has_mesh;
+    all["jobs_left_out"] = m_jobs_left_out;
+    all["jobs"] = nlohmann::json::array();
+    std::vector<const job_picture*> jobs;
+    for (const bool running : {true, false}) {
+        for (const auto& [id, job] : m_jobs) {
+            if (job.shown.is_running() != running) continue;
+            all["jobs"].push_back(job.shown.state(now, wall_ms, m_log_refusal));
+            jobs.push_back(&job.shown);
+        }
+    }
+    // Names and logs may be bytes that are not UTF-8.
+    auto state = std::make_shared<const std::string>(all.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace));
+    auto metrics = std::make_shared<const std::string>(metrics_text(m_has_mesh ? &m_picture : nullptr, jobs));
+    const std::lock_guard lock(m_mutex);
+    m_state = std::move(state);
+    m_metrics = std::move(metrics);
+}
+
+}  // namespace peerd

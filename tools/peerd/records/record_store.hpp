@@ -1,0 +1,94 @@
+// The replicated record store of a daemon with --state-dir: connects its record_replica to SQLite and to the mesh.
+#pragma once
+
+#include <peerd/records/records.hpp>
+
+#include <covey/call/context.hpp>
+#include <covey/mesh/member.hpp>
+#include <covey/task/task.hpp>
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace covey {
+class peer;
+struct peer_config;
+}  // namespace covey
+
+namespace peerd {
+
+struct state_options;
+
+/// The label of a daemon with a state directory. Its value is the daemon_id in hex.
+constexpr const char* state_label = "state";
+
+/// What one daemon knows of the store.
+struct store_status {
+    std::uint64_t store = 0;  ///< 0: this daemon knows of none
+    std::uint64_t term = 0;
+    covey::peer_id leader;  ///< may be out of date; null: unknown
+    bool is_leader = false;
+    bool may_create = false;
+    std::vector<daemon_id> voters;
+};
+
+/// Thread-safe, and one for each process. Its coroutines run on the daemon's peer. All operations are linearizable, on any daemon.
+class record_store {
+public:
+    /// Opens the state directory, and adds the label and the remembered seeds to `config`. Throws std::runtime_error.
+    record_store(const state_options& options, covey::peer_config& config);
+    ~record_store();
+    /// Returns the store of this process, for remote functions. Throws covey::errc::unreachable without --state-dir.
+    static record_store& here();
+
+    /// Call `attach` first, then `tick` at its interval, and `close` last.
+    void attach(covey::peer& self);
+    covey::task<void> tick();
+    std::chrono::milliseconds tick_interval() const;
+    covey::task<void> close();
+    /// Creates the store if this is the first daemon and none exists. A write does that by itself.
+    covey::task<void> create_if_first();
+    covey::peer& self() const;
+
+    /// Returns `done`, `conflict` or `unknown`. Waits ten seconds for a leader, and then throws covey::errc::unreachable. Throws
+    /// std::runtime_error for a full disk or an oversized record.
+    covey::task<record_result> execute(record_request request);
+    /// One attempt at this daemon's own replica.
+    covey::task<record_result> execute_here(record_request request);
+    /// The result has version 0 if there is no such record.
+    covey::task<record> get(std::string key);
+    covey::task<record_map> list(std::string prefix);
+    /// Compare-and-set. False: the record has another version, or the outcome is unknown. Read it again in both cases.
+    covey::task<bool> put(std::string key, std::uint64_t expected_version, std::optional<std::string> value);
+
+    daemon_id id() const noexcept;
+    /// Returns how often a daemon has started with this state directory.
+    std::uint64_t boot() const noexcept;
+    store_status status() const;
+    /// Returns this daemon's own copy, which may be stale or unacknowledged. It is empty unless the daemon is or was a voter.
+    record_map local_copy(const std::string& prefix) const;
+    /// Returns the live, trusted daemons with a state directory, including this one.
+    std::vector<covey::member> daemons() const;
+    /// Throws std::runtime_error unless the caller is a trusted daemon.
+    void require_daemon(const covey::context& ctx) const;
+
+    struct state;
+
+private:
+    std::unique_ptr<state> m_state;
+};
+
+/// Creates it if it is missing. Throws std::runtime_error if other users have access to it.
+void make_state_directory(const std::string& directory);
+/// Returns 0 for a member without a state directory.
+daemon_id daemon_id_of(const covey::member& member);
+store_status tell_store(covey::context& ctx);
+std::string hex_of_id(std::uint64_t id);
+/// Never returns 0.
+std::uint64_t random_id();
+std::chrono::milliseconds steady_ms();
+
+}  // namespace peerd

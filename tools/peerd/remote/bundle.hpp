@@ -1,0 +1,84 @@
+// A program with its libraries, files and image: collected on one machine and cached on others by content hash.
+#pragma once
+
+#include <peerd/remote/program_store.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace peerd {
+
+struct bundle_options {
+    std::vector<std::string> files;      ///< "SOURCE" or "SOURCE=DESTINATION"
+    std::string working_directory;       ///< its contents become the job's working directory
+    std::vector<std::string> libraries;  ///< those that the program loads with dlopen
+    std::string image;                   ///< an OCI image layout, a root file system, or a tar archive of one
+    bool no_libraries = false;
+};
+
+/// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.
+struct bundle_manifest {
+    static constexpr unsigned version = 1;
+    static constexpr std::string_view magic{"\0covey-bundle\n", 14};
+    static constexpr std::size_t max_bytes = std::size_t{32} << 20;
+
+    struct library {
+        std::string name;
+        std::string blob;
+        bool is_fallback = false;  ///< the host's own copy is preferred
+    };
+    /// Small files share a blob.
+    struct file {
+        std::string path;  ///< relative to the working directory
+        std::string blob;  ///< empty for a directory
+        std::uint64_t offset = 0;
+        std::uint64_t bytes = 0;
+        bool is_executable = false;
+    };
+
+    std::string name;     ///< of the program's file
+    std::string program;  ///< its blob
+    std::vector<library> libraries;
+    std::vector<file> files;
+    std::vector<std::string> layers;       ///< tar archives, lowest first
+    std::vector<std::string> environment;  ///< of the image, "NAME=value"
+
+    std::string encode() const;
+    /// Throws std::runtime_error for a damaged or newer manifest, and for a path that leaves the job's folder.
+    static bundle_manifest decode(std::string_view bytes);
+    /// Returns each hash once.
+    std::vector<std::string> blobs() const;
+};
+
+struct bundle {
+    struct blob {
+        std::string hash;
+        std::uint64_t bytes = 0;
+        std::string path;  ///< empty: `data` has the content
+        std::string data;
+        std::shared_ptr<scratch_directory> folder;  ///< owns `path` if that is temporary
+    };
+
+    std::string hash;         ///< of the manifest, or of a program that needs nothing else
+    std::string program;      ///< the hash of the program alone
+    bool has_files = false;   ///< or an image
+    std::vector<blob> blobs;  ///< the one named by `hash` is last
+
+    /// Returns the hashes of all other blobs, for job_spec::blobs.
+    std::vector<std::string> parts() const;
+};
+
+/// Reads and hashes everything that `program`, a path, needs. Blocks. Throws std::runtime_error.
+bundle collect_bundle(const std::string& program, const bundle_options& options);
+
+/// Returns nothing if the file is a plain program. Throws as `decode`.
+std::optional<bundle_manifest> read_manifest(const std::string& path);
+
+/// Returns true for a non-empty relative path without ".", ".." or empty components.
+bool is_contained_path(std::string_view path);
+
+}  // namespace peerd

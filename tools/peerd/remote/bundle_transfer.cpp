@@ -1,0 +1,96 @@
+#include <peerd/remote/bundle_transfer.hpp>
+
+#include <peerd/remote/deploy.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/remote/workspace.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <CLI/CLI.hpp>
+
+#include <fstream>
+#include <stdexcept>
+
+namespace peerd {
+
+/// Returns the newest manifest format that this daemon opens.
+std::uint32_t bundle_format() { return bundle_manifest::version; }
+
+namespace {
+
+covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
+    constexpr std::uint64_t max_piece_bytes = 64 << 10;
+    std::ifstream file;
+    if (!blob.path.empty()) file.open(blob.path, std::ios::binary);
+    for (std::uint64_t at = 0; at < blob.bytes; at += max_piece_bytes) {
+        std::string piece(std::min(max_piece_bytes, blob.bytes - at), '\0');
+        if (blob.path.empty()) {
+            blob.data.copy(piece.data(), piece.size(), at);
+        } else if (!file.read(piece.data(), std::ssize(piece))) {
+            throw std::runtime_error("cannot read " + blob.path + ", or it has changed while it was sent");
+        }
+        co_yield covey::moved(piece);
+    }
+}
+
+covey::task<bool> opens_bundles(covey::peer_id daemon) {
+    try {
+        const std::uint32_t format = co_await covey::remote(covey::on(daemon), bundle_format);
+        co_return format >= bundle_manifest::version;
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::unknown_function) throw;
+    }
+    co_return false;
+}
+
+}  // namespace
+
+void add_bundle_options(CLI::App& command, bundle_options& options) {
+    command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
+        ->type_name("PATH[=NAME]")
+        ->allow_extra_args(false);
+    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
+        ->type_name("DIRECTORY")
+        ->check(CLI::ExistingDirectory);
+    CLI::Option* const library =
+        command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
+            ->type_name("FILE")
+            ->allow_extra_args(false);
+    command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
+    command.add_option("--image", options.image, "OCI image layout, root file system or its tar archive to run in, with bubblewrap")
+        ->type_name("PATH");
+}
+
+covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
+    const bool is_whole = co_await opens_bundles(to);
+    if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
+    sent_bundle sent;
+    sent.hash = is_whole ? what.hash : what.program;
+    for (const bundle::blob& each : what.blobs) {
+        if (!is_whole && each.hash != what.program) continue;
+        const bool is_there = co_await covey::remote(covey::on(to), has_program, each.hash);
+        if (is_there) continue;
+        covey::stream<std::string> pieces = pieces_of_blob(each);
+        co_await covey::remote(covey::on(to), take_program, each.hash, each.bytes, std::move(pieces));
+        sent.bytes += each.bytes;
+    }
+    co_return sent;
+}
+
+covey::task<void> add_workspace(program_store& store, std::string hash, launch_options& launch) {
+    const auto open = [&] { return std::make_shared<const workspace>(store, hash); };
+    const std::shared_ptr<const workspace> folder = co_await covey::blocking(open);
+    launch.adjustments.emplace_back([folder](program& what, std::uint32_t) { folder->apply(what); });
+}
+
+void install_workspaces(job_service& service) {
+    service.add_launch_step([&service](const job_spec& spec, job_order&, launch_options& launch) {
+        return add_workspace(service.host().programs(), spec.program, launch);
+    });
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::bundle_format>;

@@ -1,0 +1,512 @@
+#include <peerd/remote/job_host.hpp>
+
+#include <peerd/remote/drain.hpp>
+#include <peerd/launch/job.hpp>
+#include <peerd/remote/job_scaling.hpp>
+#include <peerd/remote/libraries.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <new>
+#include <stdexcept>
+#include <string_view>
+#include <system_error>
+#include <utility>
+
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+using steady = std::chrono::steady_clock;
+
+constexpr std::uint32_t peers_max = 1024;
+constexpr std::size_t first_error_bytes_max = 2000;
+
+/// Returns nothing for a launcher that does not know about restarts.
+std::optional<unsigned> max_restarts_of(const job_order& order) {
+    const std::string prefix = std::string(max_restarts_variable) + "=";
+    const auto at =
+        std::find_if(order.environment.rbegin(), order.environment.rend(), [&](const auto& each) { return each.starts_with(prefix); });
+    if (at == order.environment.rend()) return std::nullopt;
+    return static_cast<unsigned>(std::strtoul(at->c_str() + prefix.size(), nullptr, 10));
+}
+
+descriptor pidfd_of(const child& process) {
+    descriptor end(static_cast<int>(syscall(SYS_pidfd_open, process.pid(), 0)));
+    if (!end) throw std::system_error(errno, std::generic_category(), "pidfd_open");
+    return end;
+}
+
+program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main,
+                   const std::string& bound_host) {
+    program p;
+    p.argv = order.argv;
+    p.file = file;
+    p.environment = without_own_variables();
+    p.environment.insert(p.environment.end(), order.environment.begin(), order.environment.end());
+    p.environment.emplace_back(is_main ? "COVEY_ROLE=main" : "COVEY_ROLE=serve");
+    if (is_main) p.environment.push_back("COVEY_PEERS=" + std::to_string(order.peers));
+    p.environment.push_back("COVEY_BIND=" + (bound_host.empty() ? order.bind : bound_host + ":0"));
+    if (!bound_host.empty()) p.environment.push_back("COVEY_ADVERTISE=" + order.bind);
+    p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key));
+    p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
+    share_machine(p.environment, order.threads, index, order.count);
+    p.detached = true;
+    p.ties_group = true;
+    p.inherited_fd = key;
+    return p;
+}
+
+}  // namespace
+
+std::vector<std::string> without_own_variables() {
+    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
+                                                      "COVEY_THREADS"};
+    std::vector<std::string> changes;
+    for (char** entry = environ; *entry != nullptr; ++entry) {
+        const std::string_view text = *entry;
+        const std::string_view name = text.substr(0, text.find('='));
+        if (name.starts_with("COVEY_") &&
+            std::find(std::begin(about_the_machine), std::end(about_the_machine), name) == std::end(about_the_machine))
+            changes.emplace_back(name);
+    }
+    return changes;
+}
+
+// ---- hosted_job
+
+hosted_job::hosted_job(job_order order, std::string file, launch_options launch)
+    : m_order(std::move(order)), m_file(std::move(file)), m_launch(std::move(launch)) {
+    m_pause.set_paused(false);
+    m_order.environment.push_back(m_pause.variable());
+    m_launch.adjustments.insert(m_launch.adjustments.begin(), job_scaling::launch_step(m_order.job, m_launch.has_main));
+    for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
+}
+
+job_part hosted_job::describe() const {
+    job_part part;
+    part.job = m_order.job;
+    part.program = m_order.argv[0];
+    part.by = m_order.by;
+    part.since = std::chrono::duration_cast<std::chrono::seconds>(m_since.time_since_epoch()).count();
+    part.peers = m_order.peers;
+    const std::lock_guard lock(m_mutex);
+    part.here = m_running;
+    return part;
+}
+
+std::optional<happening> hosted_job::next() {
+    const std::lock_guard lock(m_mutex);
+    if (m_unread.empty()) {
+        if (!m_has_ended) m_changed.reset();
+        return std::nullopt;
+    }
+    happening first = std::move(m_unread.front());
+    m_unread.pop_front();
+    m_unread_bytes -= bytes_of(first);
+    return first;
+}
+
+bool hosted_job::has_ended() const {
+    const std::lock_guard lock(m_mutex);
+    return m_has_ended && m_unread.empty();
+}
+
+std::optional<happening> hosted_job::logged(std::uint64_t& from) const {
+    const std::lock_guard lock(m_mutex);
+    from = std::max(from, m_log_first);
+    if (from - m_log_first >= m_log.size()) return std::nullopt;
+    return m_log[static_cast<std::size_t>(from++ - m_log_first)];
+}
+
+std::uint64_t hosted_job::log_end() const {
+    const std::lock_guard lock(m_mutex);
+    return m_log_first + m_log.size();
+}
+
+void hosted_job::add(happening what) {
+    m_monitor->record(what);
+    {
+        const std::lock_guard lock(m_mutex);
+        if (what.kind == happening::what::output || what.kind == happening::what::error_output) {
+            m_log.push_back(what);
+            m_log_bytes += bytes_of(what);
+            cut_log();
+        }
+        if (m_is_read) {
+            m_unread_bytes += bytes_of(what);
+            m_unread.push_back(std::move(what));
+        }
+    }
+    m_changed.set();
+}
+
+void hosted_job::forget(std::uint32_t peer) {
+    {
+        const std::lock_guard lock(m_mutex);
+        std::erase(m_running, peer);
+        m_has_ended = m_running.empty();
+    }
+    m_changed.set();
+}
+
+/// Forgets the oldest pieces, and with each of them the rest of its last line, which is in a later piece.
+void hosted_job::cut_log() {
+    while (m_log_bytes > log_bytes_max) {
+        const happening gone = std::move(m_log.front());
+        m_log.pop_front();
+        ++m_log_first;
+        m_log_bytes -= bytes_of(gone);
+        if (gone.text.empty() || gone.text.back() == '\n') continue;
+        for (happening& later : m_log) {
+            if (later.peer != gone.peer || later.kind != gone.kind) continue;
+            const std::size_t end = later.text.find('\n');
+            const std::size_t cut = end == std::string::npos ? later.text.size() : end + 1;
+            later.text.erase(0, cut);
+            m_log_bytes -= cut;
+            if (end != std::string::npos) break;
+        }
+    }
+}
+
+bool hosted_job::is_full() const {
+    const std::lock_guard lock(m_mutex);
+    return m_unread_bytes >= unread_bytes_max;
+}
+
+// ---- job_host
+
+job_host::job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate, std::string bound_host)
+    : m_programs(std::move(directory), bytes_max),
+      m_wants_certificate(wants_certificate),
+      m_bound_host(std::move(bound_host)),
+      m_wake(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+    if (!m_wake) throw std::system_error(errno, std::generic_category(), "eventfd");
+    m_thread = std::thread([this] { run(); });
+}
+
+job_host::~job_host() { close(); }
+
+void job_host::close() {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_is_closing = true;
+    }
+    wake();
+    if (m_thread.joinable()) m_thread.join();
+}
+
+void job_host::wake() noexcept {
+    const std::uint64_t one = 1;
+    static_cast<void>(!write(m_wake.get(), &one, sizeof one));
+}
+
+std::shared_ptr<hosted_job> job_host::start(job_order order, std::string file, launch_options launch) {
+    if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max)
+        throw std::runtime_error("a job without a program or peers, or with more than " + std::to_string(peers_max) + " on one machine");
+    auto job = std::make_shared<hosted_job>(std::move(order), std::move(file), std::move(launch));
+    {
+        const std::lock_guard lock(m_mutex);
+        if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
+        m_jobs.push_back(job);
+    }
+    wake();
+    return job;
+}
+
+std::shared_ptr<hosted_job> job_host::find(const std::string& id) const {
+    const std::lock_guard lock(m_mutex);
+    const auto found = std::find_if(m_jobs.rbegin(), m_jobs.rend(), [&id](const auto& job) { return job->id() == id; });
+    return found != m_jobs.rend() ? *found : nullptr;
+}
+
+std::vector<std::shared_ptr<hosted_job>> job_host::jobs() const {
+    const std::lock_guard lock(m_mutex);
+    return m_jobs;
+}
+
+void job_host::end(hosted_job& job, bool now, bool is_read) {
+    {
+        const std::lock_guard lock(job.m_mutex);
+        job.m_wish = std::max(job.m_wish, now ? hosted_job::wish::kill : hosted_job::wish::end);
+        if (!is_read) {
+            job.m_is_read = false;
+            job.m_unread.clear();
+            job.m_unread_bytes = 0;
+        }
+    }
+    wake();
+}
+
+bool job_host::set_state(const std::string& id, job_state state, std::uint64_t sequence) {
+    if (const std::shared_ptr<hosted_job> job = find(id)) {
+        const std::lock_guard lock(job->m_mutex);
+        if (sequence <= job->m_state_sequence) return false;
+        job->m_state_sequence = sequence;
+        job->m_state = state;
+    }
+    wake();
+    return true;
+}
+
+void job_host::apply_state(hosted_job& job) {
+    const std::lock_guard lock(job.m_mutex);
+    const job_state state = job.m_wish == hosted_job::wish::go_on ? job.m_state : job_state::running;
+    const job_state before = std::exchange(job.m_applied_state, state);
+    if (state == before) return;
+    job.m_pause.set_paused(state != job_state::running);
+    if (state != job_state::suspended && before != job_state::suspended) return;
+    for (const auto& each : job.m_processes) each.process.signal(state == job_state::suspended ? SIGSTOP : SIGCONT);
+}
+
+void job_host::say_stopped(hosted_job& job, const std::string& by) {
+    happening h;
+    h.kind = happening::what::stopped;
+    h.text = by;
+    job.add(std::move(h));
+}
+
+void job_host::run() {
+    for (;;) {
+        try {
+            if (!look_around()) return;
+        } catch (const std::bad_alloc&) {
+            // A job has taken all memory; this thread is what ends it.
+            std::this_thread::sleep_for(std::chrono::milliseconds(10));
+        }
+    }
+}
+
+bool job_host::look_around() {
+    bool is_closing = false;
+    {
+        const std::lock_guard lock(m_mutex);
+        is_closing = m_is_closing;
+    }
+    const std::vector<std::shared_ptr<hosted_job>> all = jobs();
+    bool is_idle = true;
+    for (const auto& job : all) {
+        if (is_closing && job->m_done == hosted_job::wish::go_on) end(*job, false, true);
+        if (!job->m_has_begun) begin(*job);
+        // What it says before its end stands before that.
+        for (auto& process : job->m_processes) read_output(*job, process, false);
+        heed_wish(*job);
+        read_ready(*job);
+        apply_state(*job);
+        reap(*job);
+        is_idle = is_idle && job->m_processes.empty();
+    }
+    if (is_closing && is_idle) return false;
+    forget_oldest();
+    wait_for_events(all);
+    return true;
+}
+
+void job_host::begin(hosted_job& job) {
+    job.m_has_begun = true;
+    start_peers(job, job.m_launch.has_main ? 1 : job.m_order.count);
+}
+
+child job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
+    const bool is_main = job.m_launch.has_main && number == 0;
+    program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main, m_bound_host);
+    pipe_ends ready;
+    if (is_main) {
+        ready = make_pipe();
+        set_non_blocking(ready.read.get());
+        job.m_ready = std::move(ready.read);
+        p.ready_fd = ready.write.get();
+        p.environment.push_back("COVEY_READY_FD=" + std::to_string(p.ready_fd));
+    }
+    for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
+    child process = lifecycle.start(std::move(p));
+    job.m_monitor->on_start(number, process.pid());
+    return process;
+}
+
+void job_host::start_peers(hosted_job& job, std::uint32_t until) {
+    const job_order& order = job.m_order;
+    try {
+        if (!job.m_key) job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
+        for (; job.m_started < until; ++job.m_started) {
+            const std::uint32_t number = order.first + job.m_started;
+            supervisor lifecycle(number, job.m_launch.has_main && number == 0 ? 0 : max_restarts_of(order).value_or(0));
+            child process = start_process(job, lifecycle, number);
+            descriptor end = pidfd_of(process);
+            job.m_processes.push_back({number, std::move(process), std::move(end), std::move(lifecycle)});
+        }
+        return;
+    } catch (const start_failure& failure) {
+        happening h{happening::what::failed, order.first + job.m_started, failure.exit_code, failure.what};
+        job.add(std::move(h));
+    } catch (const std::exception& failure) {
+        happening h{happening::what::failed, order.first + job.m_started, 1, failure.what()};
+        job.add(std::move(h));
+    }
+    forget_unstarted(job);
+    end(job, true, true);
+}
+
+void job_host::forget_unstarted(hosted_job& job) {
+    job.m_ready.reset();
+    for (; job.m_started < job.m_order.count; ++job.m_started) job.forget(job.m_order.first + job.m_started);
+}
+
+void job_host::read_ready(hosted_job& job) {
+    if (!job.m_ready) return;
+    std::array<char, 256> bytes;  // an address is far shorter
+    const ssize_t n = read(job.m_ready.get(), bytes.data(), bytes.size());
+    if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
+    if (n > 0) job.m_ready_text.append(bytes.data(), static_cast<std::size_t>(n));
+    const std::size_t line_end = job.m_ready_text.find('\n');
+    if (line_end == std::string::npos && n > 0 && job.m_ready_text.size() < bytes.size()) return;
+    job.m_ready.reset();
+    if (line_end == std::string::npos || job.m_done != hosted_job::wish::go_on) return;
+    const std::string address = job.m_ready_text.substr(0, line_end);
+    job.m_order.environment.push_back("COVEY_JOIN=" + address);
+    job.m_monitor->set_address(address);
+    job.add({happening::what::listening, 0, 0, address});
+    start_peers(job, job.m_order.count);
+}
+
+void job_host::heed_wish(hosted_job& job) {
+    hosted_job::wish wanted;
+    {
+        const std::lock_guard lock(job.m_mutex);
+        wanted = job.m_wish;
+    }
+    if (job.m_done == hosted_job::wish::end && steady::now() >= job.m_kill_at) {
+        wanted = hosted_job::wish::kill;
+        count_killed(job.m_processes.size());
+    }
+    if (wanted <= job.m_done) return;
+    job.m_done = wanted;
+    job.m_monitor->on_stop();
+    // Without its main peer a job has nowhere to move to.
+    job.m_kill_at = steady::now() + (job.m_launch.has_main ? grace : worker_grace());
+    for (const auto& each : job.m_processes) {
+        each.process.signal(wanted == hosted_job::wish::kill ? SIGKILL : SIGTERM);
+        each.process.signal(SIGCONT);  // a stopped process heeds nothing else
+    }
+}
+
+void job_host::read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end) {
+    std::array<char, 16384> bytes;
+    for (descriptor* const from : {&of.process.out, &of.process.err}) {
+        // A few pieces at a time, so that a process that prints without end does not keep the others waiting.
+        // At its end a pipe has a MiB at most, of processes that are gone; more comes from one that has escaped.
+        for (int i = 0; *from && (to_the_end ? i < 64 : i < 4 && !job.is_full()); ++i) {
+            const ssize_t n = read(from->get(), bytes.data(), bytes.size());
+            if (n < 0 && errno == EINTR) continue;
+            if (n < 0 && errno == EAGAIN) break;
+            if (n <= 0) {
+                from->reset();
+                break;
+            }
+            happening h;
+            h.kind = from == &of.process.out ? happening::what::output : happening::what::error_output;
+            h.peer = of.number;
+            h.text.assign(bytes.data(), static_cast<std::size_t>(n));
+            if (from == &of.process.err) of.first_errors.append(h.text, 0, first_error_bytes_max - of.first_errors.size());
+            job.add(std::move(h));
+        }
+    }
+}
+
+void job_host::reap(hosted_job& job) {
+    job.m_processes.remove_if([&](hosted_job::peer_process& each) {
+        if (supervise(job, each)) return false;
+        job.forget(each.number);
+        if (job.m_launch.has_main && each.number == 0) {
+            forget_unstarted(job);
+            end(job, false, true);
+        }
+        return true;
+    });
+    if (!job.m_processes.empty()) return;
+    job.m_launch.adjustments.clear();
+    job.m_key.reset();
+    job.m_monitor->finish();
+}
+
+bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
+    const bool has_just_ended = peer.process.reap();
+    if (peer.process.running()) return true;
+    const int status = peer.process.status();
+    const bool may_restart = job.m_done == hosted_job::wish::go_on;
+    std::string why = describe_status(status);
+    if (has_just_ended) {
+        // Nobody writes there any more: what it has started has been killed.
+        read_output(job, peer, true);
+        peer.end.reset();
+        const std::optional<crash_report> crash = peer.lifecycle.on_end(status, may_restart);
+        const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
+        if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
+        if (crash) why = describe_crash(*crash) + (peer.lifecycle.has_given_up() ? ", and it has reached --max-restarts" : "");
+        const hosted_job::peer_process& main = job.m_processes.front();
+        if (crash && job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
+        const bool was_killed_here = !may_restart && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
+        if (crash && !was_killed_here && max_restarts_of(job.m_order)) {
+            covey::byte_buffer encoded;
+            covey::wire::encode(encoded, *crash);
+            job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
+        }
+    }
+    if (const std::optional<steady::time_point> due = peer.lifecycle.restart_time(); due && may_restart) {
+        if (*due > steady::now()) return true;
+        try {
+            peer.process = start_process(job, peer.lifecycle, peer.number);
+            peer.end = pidfd_of(peer.process);
+            return true;
+        } catch (const start_failure& failure) {
+            why = "it cannot be restarted: " + failure.what;
+        } catch (const std::runtime_error& failure) {
+            why = std::string("it cannot be restarted: ") + failure.what();
+        }
+    }
+    job.add({happening::what::ended, peer.number, status, why});
+    return false;
+}
+
+void job_host::forget_oldest() {
+    const std::lock_guard lock(m_mutex);
+    const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->m_has_begun && job->m_processes.empty(); };
+    auto ended = static_cast<std::size_t>(std::count_if(m_jobs.begin(), m_jobs.end(), has_ended));
+    std::erase_if(m_jobs, [&](const auto& job) { return ended > ended_max && has_ended(job) && ended-- > 0; });
+}
+
+void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all) {
+    std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}};
+    int limit_ms = -1;
+    const auto wake_at = [&limit_ms](steady::time_point when) {
+        const auto left = std::chrono::ceil<std::chrono::milliseconds>(when - steady::now()).count();
+        const int ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left, 0));
+        limit_ms = limit_ms < 0 ? ms : std::min(limit_ms, ms);
+    };
+    for (const auto& job : all) {
+        const bool is_full = job->is_full();
+        fds.push_back({job->m_ready.get(), POLLIN, 0});
+        for (const auto& each : job->m_processes) {
+            fds.push_back({each.end.get(), POLLIN, 0});
+            if (const auto due = each.lifecycle.restart_time()) wake_at(*due);
+            if (is_full) continue;
+            fds.push_back({each.process.out.get(), POLLIN, 0});  // poll skips negative numbers
+            fds.push_back({each.process.err.get(), POLLIN, 0});
+        }
+        if (!job->m_processes.empty() && job->m_done == hosted_job::wish::end) wake_at(job->m_kill_at);
+    }
+    // Where there is no memory for it now there may be soon.
+    if (poll(fds.data(), fds.size(), limit_ms) < 0 && errno != EINTR) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    std::uint64_t ignored = 0;
+    static_cast<void>(!read(m_wake.get(), &ignored, sizeof ignored));
+}
+
+}  // namespace peerd

@@ -1,0 +1,175 @@
+// The processes that a machine runs for jobs of others.
+#pragma once
+
+#include <peerd/remote/deploy.hpp>
+#include <peerd/launch/job_monitor.hpp>
+#include <peerd/launch/pause.hpp>
+#include <peerd/launch/process.hpp>
+#include <peerd/launch/supervisor.hpp>
+
+#include <covey/task/event.hpp>
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <list>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <thread>
+#include <vector>
+
+namespace peerd {
+
+/// How a daemon starts peers, beyond what the job_order says.
+struct launch_options {
+    /// Peer 0 is the main peer. The others start when it listens, and end with it.
+    bool has_main = false;
+    /// Applied to each process before each start, on the host's thread, with the peer's number. They may throw start_failure.
+    std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
+};
+
+/// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
+std::vector<std::string> without_own_variables();
+
+/// A job's part on this machine. Thread-safe, but for what is the host's.
+class hosted_job {
+public:
+    hosted_job(job_order order, std::string file, launch_options launch);
+
+    const std::string& id() const noexcept { return m_order.job; }
+    job_part describe() const;
+
+    /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
+    std::optional<happening> next();
+    covey::event& changed() noexcept { return m_changed; }
+    bool has_ended() const;
+
+    /// What was printed, from piece number `from` on, which moves on; nothing: not yet, or the job has ended here.
+    std::optional<happening> logged(std::uint64_t& from) const;
+    /// The number of the piece that comes next.
+    std::uint64_t log_end() const;
+
+private:
+    friend class job_host;
+    /// Above so many bytes that nobody has read yet the processes have to wait when they print.
+    static constexpr std::size_t unread_bytes_max = std::size_t{1} << 20;
+    /// Of the last output; what is older is forgotten.
+    static constexpr std::size_t log_bytes_max = std::size_t{256} << 10;
+
+    enum class wish : std::uint8_t { go_on, end, kill };
+    struct peer_process {
+        std::uint32_t number;
+        child process;
+        descriptor end;  // a pidfd; empty while the peer waits for its restart
+        supervisor lifecycle;
+        std::string first_errors = {};  // for the loader's message
+    };
+
+    static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
+    void add(happening what);
+    /// It does not run any more, which has been told.
+    void forget(std::uint32_t peer);
+    void cut_log();
+    bool is_full() const;
+
+    job_order m_order;  // does not change, but for the key, which is gone when the peers have it
+    const std::shared_ptr<job_monitor> m_monitor = job_monitor::for_order(m_order);
+    const std::string m_file;
+    launch_options m_launch;  // its adjustments are released when the processes have ended
+    const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
+    covey::event m_changed;
+
+    mutable std::mutex m_mutex;  // guards what follows
+    std::deque<happening> m_unread;
+    std::size_t m_unread_bytes = 0;
+    bool m_is_read = true;
+    std::deque<happening> m_log;  // begins with a whole line of each peer
+    std::size_t m_log_bytes = 0;
+    std::uint64_t m_log_first = 0;  // its number
+    std::vector<std::uint32_t> m_running;
+    bool m_has_ended = false;
+    wish m_wish = wish::go_on;
+    job_state m_state = job_state::running;
+    std::uint64_t m_state_sequence = 0;
+
+    // Of the host's thread alone.
+    std::list<peer_process> m_processes;
+    descriptor m_key;  // for restarts
+    bool m_has_begun = false;
+    std::uint32_t m_started = 0;  // how many of its peers were started or given up
+    descriptor m_ready;           // on which the main peer reports its address
+    std::string m_ready_text;
+    wish m_done = wish::go_on;
+    std::chrono::steady_clock::time_point m_kill_at{};
+    job_pause m_pause;
+    job_state m_applied_state = job_state::running;
+};
+
+/// A thread that starts processes, reads what they print and ends them. One thread, as the kernel kills a process when the thread that started it ends.
+class job_host {
+public:
+    /// `directory`, `bytes_max`: as program_store has them.
+    /// `bound_host`: for a daemon that advertises another address, where its jobs listen. They advertise the address of their order.
+    job_host(std::string directory, std::uint64_t bytes_max, bool wants_certificate, std::string bound_host = {});
+    ~job_host();
+    job_host(const job_host&) = delete;
+    job_host& operator=(const job_host&) = delete;
+
+    program_store& programs() noexcept { return m_programs; }
+    /// With certificates only those of the role `deploy` may start programs; with a key whoever has it.
+    bool wants_certificate() const noexcept { return m_wants_certificate; }
+
+    /// `file`: the program. Throws std::runtime_error for an order that cannot be carried out.
+    std::shared_ptr<hosted_job> start(job_order order, std::string file, launch_options launch = {});
+    /// The one that was started last; null: there is none.
+    std::shared_ptr<hosted_job> find(const std::string& id) const;
+    std::vector<std::shared_ptr<hosted_job>> jobs() const;
+    /// Asks its processes to end, then kills them. `is_read`: somebody still wants to know what happens.
+    void end(hosted_job& job, bool now, bool is_read);
+    /// Pauses or resumes a job. False: a newer state has been set.
+    bool set_state(const std::string& id, job_state state, std::uint64_t sequence);
+    void say_stopped(hosted_job& job, const std::string& by);
+    /// There is room again for what it prints.
+    void has_read() noexcept { wake(); }
+
+    /// Ends all and returns when they have ended.
+    void close();
+
+private:
+    /// Jobs that have ended here, whose output is still known.
+    static constexpr std::size_t ended_max = 16;
+
+    void run();
+    /// Does what there is to do; false: nothing will be any more.
+    bool look_around();
+    void begin(hosted_job& job);
+    void start_peers(hosted_job& job, std::uint32_t until);
+    child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
+    /// Gives up the peers that have not been started.
+    static void forget_unstarted(hosted_job& job);
+    void read_ready(hosted_job& job);
+    static void apply_state(hosted_job& job);
+    void heed_wish(hosted_job& job);
+    void read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end);
+    void reap(hosted_job& job);
+    /// Returns true if the peer runs, or will run again.
+    bool supervise(hosted_job& job, hosted_job::peer_process& peer);
+    void forget_oldest();
+    void wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all);
+    void wake() noexcept;
+
+    program_store m_programs;
+    const bool m_wants_certificate;
+    const std::string m_bound_host;
+    descriptor m_wake;  // an eventfd
+    mutable std::mutex m_mutex;
+    std::vector<std::shared_ptr<hosted_job>> m_jobs;  // guarded, as the next one
+    bool m_is_closing = false;
+    std::thread m_thread;
+};
+
+}  // namespace peerd

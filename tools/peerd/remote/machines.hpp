@@ -1,0 +1,157 @@
+// The other machines of a job: who takes how many of its peers, and what happens to them there.
+#pragma once
+
+#include <peerd/remote/bundle.hpp>
+#include <peerd/remote/demand.hpp>
+#include <peerd/remote/deploy.hpp>
+#include <peerd/launch/job.hpp>
+#include <peerd/launch/job_monitor.hpp>
+#include <peerd/remote/job_scaling.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/launch/pause.hpp>
+#include <peerd/launch/process.hpp>
+
+#include <covey/task/channel.hpp>
+#include <covey/task/scope.hpp>
+
+#include <cstddef>
+#include <cstdint>
+#include <exception>
+#include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+struct across_options {
+    mesh_options mesh;                     ///< `address`: of a member; empty: the job runs on this machine alone
+    std::vector<std::string> environment;  ///< "NAME=value", for the peers on other machines; "NAME": as it is here
+    bundle_options bundle;
+};
+
+/// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
+class machines {
+public:
+    /// Looks who is there. Makes threads: block the signals before that they are not to take. `spreads`: see `spread`.
+    machines(const across_options& options, bool spreads);
+    /// What still runs elsewhere is ended there.
+    ~machines();
+    machines(const machines&) = delete;
+    machines& operator=(const machines&) = delete;
+
+    /// Shares out the peers, and sends the program where it is not known. `peers`: of the whole job; 0: one on each machine. Gives how many are to run here.
+    /// Throws std::runtime_error, start_failure.
+    unsigned prepare(const std::vector<std::string>& argv, unsigned peers, unsigned threads);
+
+    /// On other machines, at the start. They have the numbers after those that run here.
+    unsigned peers() const noexcept { return m_peers; }
+    std::string machine_of(unsigned number) const;
+    /// What a peer of the job that runs here has to know.
+    void add_to(std::vector<std::string>& environment) const;
+    /// `cluster`, `main_address`: of the job's own mesh. Gives a line that says what runs where.
+    std::string start(const std::string& cluster, const std::string& main_address);
+    /// Returns the address of the member that was asked.
+    const std::string& address() const noexcept { return m_options.mesh.address; }
+    /// After `start`: lets observers of the daemons see the processes that run here.
+    void report_processes(const std::shared_ptr<job_monitor>& monitor);
+    /// After `start`: keeps the daemons informed of the job's pauses.
+    void report_pauses(const job_pause& pause);
+    /// After these: if the job spreads, starts a peer on each machine that joins, and reports the job's demand to the autoscaler. On an
+    /// autoscaler's nodes a peer is started only for demand, and leaves when it is idle.
+    void spread(unsigned next_number);
+    void stop_spreading();
+    /// Null before that.
+    pause_reporter* pauses() noexcept { return m_pauses ? &*m_pauses : nullptr; }
+
+    /// Readable when something has happened.
+    int news() const noexcept { return m_news_fd.get(); }
+    /// Not readable any more, until more happens.
+    void heard() noexcept;
+    void poke() noexcept;
+    std::optional<happening> next() { return m_news.try_receive(); }
+
+    /// Asks all peers elsewhere to end; `now`: kills them.
+    void end(bool now);
+
+private:
+    struct machine {
+        covey::peer_id id;
+        std::string name;
+        std::string address;  // without a port
+        unsigned first = 0;
+        unsigned count = 0;
+        std::string program;                   // the hash of what it has been sent
+        std::optional<covey::node_type> type;  // if an autoscaler has started it, and the job spreads
+        bool is_added = false;                 // after the start
+        bool has_joined = false;
+    };
+    static constexpr std::chrono::milliseconds spread_interval{100};
+
+    /// Returns nothing for a member that takes no peers of this job.
+    std::optional<machine> machine_at(const covey::member& daemon) const;
+
+    std::vector<machine> find_all(bool& is_taken_here);
+    std::vector<covey::peer_id> daemons() const;
+    void send_program();
+    covey::task<void> bring(machine& to);
+    covey::task<void> bring_with_retries(machine& to);
+    job_order order_for(const machine& on) const;
+    covey::task<void> follow(machine on);
+    void report_processes_to(covey::peer_id daemon);
+    covey::task<void> keep_reporting_processes(covey::peer_id daemon);
+    covey::task<void> pass_on(happening what);
+    covey::task<void> ask_to_end(covey::peer_id who, bool now);
+    covey::task<void> join();
+
+    // machines_spreading.cpp; the first two need the mutex once the job runs
+    std::optional<covey::node_type> type_of(const covey::member& daemon) const;
+    void add_scaling(job_order& order, const machine& on) const;
+    covey::task<void> exchange_with(std::vector<covey::peer_id> daemons, launcher_demand report);
+    bool is_ending() const;
+    launcher_demand current_demand();
+    std::vector<machine> choose_new_machines(std::vector<covey::demand> waiting);
+    covey::task<void> keep_reporting();
+    covey::task<void> keep_spreading();
+
+    const across_options m_options;
+    observer m_looking;
+    std::string m_here;  // the address of this machine that faces the others, without a port
+    unsigned m_peers = 0;
+    std::optional<bundle> m_bundle;
+    std::exception_ptr m_bundle_error;  // why there is none
+    std::shared_ptr<job_monitor> m_monitor;
+    std::optional<job_scaling> m_scaling;  // if the job spreads
+
+    mutable std::mutex m_mutex;                            // guards the next seven
+    std::vector<machine> m_all;                            // that have peers
+    std::vector<std::pair<covey::peer_id, bool>> m_ended;  // still in that list, and whether their peer left for lack of work
+    std::set<covey::peer_id> m_finished;                   // that get no more
+    std::set<covey::peer_id> m_informed;                   // of the processes that run here
+    std::vector<covey::node_type> m_types;
+    unsigned m_next_number = 0;
+    bool m_is_ending = false;
+
+    job_order m_order;  // what is the same for all
+    descriptor m_key;
+    descriptor m_news_fd;
+    covey::channel<happening> m_news{256};
+    covey::scope m_calls;
+    std::optional<pause_reporter> m_pauses;
+};
+
+/// `peerd run --address`. `is_count_given`: else there is one peer on each machine. As run_job.
+int run_across(job_options job, const across_options& where, bool is_count_given);
+
+/// Finds a program as exec does. Throws start_failure.
+std::string path_of(const std::string& program);
+/// Returns "NAME=value" for the local settings that a job inherits, and for `given`, where "NAME" stands for the local value.
+std::vector<std::string> job_environment(const std::vector<std::string>& given);
+
+/// "ann@laptop", for people who look who does what.
+std::string own_name();
+/// What another peer's function threw, or went wrong on the way to it, without the names of types.
+std::string words_of(const std::exception& e);
+
+}  // namespace peerd

@@ -1,0 +1,285 @@
+#include <peerd/remote/program_store.hpp>
+
+#include <algorithm>
+#include <cerrno>
+#include <chrono>
+#include <cstdlib>
+#include <filesystem>
+#include <stdexcept>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+#include <fcntl.h>
+#include <openssl/evp.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace fs = std::filesystem;
+using covey::detail::descriptor;
+
+constexpr std::string_view partial_end = ".part";
+/// A program that is still being received by then has been given up by a process that was killed.
+constexpr auto partial_lifetime = std::chrono::hours(1);
+
+std::string text_of(int error) { return std::generic_category().message(error); }
+
+std::string in_mib(std::uint64_t bytes) { return std::to_string((bytes + (1u << 20) - 1) >> 20) + " MiB"; }
+
+descriptor lock_directory(const std::string& path, int how) {
+    descriptor directory(open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    return directory && flock(directory.get(), how) == 0 ? std::move(directory) : descriptor();
+}
+
+}  // namespace
+
+bool is_hash(std::string_view text) { return text.size() == 64 && text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
+
+void remove_tree(const std::string& path) {
+    std::error_code why;
+    if (fs::is_directory(fs::symlink_status(path, why))) {
+        chmod(path.c_str(), S_IRWXU);
+        for (fs::directory_iterator each(path, why); each != fs::directory_iterator(); each.increment(why)) remove_tree(each->path());
+    }
+    fs::remove(path, why);
+}
+
+scratch_directory::scratch_directory(const std::string& parent) : m_path(parent + "/XXXXXX") {
+    fs::create_directories(parent);
+    remove_abandoned(parent);
+    const descriptor no_removals = lock_directory(parent, LOCK_SH);
+    if (mkdtemp(m_path.data()) == nullptr) throw std::system_error(errno, std::generic_category(), parent);
+    m_lock = lock_directory(m_path, LOCK_SH);
+}
+
+void scratch_directory::remove_abandoned(const std::string& parent) {
+    const descriptor no_additions = lock_directory(parent, LOCK_EX | LOCK_NB);
+    if (!no_additions) return;
+    std::error_code why;
+    for (const fs::directory_entry& each : fs::directory_iterator(parent, why)) {
+        if (lock_directory(each.path(), LOCK_EX | LOCK_NB)) remove_tree(each.path());
+    }
+}
+
+struct hasher::state {
+    EVP_MD_CTX* context = EVP_MD_CTX_new();
+    ~state() { EVP_MD_CTX_free(context); }
+};
+
+hasher::hasher() : m_state(std::make_unique<state>()) {
+    if (m_state->context == nullptr || EVP_DigestInit_ex(m_state->context, EVP_sha256(), nullptr) != 1)
+        throw std::runtime_error("OpenSSL has no SHA-256 here");
+}
+hasher::~hasher() = default;
+hasher::hasher(hasher&&) noexcept = default;
+
+void hasher::add(std::string_view bytes) {
+    if (EVP_DigestUpdate(m_state->context, bytes.data(), bytes.size()) != 1) throw std::runtime_error("OpenSSL cannot hash");
+}
+
+std::string hasher::finish() {
+    unsigned char digest[32];
+    if (EVP_DigestFinal_ex(m_state->context, digest, nullptr) != 1) throw std::runtime_error("OpenSSL cannot hash");
+    std::string text;
+    for (const unsigned char byte : digest) {
+        text += "0123456789abcdef"[byte >> 4];
+        text += "0123456789abcdef"[byte & 15];
+    }
+    return text;
+}
+
+std::string hash_of_file(const std::string& path) {
+    const descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!file) throw std::system_error(errno, std::generic_category(), path);
+    hasher seen;
+    std::vector<char> bytes(std::size_t{1} << 18);
+    for (;;) {
+        const ssize_t n = read(file.get(), bytes.data(), bytes.size());
+        if (n < 0 && errno == EINTR) continue;
+        if (n < 0) throw std::system_error(errno, std::generic_category(), path);
+        if (n == 0) return seen.finish();
+        seen.add({bytes.data(), static_cast<std::size_t>(n)});
+    }
+}
+
+std::string program_store::usual_directory() {
+    const char* const cache = std::getenv("XDG_CACHE_HOME");
+    if (cache != nullptr && *cache == '/') return std::string(cache) + "/covey/programs";
+    const char* const home = std::getenv("HOME");
+    if (home != nullptr && *home == '/') return std::string(home) + "/.cache/covey/programs";
+    throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
+}
+
+program_store::program_store(std::string directory, std::uint64_t bytes_max)
+    : m_directory(fs::absolute(std::move(directory))), m_bytes_max(bytes_max) {
+    std::error_code why;
+    const fs::path parent = fs::absolute(m_directory, why).parent_path();
+    fs::create_directories(parent, why);
+    struct stat info{};
+    if ((mkdir(m_directory.c_str(), 0700) != 0 && errno != EEXIST) || stat(m_directory.c_str(), &info) != 0)
+        throw std::runtime_error("the folder for programs, " + m_directory + ": " + text_of(errno));
+    if (!S_ISDIR(info.st_mode))
+        throw std::runtime_error(m_directory + " is not a directory; choose a program cache with --programs DIRECTORY");
+    if (info.st_uid != geteuid() || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
+        throw std::runtime_error("others may use " + m_directory +
+                                 ", so programs cannot be kept there; make it your own, with chmod 700, or " +
+                                 "name another with --programs DIRECTORY");
+    }
+}
+
+std::optional<std::string> program_store::find(const std::string& hash) {
+    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is not a SHA-256 hash");
+    const std::string path = m_directory + "/" + hash;
+    if (touch(path, std::nullopt)) return path;
+    try {
+        const std::optional<stamp> before = stamp_of(path);
+        if (hash_of_file(path) == hash) {
+            touch(path, before);
+            return path;
+        }
+    } catch (const std::system_error& e) {
+        if (e.code() == std::errc::no_such_file_or_directory) return std::nullopt;
+        throw std::runtime_error(e.what());  // it may be read another time
+    }
+    unlink(path.c_str());
+    return std::nullopt;
+}
+
+std::optional<program_store::stamp> program_store::stamp_of(const std::string& path) {
+    struct stat info{};
+    if (stat(path.c_str(), &info) != 0) return std::nullopt;
+    return stamp{info.st_ino, info.st_size, info.st_mtim.tv_sec * 1'000'000'000 + info.st_mtim.tv_nsec};
+}
+
+bool program_store::touch(const std::string& path, const std::optional<stamp>& hashed) {
+    constexpr std::size_t max_verified = 4096;
+    const std::lock_guard lock(m_verified_mutex);
+    std::optional<stamp> state = stamp_of(path);
+    const auto known = m_verified.extract(path);
+    if (!state || (state != hashed && (known.empty() || *state != known.mapped()))) return false;
+    // No write produces this exact time again. A file system that rounds it never matches, so its files are always hashed.
+    timespec now{};
+    clock_gettime(CLOCK_REALTIME, &now);
+    const timespec times[] = {now, now};
+    utimensat(AT_FDCWD, path.c_str(), times, 0);
+    state->modified_ns = now.tv_sec * 1'000'000'000 + now.tv_nsec;
+    if (m_verified.size() >= max_verified) m_verified.clear();
+    m_verified.emplace(path, *state);
+    return true;
+}
+
+std::optional<std::string> program_store::peek(const std::string& hash) {
+    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is not a SHA-256 hash");
+    std::string path = m_directory + "/" + hash;
+    if (touch(path, std::nullopt) || utimensat(AT_FDCWD, path.c_str(), nullptr, 0) == 0) return path;
+    return std::nullopt;
+}
+
+void program_store::pin(std::set<std::string> hashes) {
+    const std::lock_guard lock(m_mutex);
+    m_pinned = std::move(hashes);
+}
+
+program_store::arrival program_store::receive(const std::string& hash, std::uint64_t bytes) {
+    if (!is_hash(hash)) throw std::runtime_error("\"" + hash + "\" is not a SHA-256 hash");
+    if (bytes > m_bytes_max) {
+        throw std::runtime_error("a program of " + in_mib(bytes) + " exceeds the program cache size of " + in_mib(m_bytes_max) +
+                                 " (peerd up --programs-mib)");
+    }
+    make_room(bytes);
+    return {*this, hash, bytes};
+}
+
+void program_store::make_room(std::uint64_t bytes) {
+    struct known {
+        fs::file_time_type used;
+        std::uint64_t bytes;
+        fs::path path;
+    };
+    const std::lock_guard lock(m_mutex);
+    scratch_directory::remove_abandoned(workspaces());
+    std::vector<known> all;
+    std::uint64_t sum = bytes;
+    std::uint64_t in_use = 0;
+    std::error_code why;
+    for (const fs::directory_entry& each : fs::directory_iterator(m_directory, why)) {
+        const known k{each.last_write_time(why), each.file_size(why), each.path()};
+        if (why) continue;  // another process has removed it
+        if (k.path.extension() == partial_end) {
+            if (fs::file_time_type::clock::now() - k.used > partial_lifetime) fs::remove(k.path, why);
+        } else if (is_hash(k.path.filename().string())) {
+            sum += k.bytes;
+            if (m_pinned.contains(k.path.filename()) || (each.hard_link_count(why) > 1 && !why)) {
+                in_use += k.bytes;
+            } else {
+                all.push_back(k);
+            }
+        }
+    }
+    if (in_use + bytes > m_bytes_max) {
+        throw std::runtime_error("no space for " + in_mib(bytes) + " in the program cache: jobs and apps use " + in_mib(in_use) + " of " +
+                                 in_mib(m_bytes_max) + " (peerd up --programs-mib)");
+    }
+    std::sort(all.begin(), all.end(), [](const known& a, const known& b) { return a.used < b.used; });
+    for (const known& oldest : all) {
+        if (sum <= m_bytes_max) return;
+        // Where it runs it goes on: its file is there until the last process that has it has ended.
+        fs::remove(oldest.path, why);
+        sum -= oldest.bytes;
+    }
+}
+
+program_store::arrival::arrival(const program_store& store, std::string hash, std::uint64_t bytes)
+    : m_path(store.m_directory + "/" + hash), m_hash(std::move(hash)), m_left(bytes) {
+    // Several machines may share the folder.
+    m_partial = m_path + ".XXXXXX" + std::string(partial_end);
+    m_file = descriptor(mkostemps(m_partial.data(), static_cast<int>(partial_end.size()), O_CLOEXEC));
+    if (!m_file || fchmod(m_file.get(), S_IRWXU) != 0) throw std::runtime_error(m_partial + ": " + text_of(errno));
+    // Now rather than halfway: who sends it hears at once that there is no room.
+    const int error = bytes == 0 ? 0 : posix_fallocate(m_file.get(), 0, static_cast<off_t>(bytes));
+    if (error == ENOSPC || error == EFBIG || error == EDQUOT) {
+        unlink(m_partial.c_str());
+        throw std::runtime_error("no space for a program of " + in_mib(bytes) + " in " + store.m_directory + ": " + text_of(error));
+    }
+}
+
+program_store::arrival::arrival(arrival&& other) noexcept
+    : m_path(std::move(other.m_path)),
+      m_partial(std::exchange(other.m_partial, {})),
+      m_hash(std::move(other.m_hash)),
+      m_left(other.m_left),
+      m_seen(std::move(other.m_seen)),
+      m_file(std::move(other.m_file)) {}
+
+program_store::arrival::~arrival() {
+    if (!m_partial.empty()) unlink(m_partial.c_str());
+}
+
+void program_store::arrival::add(std::string_view bytes) {
+    if (bytes.size() > m_left) throw std::runtime_error("the program is longer than was announced: it has changed while it was sent");
+    m_left -= bytes.size();
+    m_seen.add(bytes);
+    while (!bytes.empty()) {
+        const ssize_t n = write(m_file.get(), bytes.data(), bytes.size());
+        if (n < 0 && errno == EINTR) continue;
+        if (n < 0) throw std::runtime_error("the program cannot be written to " + m_partial + ": " + text_of(errno));
+        bytes.remove_prefix(static_cast<std::size_t>(n));
+    }
+}
+
+void program_store::arrival::keep() {
+    if (m_left != 0 || m_seen.finish() != m_hash) throw std::runtime_error("SHA-256 mismatch: the program has changed while it was sent");
+    if (fsync(m_file.get()) != 0) throw std::runtime_error(m_partial + ": " + text_of(errno));
+    m_file = descriptor();
+    if (rename(m_partial.c_str(), m_path.c_str()) != 0) throw std::runtime_error(m_path + ": " + text_of(errno));
+    m_partial.clear();
+    const descriptor directory(open(fs::path(m_path).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!directory || (fsync(directory.get()) != 0 && errno != EINVAL)) throw std::runtime_error(m_path + ": " + text_of(errno));
+}
+
+}  // namespace peerd

@@ -1,0 +1,38 @@
+// The private folder in which a job's processes find their program, libraries and files.
+#pragma once
+
+#include <peerd/remote/bundle.hpp>
+#include <peerd/launch/process.hpp>
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+class unpacked_image;
+
+/// The folder is removed with the object. Thread-safe.
+class workspace {
+public:
+    /// `hash` names a bundle or a plain program. Blocks. Throws std::runtime_error, for example if a part has been evicted.
+    workspace(program_store& store, const std::string& hash);
+    ~workspace();
+    workspace(const workspace&) = delete;
+    workspace& operator=(const workspace&) = delete;
+
+    /// Sets the file, directory and library path, and wraps the command for an image. Call it once `argv` and `environment` are complete.
+    void apply(program& what) const;
+
+private:
+    void fill(program_store& store, const bundle_manifest& manifest);
+
+    std::optional<scratch_directory> m_folder;  // empty for a plain program
+    std::string m_file;
+    bool m_has_files = false;
+    std::unique_ptr<unpacked_image> m_image;
+    std::vector<std::string> m_image_environment;
+};
+
+}  // namespace peerd
