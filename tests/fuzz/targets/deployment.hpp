@@ -1,11 +1,11 @@
 // What peerd parses for deployments: cron expressions, ELF files, manifests, records and HTTP. Each input is tried as all.
 #pragma once
 
-#include <peerd/remote/bundle.hpp>
 #include <peerd/apps/cron.hpp>
 #include <peerd/apps/http_tracker.hpp>
-#include <peerd/remote/libraries.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/remote/bundle.hpp>
+#include <peerd/remote/libraries.hpp>
 
 #include <fuzz/targets/support.hpp>
 

@@ -1,7 +1,7 @@
 // The real replica, scheduler and SQLite database under partitions, power loss, torn writes and full disks. The daemon around them is a model.
-#include <peerd/records/simulated_files.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/records/record_database.hpp>
+#include <peerd/records/simulated_files.hpp>
 #include <support/seeds.hpp>
 
 #include <catch2/catch.hpp>

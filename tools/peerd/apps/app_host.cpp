@@ -1,7 +1,7 @@
 #include <peerd/apps/app_host.hpp>
 
-#include <peerd/jobs/record_changes.hpp>
 #include <peerd/apps/secrets.hpp>
+#include <peerd/jobs/record_changes.hpp>
 #include <peerd/remote/workspace.hpp>
 
 #include <covey/call/expose.hpp>

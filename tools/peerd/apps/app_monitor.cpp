@@ -1,8 +1,8 @@
 #include <peerd/apps/app_monitor.hpp>
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/launch/job.hpp>
 #include <peerd/launch/job_monitor.hpp>
+#include <peerd/remote/deploy.hpp>
 
 #include <array>
 #include <deque>

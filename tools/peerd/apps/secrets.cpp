@@ -1,10 +1,10 @@
 #include <peerd/apps/secrets.hpp>
 
-#include <peerd/cli/command_line.hpp>
-#include <peerd/launch/output.hpp>
-#include <peerd/jobs/record_changes.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/cli/command_line.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>

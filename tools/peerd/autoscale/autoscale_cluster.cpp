@@ -1,9 +1,9 @@
 #include <peerd/autoscale/autoscale_cluster.hpp>
 
 #include <peerd/autoscale/autoscale_service.hpp>
+#include <peerd/cli/submit.hpp>
 #include <peerd/remote/demand.hpp>
 #include <peerd/remote/machines.hpp>
-#include <peerd/cli/submit.hpp>
 
 #include <covey/call/remote.hpp>
 

@@ -1,9 +1,9 @@
 #include <peerd/autoscale/autoscale_service.hpp>
 
-#include <peerd/autoscale/autoscale_record.hpp>
-#include <peerd/remote/demand.hpp>
-#include <peerd/jobs/job_growth.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/autoscale/autoscale_record.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/remote/demand.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>

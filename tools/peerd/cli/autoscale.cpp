@@ -3,9 +3,9 @@
 #include <peerd/autoscale/autoscale_cluster.hpp>
 #include <peerd/autoscale/autoscale_names.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/jobs/job_service.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_service.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -1,9 +1,9 @@
 #include <peerd/cli/calls.hpp>
 
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/observe/job_sources.hpp>
 #include <peerd/remote/machines.hpp>
-#include <peerd/launch/output.hpp>
 
 #include <covey/call/chrome_trace.hpp>
 #include <covey/covey.hpp>

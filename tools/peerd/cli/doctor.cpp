@@ -1,7 +1,7 @@
 #include <peerd/cli/doctor.hpp>
 
 #include <peerd/cli/command_line.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>

@@ -1,7 +1,7 @@
 #include <peerd/cli/fabric.hpp>
 
 #include <peerd/cli/command_line.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
 
 #ifdef COVEY_HAVE_FABRIC
 #include <covey/core/error.hpp>

@@ -1,17 +1,17 @@
 #include <peerd/cli/jobs.hpp>
 
 #include <peerd/apps/app_monitor.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/jobs/cost.hpp>
-#include <peerd/launch/job.hpp>
-#include <peerd/jobs/job_growth.hpp>
-#include <peerd/launch/job_report.hpp>
-#include <peerd/common/log_printer.hpp>
-#include <peerd/remote/machines.hpp>
-#include <peerd/launch/output.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/common/log_printer.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/launch/job.hpp>
+#include <peerd/launch/job_report.hpp>
 #include <peerd/launch/supervisor.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/machines.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>

@@ -1,4 +1,6 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
+#include <peerd/apps/schedules.hpp>
+#include <peerd/apps/secrets.hpp>
 #include <peerd/cli/app_commands.hpp>
 #include <peerd/cli/autoscale.hpp>
 #include <peerd/cli/calls.hpp>
@@ -7,17 +9,15 @@
 #include <peerd/cli/completion.hpp>
 #include <peerd/cli/dashboard.hpp>
 #include <peerd/cli/doctor.hpp>
-#include <peerd/remote/drain.hpp>
 #include <peerd/cli/fabric.hpp>
 #include <peerd/cli/jobs.hpp>
 #include <peerd/cli/keys.hpp>
-#include <peerd/daemon/mesh.hpp>
 #include <peerd/cli/names.hpp>
-#include <peerd/apps/schedules.hpp>
-#include <peerd/apps/secrets.hpp>
 #include <peerd/cli/stack.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/cli/top.hpp>
+#include <peerd/daemon/mesh.hpp>
+#include <peerd/remote/drain.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>

@@ -2,7 +2,7 @@
 
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
 
 #include <covey/actor/names.hpp>
 

@@ -1,9 +1,9 @@
 #include <peerd/cli/stack.hpp>
 
 #include <peerd/cli/command_line.hpp>
-#include <peerd/launch/local_jobs.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/launch/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
 

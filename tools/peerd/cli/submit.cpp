@@ -1,14 +1,15 @@
 #include <peerd/cli/submit.hpp>
 
-#include <peerd/jobs/autoscale_load.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/apps/secrets.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/log_printer.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/autoscale_load.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
-#include <peerd/common/log_printer.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/machines.hpp>
-#include <peerd/apps/secrets.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/net/hello.hpp>

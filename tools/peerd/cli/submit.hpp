@@ -1,10 +1,10 @@
 // `peerd submit`, `wait` and `state`, and what `ps`, `logs` and `stop` do for submitted jobs.
 #pragma once
 
-#include <peerd/remote/bundle.hpp>
 #include <peerd/cli/cli_fwd.hpp>
-#include <peerd/jobs/job_record.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/remote/bundle.hpp>
 
 #include <optional>
 #include <string>

@@ -1,7 +1,7 @@
 #include <peerd/cli/top.hpp>
 
 #include <peerd/cli/command_line.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/observe/screen.hpp>
 #include <peerd/observe/top_page.hpp>
 #include <peerd/observe/watch.hpp>

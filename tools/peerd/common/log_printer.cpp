@@ -1,5 +1,7 @@
 #include <peerd/common/log_printer.hpp>
 
+#include <peerd/common/text.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <cstdio>

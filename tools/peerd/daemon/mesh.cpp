@@ -1,22 +1,22 @@
 #include <peerd/daemon/mesh.hpp>
 
 #include <peerd/apps/app_host.hpp>
-#include <peerd/cli/autoscale.hpp>
+#include <peerd/apps/schedules.hpp>
+#include <peerd/apps/secrets.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/cli/autoscale.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/jobs.hpp>
+#include <peerd/cli/submit.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/kept_logs.hpp>
+#include <peerd/observe/job_relay.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/demand.hpp>
 #include <peerd/remote/deploy.hpp>
 #include <peerd/remote/drain.hpp>
-#include <peerd/observe/job_relay.hpp>
-#include <peerd/jobs/job_service.hpp>
-#include <peerd/cli/jobs.hpp>
-#include <peerd/jobs/kept_logs.hpp>
-#include <peerd/common/observer.hpp>
-#include <peerd/launch/output.hpp>
-#include <peerd/apps/schedules.hpp>
-#include <peerd/apps/secrets.hpp>
-#include <peerd/cli/submit.hpp>
 
 #include <covey/covey.hpp>
 #include <covey/mesh/settings.hpp>

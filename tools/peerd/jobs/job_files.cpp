@@ -1,7 +1,7 @@
 #include <peerd/jobs/job_files.hpp>
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/remote/deploy.hpp>
 #include <peerd/remote/machines.hpp>
 
 #include <covey/call/expose.hpp>

@@ -1,10 +1,10 @@
 // Jobs that the daemons own: the operations on them, and the loops that schedule and run them.
 #pragma once
 
-#include <peerd/remote/job_host.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
 #include <peerd/records/record_store.hpp>
+#include <peerd/remote/job_host.hpp>
 
 #include <functional>
 #include <memory>

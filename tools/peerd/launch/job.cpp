@@ -1,11 +1,12 @@
 #include <peerd/launch/job.hpp>
 
+#include <peerd/common/text.hpp>
 #include <peerd/launch/local_jobs.hpp>
-#include <peerd/remote/machines.hpp>
 #include <peerd/launch/output.hpp>
 #include <peerd/launch/pause.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/supervisor.hpp>
+#include <peerd/remote/machines.hpp>
 
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/concurrency.hpp>

@@ -1,12 +1,12 @@
 #include <peerd/launch/job_monitor.hpp>
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/launch/job.hpp>
 #include <peerd/launch/local_jobs.hpp>
-#include <peerd/remote/machines.hpp>
 #include <peerd/launch/output.hpp>
 #include <peerd/launch/process_table.hpp>
 #include <peerd/launch/supervisor.hpp>
+#include <peerd/remote/deploy.hpp>
+#include <peerd/remote/machines.hpp>
 
 #include <algorithm>
 #include <chrono>

@@ -1,8 +1,8 @@
 // Lets peerd's commands find the jobs that this user has started on this machine.
 #pragma once
 
-#include <peerd/launch/job_monitor.hpp>
 #include <peerd/daemon/mesh.hpp>
+#include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <memory>

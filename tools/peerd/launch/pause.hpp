@@ -1,8 +1,8 @@
 // Pauses of a job: a stopped main process, and Ctrl-Z.
 #pragma once
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/remote/deploy.hpp>
 
 #include <covey/core/detail/pause_file.hpp>
 #include <covey/task/scope.hpp>

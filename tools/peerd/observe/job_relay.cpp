@@ -1,9 +1,9 @@
 #include <peerd/observe/job_relay.hpp>
 
-#include <peerd/observe/job_inspection.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/process_table.hpp>
+#include <peerd/observe/job_inspection.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>

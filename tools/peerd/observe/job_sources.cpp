@@ -1,11 +1,11 @@
 #include <peerd/observe/job_sources.hpp>
 
 #include <peerd/cli/command_line.hpp>
-#include <peerd/observe/job_inspection.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/local_jobs.hpp>
+#include <peerd/observe/job_inspection.hpp>
 #include <peerd/remote/machines.hpp>
-#include <peerd/launch/output.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>

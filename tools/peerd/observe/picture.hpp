@@ -1,8 +1,8 @@
 // What a mesh looks like and did lately, put together from what its members say. Asks nobody and reads no clock.
 #pragma once
 
-#include <peerd/observe/deployments.hpp>
 #include <peerd/launch/job_report.hpp>
+#include <peerd/observe/deployments.hpp>
 
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>

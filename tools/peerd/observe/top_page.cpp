@@ -1,6 +1,6 @@
 #include <peerd/observe/top_page.hpp>
 
-#include <peerd/launch/output.hpp>
+#include <peerd/common/text.hpp>
 
 #include <nlohmann/json.hpp>
 

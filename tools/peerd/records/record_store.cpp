@@ -1,7 +1,7 @@
 #include <peerd/records/record_store.hpp>
 
-#include <peerd/jobs/autoscale_load.hpp>
 #include <peerd/daemon/mesh.hpp>
+#include <peerd/jobs/autoscale_load.hpp>
 #include <peerd/records/record_database.hpp>
 
 #include <covey/call/expose.hpp>

@@ -1,8 +1,8 @@
 #include <peerd/remote/bundle.hpp>
 
+#include <peerd/launch/tool.hpp>
 #include <peerd/remote/image.hpp>
 #include <peerd/remote/libraries.hpp>
-#include <peerd/launch/tool.hpp>
 
 #include <algorithm>
 #include <cerrno>

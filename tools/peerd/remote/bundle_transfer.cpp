@@ -1,7 +1,7 @@
 #include <peerd/remote/bundle_transfer.hpp>
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/remote/deploy.hpp>
 #include <peerd/remote/workspace.hpp>
 
 #include <covey/call/expose.hpp>

@@ -1,8 +1,8 @@
 // Sends bundles to daemons, and declares the options that describe one.
 #pragma once
 
-#include <peerd/remote/bundle.hpp>
 #include <peerd/cli/cli_fwd.hpp>
+#include <peerd/remote/bundle.hpp>
 
 #include <covey/core/id.hpp>
 #include <covey/task/task.hpp>

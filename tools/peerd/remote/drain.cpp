@@ -1,10 +1,10 @@
 #include <peerd/remote/drain.hpp>
 
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/remote/deploy.hpp>
 #include <peerd/remote/job_scaling.hpp>
-#include <peerd/common/observer.hpp>
-#include <peerd/launch/output.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>

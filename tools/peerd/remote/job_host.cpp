@@ -1,7 +1,7 @@
 #include <peerd/remote/job_host.hpp>
 
-#include <peerd/remote/drain.hpp>
 #include <peerd/launch/job.hpp>
+#include <peerd/remote/drain.hpp>
 #include <peerd/remote/job_scaling.hpp>
 #include <peerd/remote/libraries.hpp>
 

@@ -1,11 +1,11 @@
 // The processes that a machine runs for jobs of others.
 #pragma once
 
-#include <peerd/remote/deploy.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/supervisor.hpp>
+#include <peerd/remote/deploy.hpp>
 
 #include <covey/task/event.hpp>
 

@@ -1,8 +1,8 @@
 #include <peerd/remote/machines.hpp>
 
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/observe/job_relay.hpp>
 #include <peerd/launch/supervisor.hpp>
+#include <peerd/observe/job_relay.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/core/endpoint.hpp>

@@ -1,15 +1,15 @@
 // The other machines of a job: who takes how many of its peers, and what happens to them there.
 #pragma once
 
+#include <peerd/common/observer.hpp>
+#include <peerd/launch/job.hpp>
+#include <peerd/launch/job_monitor.hpp>
+#include <peerd/launch/pause.hpp>
+#include <peerd/launch/process.hpp>
 #include <peerd/remote/bundle.hpp>
 #include <peerd/remote/demand.hpp>
 #include <peerd/remote/deploy.hpp>
-#include <peerd/launch/job.hpp>
-#include <peerd/launch/job_monitor.hpp>
 #include <peerd/remote/job_scaling.hpp>
-#include <peerd/common/observer.hpp>
-#include <peerd/launch/pause.hpp>
-#include <peerd/launch/process.hpp>
 
 #include <covey/task/channel.hpp>
 #include <covey/task/scope.hpp>

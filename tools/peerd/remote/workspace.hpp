@@ -1,8 +1,8 @@
 // The private folder in which a job's processes find their program, libraries and files.
 #pragma once
 
-#include <peerd/remote/bundle.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/remote/bundle.hpp>
 
 #include <memory>
 #include <optional>
