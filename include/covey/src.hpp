@@ -60,6 +60,7 @@
 #include <covey/call/impl/node_types.ipp>
 #include <covey/call/impl/once_table.ipp>
 #include <covey/call/impl/outgoing.ipp>
+#include <covey/call/impl/progress_callback.ipp>
 #include <covey/call/impl/range_call.ipp>
 #include <covey/call/impl/remote.ipp>
 #include <covey/call/impl/resource_ledger.ipp>
@@ -213,6 +214,8 @@
 #include <covey/task/impl/frame_pool.ipp>
 #include <covey/task/impl/promise.ipp>
 #include <covey/task/impl/sync_wait.ipp>
+#include <covey/util/impl/files.ipp>
+#include <covey/util/impl/text.ipp>
 #include <covey/wire/impl/apart.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>

@@ -4,6 +4,7 @@
 #include <covey/net/detail/files.hpp>
 #include <covey/net/detail/key_text.hpp>
 #include <covey/net/key.hpp>
+#include <covey/util/hex.hpp>
 
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
@@ -15,17 +16,6 @@
 #include <algorithm>
 
 namespace covey::net {
-
-namespace detail {
-
-inline int hex_value(char c) noexcept {
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
-}  // namespace detail
 
 COVEY_INLINE void wipe(std::span<std::byte> secret) noexcept { OPENSSL_cleanse(secret.data(), secret.size()); }
 
@@ -59,10 +49,9 @@ COVEY_INLINE cluster_key cluster_key::parse(std::string_view text) {
     }
     cluster_key key;
     for (std::size_t i = 0; i < size; ++i) {
-        const int high = detail::hex_value(text[2 * i]);
-        const int low = detail::hex_value(text[2 * i + 1]);
-        if (high < 0 || low < 0) throw error(errc::bad_argument, "a cluster key is hex digits only (0-9, a-f)");
-        key.m_secret[i] = static_cast<std::byte>(high * 16 + low);
+        const std::optional<std::uint64_t> byte = util::from_hex(text.substr(2 * i, 2));
+        if (!byte) throw error(errc::bad_argument, "a cluster key is hex digits only (0-9, a-f)");
+        key.m_secret[i] = static_cast<std::byte>(*byte);
     }
     return key;
 }
@@ -98,13 +87,9 @@ COVEY_INLINE cluster_key cluster_key::load(const std::string& path) {
 }
 
 COVEY_INLINE std::string cluster_key::to_text() const {
-    static constexpr char digits[] = "0123456789abcdef";
     std::string text;
     text.reserve(2 * size + 1);
-    for (const std::byte b : m_secret) {
-        text += digits[static_cast<unsigned>(b) >> 4];
-        text += digits[static_cast<unsigned>(b) & 15];
-    }
+    for (const std::byte b : m_secret) text += util::to_hex(static_cast<unsigned>(b), 2);  // no other allocation holds the secret
     text += '\n';
     return text;
 }
@@ -137,22 +122,11 @@ COVEY_INLINE key_fingerprint cluster_key::fingerprint() const {
     return f;
 }
 
-COVEY_INLINE std::string to_string(key_fingerprint f) {
-    static constexpr char digits[] = "0123456789abcdef";
-    std::string text(8, '0');
-    for (std::size_t i = 8; i-- > 0; f.value >>= 4) text[i] = digits[f.value & 15];
-    return text;
-}
+COVEY_INLINE std::string to_string(key_fingerprint f) { return util::to_hex(f.value, 8); }
 
 COVEY_INLINE std::optional<key_fingerprint> parse_key_fingerprint(std::string_view text) noexcept {
-    key_fingerprint f;
-    if (text.size() != 8) return std::nullopt;
-    for (const char c : text) {
-        const int digit = detail::hex_value(c);
-        if (digit < 0) return std::nullopt;
-        f.value = f.value << 4 | static_cast<std::uint32_t>(digit);
-    }
-    return f;
+    const std::optional<std::uint64_t> value = util::from_hex(text);
+    return value && text.size() == 8 ? std::optional(key_fingerprint{static_cast<std::uint32_t>(*value)}) : std::nullopt;
 }
 
 COVEY_INLINE bool cluster_key::operator==(const cluster_key& other) const noexcept {
