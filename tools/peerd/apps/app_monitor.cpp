@@ -4,12 +4,9 @@
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/remote/deploy.hpp>
 
-#include <array>
 #include <deque>
 #include <mutex>
 #include <utility>
-
-#include <unistd.h>
 
 namespace peerd {
 
@@ -27,9 +24,6 @@ void keep_ended_app_monitor(std::shared_ptr<job_monitor> monitor) {
 }  // namespace
 
 app_monitor::app_monitor(const app_description& app, program& what, std::string key) {
-    set_non_blocking(m_ready.read.get());
-    what.ready_fd = m_ready.write.get();
-    what.environment.push_back("COVEY_READY_FD=" + std::to_string(what.ready_fd));
     what.environment.push_back("COVEY_NAME=" + peer_name(app.program, 0));
     job_order order;
     order.job = std::string(app_job_prefix) + app.name;
@@ -46,20 +40,9 @@ app_monitor::~app_monitor() {
     keep_ended_app_monitor(std::move(m_monitor));
 }
 
-void app_monitor::on_start(int pid) {
-    m_ready.write.reset();
-    m_monitor->on_start(0, pid);
-}
+void app_monitor::on_start(int pid) { m_monitor->on_start(0, pid); }
 
-void app_monitor::read_address() {
-    if (m_has_read) return;
-    std::array<char, 256> bytes{};  // the line is written at once, and is far shorter
-    const ssize_t size = read(m_ready.read.get(), bytes.data(), bytes.size());
-    if (size < 0) return;
-    const std::string_view text(bytes.data(), static_cast<std::size_t>(size));
-    m_monitor->set_address(std::string(text.substr(0, text.find('\n'))));
-    m_has_read = true;
-}
+void app_monitor::set_address(const std::string& address) { m_monitor->set_address(address); }
 
 void app_monitor::on_output(bool is_error, std::string_view bytes) {
     m_monitor->record({is_error ? happening::what::error_output : happening::what::output, 0, 0, std::string(bytes)});

@@ -21,22 +21,19 @@ struct app_description {
 /// For one thread. The reports on the latest processes outlive their monitors.
 class app_monitor {
 public:
-    /// Changes `what`, so that a covey program reports the address of its mesh. `key`: of that mesh. Throws std::system_error.
+    /// Changes `what`, to name its peer. `key`: of its mesh.
     app_monitor(const app_description& app, program& what, std::string key);
     ~app_monitor();
     app_monitor(const app_monitor&) = delete;
     app_monitor& operator=(const app_monitor&) = delete;
 
     void on_start(int pid);
-    /// Takes the address if the program has reported it. It does not block.
-    void read_address();
+    void set_address(const std::string& address);
     void on_output(bool is_error, std::string_view bytes);
-    /// `failure`: empty if it ended on purpose. Every role can read it, so it must not quote output.
+    /// Every role can read `failure`, so it must not quote output.
     void on_end(const std::string& failure);
 
 private:
-    pipe_ends m_ready = make_pipe();  // its reader stays open, because a late writer would get SIGPIPE
-    bool m_has_read = false;
     std::shared_ptr<job_monitor> m_monitor;
 };
 

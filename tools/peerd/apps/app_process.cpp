@@ -8,7 +8,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -41,9 +40,9 @@ void app_process::try_start() {
     try {
         start();
     } catch (const start_failure& failure) {
-        end(failure.what);
+        fail(failure.what);
     } catch (const std::exception& failure) {
-        end(failure.what());
+        fail(failure.what());
     }
 }
 
@@ -68,13 +67,10 @@ void app_process::start() {
     program what = m_launch.make_program(m_port, secrets);
     what.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key.get()));
     what.inherited_fd = key.get();
-    what.detached = true;
-    what.ties_group = true;
+    what.detached = what.reports_address = true;
     m_monitor.emplace(m_launch.app, what, key_text);
     m_child.emplace(what);
     m_monitor->on_start(m_child->pid());
-    m_exit = descriptor(static_cast<int>(syscall(SYS_pidfd_open, m_child->pid(), 0)));
-    if (!m_exit) throw std::system_error(errno, std::generic_category(), "pidfd_open");
 }
 
 descriptor app_process::connect() const {
@@ -101,59 +97,56 @@ void app_process::retire() {
 
 app_process::clock::time_point app_process::watch(std::vector<pollfd>& fds) const {
     if (!m_child) return m_secrets.valid() ? clock::now() + 2ms : clock::time_point::max();
-    for (const int fd : {m_exit.get(), m_child->out.get(), m_child->err.get()}) fds.push_back({fd, POLLIN, 0});
+    const clock::time_point due = m_child->watch(fds);
     const clock::time_point now = clock::now();
     if (m_phase == phase::starting) return now + (now < m_since + 1s ? 2ms : 20ms);
-    return m_phase == phase::retiring ? now + 50ms : clock::time_point::max();
+    return m_phase == phase::retiring ? now + 50ms : due;
 }
 
 void app_process::read_output(std::string& log) {
     constexpr std::size_t max_error_bytes = 1000;
-    for (descriptor* const from : {&m_child->out, &m_child->err}) {
-        char bytes[16384];
-        for (int i = 0; *from && i < 4; ++i) {
-            const ssize_t n = read(from->get(), bytes, sizeof bytes);
-            if (n == 0) from->reset();
-            if (n <= 0) break;
-            log.append(bytes, static_cast<std::size_t>(n));
-            m_monitor->on_output(from == &m_child->err, {bytes, static_cast<std::size_t>(n)});
-            if (from == &m_child->err) m_last_errors.append(bytes, static_cast<std::size_t>(n));
-        }
+    for (const bool is_error : {false, true}) {
+        m_child->read_output(is_error, [&](std::string_view bytes) {
+            log += bytes;
+            m_monitor->on_output(is_error, bytes);
+            if (is_error) m_last_errors += bytes;
+        });
     }
     if (m_last_errors.size() > max_error_bytes) m_last_errors.erase(0, m_last_errors.size() - max_error_bytes);
 }
 
 void app_process::update(std::string& log, bool has_requests) {
-    if (m_secrets.valid() && m_phase == phase::retiring) end("");
+    if (m_secrets.valid() && m_phase == phase::retiring) end();
     if (m_secrets.valid() && m_secrets.wait_for(0s) == std::future_status::ready) try_start();
     if (!m_child) return;
-    const bool has_exited = m_child->reap();
+    const bool has_exited = m_child->update();
     read_output(log);
     const clock::duration elapsed = clock::now() - m_since;
-    if (has_exited) {
-        end(m_phase == phase::retiring ? "" : "the program ended with " + describe_status(m_child->status()));
+    if (m_phase == phase::retiring) {
+        if (!has_requests || elapsed > app_drain_limit) m_child->stop();
+    } else if (has_exited) {
+        fail("the program ended with " + describe_status(m_child->status()));
     } else if (m_phase == phase::starting && is_listening()) {
         m_phase = phase::serving;
     } else if (m_phase == phase::starting && elapsed > m_launch.ready_limit) {
-        end("the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT");
-    } else if (m_phase == phase::retiring && m_was_signalled && elapsed > grace) {
-        end("");
-    } else if (m_phase == phase::retiring && !m_was_signalled && (!has_requests || elapsed > app_drain_limit)) {
-        m_child->signal(SIGTERM);
-        m_was_signalled = true;
-        m_since = clock::now();
+        fail("the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT");
     }
-    if (m_monitor) m_monitor->read_address();  // last, because a program reports it before it listens
+    // After the probe, because a program reports its address before it listens.
+    if (const std::optional<std::string> address = m_child->read_address()) m_monitor->set_address(*address);
+    if (m_child->has_ended()) end();
 }
 
-void app_process::end(std::string failure) {
-    if (m_monitor) m_monitor->on_end(failure);
-    m_monitor.reset();
+void app_process::fail(const std::string& why) {
+    if (m_monitor) m_monitor->on_end(why);
     m_last_errors.erase(m_last_errors.find_last_not_of('\n') + 1);
-    m_failure = failure.empty() || m_last_errors.empty() ? std::move(failure) : failure + ": " + m_last_errors;
+    m_failure = m_last_errors.empty() ? why : why + ": " + m_last_errors;
+    m_child ? retire() : end();
+}
+
+void app_process::end() {
+    m_monitor.reset();
     m_phase = phase::ended;
     m_child.reset();
-    m_exit.reset();
     m_reservation.reset();
     m_launch = {};
     m_secrets = {};

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/apps/app_monitor.hpp>
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 
 #include <chrono>
 #include <cstdint>
@@ -11,8 +11,6 @@
 #include <optional>
 #include <string>
 #include <vector>
-
-#include <poll.h>
 
 namespace peerd {
 
@@ -54,18 +52,17 @@ private:
     void start();
     bool is_listening() const;
     void read_output(std::string& log);
-    void end(std::string failure);
+    void fail(const std::string& why);
+    void end();
 
     app_launch m_launch;
     std::future<std::vector<std::string>> m_secrets;  // valid while the start waits for them
     descriptor m_reservation;                         // keeps the port from being given to anybody else
     std::uint16_t m_port = 0;
     std::optional<app_monitor> m_monitor;
-    std::optional<child> m_child;
-    descriptor m_exit;
+    std::optional<process_group> m_child;
     phase m_phase = phase::starting;
     clock::time_point m_since = clock::now();  // of the phase
-    bool m_was_signalled = false;
     std::string m_last_errors;
     std::string m_failure;
 };

@@ -153,7 +153,7 @@ std::string app_server::log() const {
 
 void app_server::run() {
     std::unique_lock lock(m_mutex);
-    while (!m_close_deadline || (clock::now() < *m_close_deadline && !m_processes.empty())) {
+    while (!m_close_deadline || !m_processes.empty()) {
         try {
             update_processes();
             route();
@@ -189,7 +189,8 @@ void app_server::update_processes() {
     if (m_current && m_launch->idle_limit != 0ms && now >= m_last_busy + m_launch->idle_limit) retire(m_current);
 
     const bool was_starting = m_current && m_current->state() != app_process::phase::serving;
-    for (const process_ptr& each : m_processes) each->update(m_log, has_requests(each));
+    const bool waits_for_requests = !m_close_deadline || now < *m_close_deadline;
+    for (const process_ptr& each : m_processes) each->update(m_log, waits_for_requests && has_requests(each));
     std::erase_if(m_processes, [](const process_ptr& each) { return each->state() == app_process::phase::ended; });
     if (m_current && m_current->state() == app_process::phase::ended) {
         m_failure = std::exchange(m_current, nullptr)->failure();
@@ -230,10 +231,9 @@ void app_server::wait_and_relay(std::unique_lock<std::mutex>& lock) {
     if (!m_current && m_launch && m_launch->idle_limit == 0ms && !m_close_deadline)
         wake_at = std::min(wake_at, std::max(now, m_next_start));
     if (m_next_accept > now) wake_at = std::min(wake_at, m_next_accept);
-    const auto timeout = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(wake_at - now));
 
     lock.unlock();
-    if (poll(fds.data(), fds.size(), static_cast<int>(timeout.count())) < 0) std::this_thread::sleep_for(10ms);
+    poll_until(fds, wake_at);
     lock.lock();
 
     now = clock::now();

@@ -1,7 +1,7 @@
 // Each node is a daemon on this machine, with a folder of its own. It holds a lock there, by which any autoscaler finds its process.
 #include <peerd/autoscale/provider.hpp>
 
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -54,26 +54,19 @@ std::optional<pid_t> node_process(const std::filesystem::path& folder) {
 }
 
 /// Runs between fork and exec, so it allocates nothing. The second fork leaves the daemon without a parent that it could die with.
-[[noreturn]] void become_node(const char* folder, char* const* argv, char* const* environment, int failure) {
+bool become_node(const char* folder) {
+    clear_mark();
     const pid_t pid = setsid() < 0 ? -1 : fork();
     if (pid > 0) _exit(0);
-    if (pid == 0 && chdir(folder) == 0) {
-        sigset_t none;
-        sigemptyset(&none);
-        sigprocmask(SIG_SETMASK, &none, nullptr);
-        const int output = open("output", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, S_IRUSR | S_IWUSR);
-        const bool is_redirected = dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) >= 0 && dup2(output, STDOUT_FILENO) >= 0 &&
-                                   dup2(output, STDERR_FILENO) >= 0;
+    if (pid < 0 || chdir(folder) != 0) return false;
+    const int output = open("output", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    const bool is_redirected = dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) >= 0 && dup2(output, STDOUT_FILENO) >= 0 &&
+                               dup2(output, STDERR_FILENO) >= 0;
 #ifdef SYS_close_range
-        syscall(SYS_close_range, STDERR_FILENO + 1, ~0U, 4U);  // CLOSE_RANGE_CLOEXEC
+    syscall(SYS_close_range, STDERR_FILENO + 1, ~0U, 4U);  // CLOSE_RANGE_CLOEXEC
 #endif
-        struct flock lock = whole_file_lock();
-        if (is_redirected && fcntl(open(node_lock_name, O_WRONLY | O_CREAT, S_IRUSR | S_IWUSR), F_SETLK, &lock) == 0)
-            execvpe(argv[0], argv, environment);
-    }
-    const int error = errno;
-    [[maybe_unused]] const ssize_t written = write(failure, &error, sizeof error);
-    _exit(127);
+    struct flock lock = whole_file_lock();
+    return is_redirected && fcntl(open(node_lock_name, O_WRONLY | O_CREAT, S_IRUSR | S_IWUSR), F_SETLK, &lock) == 0;
 }
 
 class local_provider final : public provider {
@@ -103,20 +96,15 @@ public:
         if (mkdir(folder.c_str(), S_IRWXU) != 0)
             throw std::system_error(errno, std::generic_category(), "cannot create " + folder.string());
         m_started.insert(order.name);
-        std::vector<std::string> words = node_command(m_config, order, true);
-        words.push_back("--state-dir=" + (folder / "state").string());
-        std::vector<std::string> variables = covey::detail::changed_environment(without_covey_variables());
-        const std::vector<char*> argv = covey::detail::pointers_to(words);
-        const std::vector<char*> environment = covey::detail::pointers_to(variables);
-        pipe_ends failure = make_pipe();
-        const pid_t pid = fork();
-        if (pid < 0) throw std::system_error(errno, std::generic_category(), "cannot start a process");
-        if (pid == 0) become_node(folder.c_str(), argv.data(), environment.data(), failure.write.get());
-        failure.write.reset();
-        waitpid(pid, nullptr, 0);
-        int error = 0;
-        while (read(failure.read.get(), &error, sizeof error) < 0 && errno == EINTR) {}
-        if (error != 0) throw std::system_error(error, std::generic_category(), "cannot run " + words[0]);
+        program node;
+        node.argv = node_command(m_config, order, true);
+        node.argv.push_back("--state-dir=" + (folder / "state").string());
+        node.environment = without_covey_variables();
+        try {
+            waitpid(spawn(node, [&folder] { return become_node(folder.c_str()); }), nullptr, 0);
+        } catch (const start_failure& failure) {
+            throw std::runtime_error("cannot run " + failure.what);
+        }
         m_unlisted.insert(order.name);
     }
 

@@ -26,7 +26,6 @@
 #include <system_error>
 
 #include <poll.h>
-#include <sched.h>
 #include <sys/random.h>
 #include <sys/signalfd.h>
 #include <sys/wait.h>
@@ -41,14 +40,6 @@ using namespace std::chrono_literals;
 
 /// For the others to notice that the main process is gone, before they are asked to end.
 constexpr auto farewell = 2s;
-/// The address that the main process reports is far shorter.
-constexpr std::size_t address_bytes_max = 256;
-
-unsigned cpus() {
-    cpu_set_t set;
-    if (sched_getaffinity(0, sizeof set, &set) != 0) return 1;
-    return static_cast<unsigned>(CPU_COUNT(&set));
-}
 
 std::string random_name() {
     std::uint64_t bits = 0;
@@ -62,16 +53,14 @@ std::string random_name() {
 /// A peer of the job that only serves: its process and what it prints.
 struct server {
     server(const program& what, unsigned its_number, unsigned max_restarts, sink& to_out, sink& to_err)
-        : lifecycle(its_number, max_restarts),
-          process(lifecycle.start(what)),
-          number(its_number),
-          out(prefix(its_number), to_out),
-          err(prefix(its_number), to_err) {}
+        : lifecycle(its_number, max_restarts), number(its_number), out(prefix(its_number), to_out), err(prefix(its_number), to_err) {
+        lifecycle.start(what);
+    }
 
     static std::string prefix(unsigned its_number) { return "[" + std::to_string(its_number) + "] "; }
+    process_group& process() const noexcept { return lifecycle.process(); }
 
     supervisor lifecycle;
-    child process;
     unsigned number;
     line_prefixer out;
     line_prefixer err;
@@ -109,16 +98,16 @@ private:
 
     /// Of the whole job.
     unsigned all_peers() const { return m_options.peers + (m_options.others != nullptr ? m_options.others->peers() : 0); }
+    process_group& main() const noexcept { return m_main.process(); }
     program peer_program(unsigned number) const;
     program server_program(unsigned number) const;
     void start_main();
     void start_servers(const std::string& address);
     void wait_for_events();
-    void read_ready();
-    void pass_output(descriptor& from, line_prefixer& lines);
+    void on_ready(const std::string& address);
     void heed_others();
     void on_signal(int number);
-    void reap();
+    void update_server(server& s);
     void on_main_end();
     void on_server_end(server& s);
     void on_distant_crash(distant_server& s, const std::string& who, const std::string& encoded);
@@ -127,7 +116,7 @@ private:
     void on_deadline();
     void suspend(bool from_terminal);
     void stop(int exit_code);
-    void signal_all(int number);
+    void end_all(bool now);
     bool all_ended() const;
     void say(const std::string& line) { m_err.append("peerd: " + line + "\n"); }
     void go(phase next, steady::duration limit) {
@@ -140,15 +129,12 @@ private:
     const std::shared_ptr<job_monitor> m_monitor = job_monitor::for_launcher(m_cluster, m_options.argv[0]);
     job_pause m_pause;
     phase m_phase = phase::starting;
-    std::optional<steady::time_point> m_deadline;
+    steady::time_point m_deadline = steady::time_point::max();
     std::optional<int> m_exit_code;  // settled before the main process ended: a signal to the launcher, or an error of its own
     descriptor m_signals;
-    descriptor m_ready;
-    std::string m_ready_text;
     std::string m_address;  // of the main peer
     std::optional<local_job_file> m_listing;
-    supervisor m_main_lifecycle{0, 0};
-    std::optional<child> m_main;
+    supervisor m_main{0, 0};
     sink m_out{STDOUT_FILENO};
     sink m_err{STDERR_FILENO};
     std::deque<server> m_servers;
@@ -185,25 +171,21 @@ program job::server_program(unsigned number) const {
 }
 
 void job::start_main() {
-    pipe_ends ready = make_pipe();
     program p = peer_program(0);
     p.environment.push_back("COVEY_ROLE=main");
     p.environment.push_back("COVEY_PEERS=" + std::to_string(all_peers()));
-    p.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.write.get()));
-    p.inherited_fd = ready.write.get();
-    m_main.emplace(m_main_lifecycle.start(p));
-    m_ready = std::move(ready.read);
-    set_non_blocking(m_ready.get());
+    p.reports_address = true;
+    m_main.start(p);
     go(phase::starting, std::chrono::seconds(m_options.ready_limit_s));
 }
 
 void job::start_servers(const std::string& address) {
     m_address = address;
-    m_monitor->on_start(0, m_main->pid());
+    m_monitor->on_start(0, main().pid());
     m_listing.emplace(address, peer_program(0), m_options.others != nullptr ? m_options.others->address() : "", m_monitor);
     for (unsigned i = 1; i < m_options.peers; ++i) m_servers.emplace_back(server_program(i), i, m_options.max_restarts, m_out, m_err);
     for (server& s : m_servers) {
-        m_monitor->on_start(s.number, s.process.pid());
+        m_monitor->on_start(s.number, s.process().pid());
         m_monitor->follow(s.number, s.out, s.err);
     }
     if (m_options.others != nullptr) {
@@ -214,7 +196,7 @@ void job::start_servers(const std::string& address) {
         m_options.others->spread(all_peers());
     }
     m_phase = phase::running;
-    m_deadline.reset();
+    m_deadline = steady::time_point::max();
 }
 
 int job::run() {
@@ -223,89 +205,59 @@ int job::run() {
     sigdelset(&heeded, SIGCONT);  // it stays pending, for suspend_job
     std::signal(SIGPIPE, SIG_IGN);
     m_signals = descriptor(signalfd(-1, &heeded, SFD_CLOEXEC | SFD_NONBLOCK));
-    if (!m_signals) throw std::system_error(errno, std::generic_category(), "signalfd");
+    if (!m_signals) throw_errno("signalfd");
 
     start_main();
     while (!all_ended()) wait_for_events();
-
-    for (server& s : m_servers) {
-        pass_output(s.process.out, s.out);
-        pass_output(s.process.err, s.err);
-        s.out.finish();
-        s.err.finish();
-    }
     m_out.flush(1000);
     m_err.flush(1000);
-    return m_exit_code.value_or(exit_code_of(m_main->status()));
+    return m_exit_code.value_or(exit_code_of(main().status()));
 }
 
 void job::wait_for_events() {
-    std::vector<pollfd> fds;
-    const auto watch = [&](int fd, short what) { fds.push_back({fd, what, 0}); };  // poll skips negative numbers
-    watch(m_signals.get(), POLLIN);
-    watch(m_ready.get(), POLLIN);
-    watch(m_out.empty() ? -1 : m_out.fd(), POLLOUT);
-    watch(m_err.empty() ? -1 : m_err.fd(), POLLOUT);
     const bool hears_others = m_options.others != nullptr && !m_out.full() && !m_err.full();
-    watch(hears_others ? m_options.others->news() : -1, POLLIN);
-    for (const server& s : m_servers) {
-        watch(m_out.full() ? -1 : s.process.out.get(), POLLIN);
-        watch(m_err.full() ? -1 : s.process.err.get(), POLLIN);
-    }
+    std::vector<pollfd> fds{{m_signals.get(), POLLIN, 0},  // poll skips negative numbers
+                            {m_out.empty() ? -1 : m_out.fd(), POLLOUT, 0},
+                            {m_err.empty() ? -1 : m_err.fd(), POLLOUT, 0},
+                            {hears_others ? m_options.others->news() : -1, POLLIN, 0}};
+    steady::time_point wake_at = std::min(m_deadline, main().watch(fds));
+    for (const server& s : m_servers) wake_at = std::min(wake_at, s.lifecycle.watch(fds, !m_out.full(), !m_err.full()));
+    poll_until(fds, wake_at);
 
-    std::optional<steady::time_point> wake_at = m_deadline;
-    for (const server& s : m_servers) {
-        if (const auto due = s.lifecycle.restart_time()) wake_at = std::min(wake_at.value_or(*due), *due);
-    }
-    int limit_ms = -1;
-    if (wake_at) {
-        const auto left = std::chrono::ceil<std::chrono::milliseconds>(*wake_at - steady::now());
-        limit_ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left.count(), 0));
-    }
-    if (poll(fds.data(), fds.size(), limit_ms) < 0 && errno != EINTR) throw std::system_error(errno, std::generic_category(), "poll");
-
-    if (fds[2].revents != 0) m_out.write_some();
-    if (fds[3].revents != 0) m_err.write_some();
-    // Output before the end of a process, so that its last words stand before the line about its end.
-    for (std::size_t i = 0; i < m_servers.size(); ++i) {
-        server& s = m_servers[i];
-        if (fds[5 + 2 * i].revents != 0) pass_output(s.process.out, s.out);
-        if (fds[6 + 2 * i].revents != 0) pass_output(s.process.err, s.err);
-    }
-    if (fds[4].revents != 0) heed_others();
-    if (fds[0].revents != 0) {
-        signalfd_siginfo info;
-        bool child_ended = false;
-        while (read(m_signals.get(), &info, sizeof info) == static_cast<ssize_t>(sizeof info)) {
-            if (info.ssi_signo == SIGCHLD) {
-                child_ended = true;
-            } else if (info.ssi_signo == SIGTSTP) {
-                suspend(info.ssi_code == SI_KERNEL);
-            } else {
-                on_signal(static_cast<int>(info.ssi_signo));
-            }
+    if (fds[1].revents != 0) m_out.write_some();
+    if (fds[2].revents != 0) m_err.write_some();
+    if (fds[3].revents != 0) heed_others();
+    // Signals are handled before the end of the main process, which the same Ctrl-C may have caused.
+    const bool has_main_ended = main().update();
+    signalfd_siginfo info;
+    while (read(m_signals.get(), &info, sizeof info) == static_cast<ssize_t>(sizeof info)) {
+        if (info.ssi_signo == SIGTSTP) {
+            suspend(info.ssi_code == SI_KERNEL);
+        } else if (info.ssi_signo != SIGCHLD) {
+            on_signal(static_cast<int>(info.ssi_signo));
         }
-        if (child_ended) reap();
     }
-    if (fds[1].revents != 0 && m_ready) read_ready();
-    if (m_deadline && steady::now() >= *m_deadline) on_deadline();
+    if (has_main_ended) on_main_end();  // others that end because of it are no news then
+    for (server& s : m_servers) update_server(s);
+    reap_orphans([this](pid_t pid) {
+        const auto leads = [pid](const process_group& group) { return group.pid() == pid && !group.has_ended(); };
+        return leads(main()) || std::any_of(m_servers.begin(), m_servers.end(), [&](const server& s) { return leads(s.process()); });
+    });
+    if (const auto address = main().read_address(); address && m_phase == phase::starting) on_ready(*address);
+    if (steady::now() >= m_deadline) on_deadline();
     restart_servers();
 }
 
-void job::pass_output(descriptor& from, line_prefixer& lines) {
-    char bytes[4096];
-    // A few pieces at a time, so that a process that prints without end does not keep the others waiting.
-    for (int i = 0; from && i < 16; ++i) {
-        const ssize_t n = read(from.get(), bytes, sizeof bytes);
-        if (n > 0) {
-            lines.feed({bytes, static_cast<std::size_t>(n)});
-        } else if (n == 0 || (errno != EAGAIN && errno != EINTR)) {
-            lines.finish();
-            from.reset();
-        } else {
-            return;
-        }
+void job::update_server(server& s) {
+    const bool has_just_ended = s.process().update();
+    const bool is_last = has_just_ended || s.process().has_ended();  // its last words stand before the line about its end
+    for (line_prefixer* const lines : {&s.out, &s.err}) {
+        const bool is_error = lines == &s.err;
+        if (is_last || !(is_error ? m_err : m_out).full())
+            s.process().read_output(is_error, [lines](std::string_view bytes) { lines->feed(bytes); });
+        if (is_last) lines->finish();
     }
+    if (has_just_ended) on_server_end(s);
 }
 
 void job::heed_others() {
@@ -349,22 +301,9 @@ void job::heed_others() {
     others.poke();  // there may be more, for when there is room
 }
 
-void job::read_ready() {
-    char bytes[address_bytes_max];
-    const ssize_t n = read(m_ready.get(), bytes, sizeof bytes);
-    if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
-    if (n > 0) m_ready_text.append(bytes, static_cast<std::size_t>(n));
-    const std::size_t end = m_ready_text.find('\n');
-    if (end == std::string::npos && n > 0 && m_ready_text.size() < address_bytes_max) return;
-    m_ready.reset();
-    if (m_phase != phase::starting) return;
-    if (end == std::string::npos || end == 0) {
-        // Closed without a word: it is ending, which is told when it has, or it is a program that closes what it does not
-        // know. Then the limit for being ready ends the wait.
-        return;
-    }
+void job::on_ready(const std::string& address) {
     try {
-        start_servers(m_ready_text.substr(0, end));
+        start_servers(address);
     } catch (const start_failure& failure) {
         say(failure.what);
         stop(failure.exit_code);
@@ -378,43 +317,30 @@ void job::on_signal(int number) {
     if (m_phase == phase::killing) return;
     if (m_phase == phase::stopping) {
         say("killing all processes");
-        signal_all(SIGKILL);
-        go(phase::killing, grace);
-        return;
+        return end_all(true);
     }
     say(std::string(number == SIGINT ? "interrupted" : "asked to end") + "; stopping all processes");
     stop(128 + number);
 }
 
 void job::stop(int exit_code) {
-    if (!m_exit_code && m_main->running()) m_exit_code = exit_code;
-    signal_all(SIGTERM);
-    signal_all(SIGCONT);  // a stopped process heeds nothing else
-    go(phase::stopping, grace);
+    if (m_phase < phase::ending) m_exit_code = exit_code;
+    end_all(false);
 }
 
-void job::signal_all(int number) {
-    if (m_main) m_main->signal(number);
-    for (const server& s : m_servers) s.process.signal(number);
-    if (m_options.others != nullptr && !m_address.empty() && number != SIGCONT) m_options.others->end(number == SIGKILL);
-}
-
-void job::reap() {
-    // The main process first: others that end because of it are no news then.
-    if (m_main && m_main->reap()) on_main_end();
-    for (server& s : m_servers) {
-        if (!s.process.reap()) continue;
-        pass_output(s.process.out, s.out);
-        pass_output(s.process.err, s.err);
-        on_server_end(s);
-    }
+void job::end_all(bool now) {
+    const auto end = [now](process_group& group) { now ? group.kill() : group.stop(); };
+    end(main());
+    for (const server& s : m_servers) end(s.process());
+    if (m_options.others != nullptr && !m_address.empty()) m_options.others->end(now);
+    go(now ? phase::killing : phase::stopping, grace);
 }
 
 void job::on_main_end() {
-    const int status = m_main->status();
+    const int status = main().status();
     if (m_options.others != nullptr) m_options.others->stop_spreading();
     if (m_phase == phase::stopping || m_phase == phase::killing) return;
-    if (const std::optional<crash_report> crash = m_main_lifecycle.on_end(status, false); crash && WIFSIGNALED(status)) {
+    if (const std::optional<crash_report> crash = m_main.on_end(false); crash && WIFSIGNALED(status)) {
         const bool ran_call =
             !m_options.isolate && !crash->function.empty() && crash->function != covey::detail::running_calls::call{}.name();
         say("the main process was ended by " + printable(describe_crash(*crash)) +
@@ -427,7 +353,7 @@ void job::on_main_end() {
         stop(exit_code_of(status));
     } else {
         for (const server& s : m_servers) {
-            if (s.lifecycle.was_just_restarted()) s.process.signal(SIGTERM);  // it would wait for the main peer
+            if (s.lifecycle.was_just_restarted()) s.process().stop();  // it would wait for the main peer
         }
         go(phase::ending, farewell);
     }
@@ -435,15 +361,13 @@ void job::on_main_end() {
 
 void job::on_server_end(server& s) {
     if (m_phase != phase::running) return;
-    const int status = s.process.status();
-    const std::optional<crash_report> crash = s.lifecycle.on_end(status, true);
+    const int status = s.process().status();
+    const std::optional<crash_report> crash = s.lifecycle.on_end(true);
     m_monitor->on_end(s.number, crash ? describe_crash(*crash) : status != 0 ? describe_status(status) : "");
     if (!crash && status == 0) return;  // the main peer has left, and its process ends at any moment
-    if (crash) m_main_lifecycle.notify(*crash);
-    s.out.finish();
-    s.err.finish();
+    if (crash) m_main.notify(*crash);
     const std::string who = "peer " + std::to_string(s.number);
-    say_lost(who + " (pid " + std::to_string(s.process.pid()) + ")", crash ? printable(describe_crash(*crash)) : describe_status(status));
+    say_lost(who + " (pid " + std::to_string(s.process().pid()) + ")", crash ? printable(describe_crash(*crash)) : describe_status(status));
     if (s.lifecycle.has_given_up())
         say("not restarting " + who + ": it has reached --max-restarts " + std::to_string(m_options.max_restarts));
 }
@@ -455,7 +379,7 @@ void job::on_distant_crash(distant_server& s, const std::string& who, const std:
     } catch (const covey::error&) {
         return;
     }
-    m_main_lifecycle.notify(crash);
+    m_main.notify(crash);
     if (!crash.is_replaced || m_phase != phase::running) return;  // its end is reported next
     s.out.finish();
     s.err.finish();
@@ -468,66 +392,61 @@ void job::on_distant_crash(distant_server& s, const std::string& who, const std:
 void job::restart_servers() {
     for (server& s : m_servers) {
         if (m_phase != phase::running) s.lifecycle.cancel_restart();
-        const std::optional<steady::time_point> due = s.lifecycle.restart_time();
-        if (!due || *due > steady::now()) continue;
+        if (!s.lifecycle.is_restart_due()) continue;
         const std::string who = "peer " + std::to_string(s.number);
         try {
-            s.process = s.lifecycle.start(server_program(s.number));
-            m_monitor->on_start(s.number, s.process.pid());
-            say("restarting " + who + " (pid " + std::to_string(s.process.pid()) + ")");
+            s.lifecycle.start(server_program(s.number));
+            m_monitor->on_start(s.number, s.process().pid());
+            say("restarting " + who + " (pid " + std::to_string(s.process().pid()) + ")");
             continue;
         } catch (const start_failure& failure) {
             say("cannot restart " + who + ": " + failure.what);
         } catch (const std::system_error& failure) {
             say("cannot restart " + who + ": " + failure.what());
         }
-        m_main_lifecycle.notify({.worker = s.number});
+        m_main.notify({.worker = s.number});
     }
 }
 
 void job::say_lost(const std::string& who, const std::string& why) {
-    const auto left = 1 + std::count_if(m_servers.begin(), m_servers.end(), [](const server& s) { return s.process.running(); }) +
+    const auto left = 1 +
+                      std::count_if(m_servers.begin(), m_servers.end(), [](const server& s) { return s.process().is_leader_running(); }) +
                       std::count_if(m_distant.begin(), m_distant.end(), [](const distant_server& s) { return s.is_running; });
     say(who + " was lost: " + why + "; the job goes on with " + std::to_string(left) + (left == 1 ? " peer" : " peers"));
 }
 
 void job::suspend(bool from_terminal) {
     const auto signal_workers = [this](int number) {
-        for (const server& s : m_servers) s.process.signal(number);
+        for (const server& s : m_servers) s.process().signal(number);
     };
     const auto took =
-        suspend_job(*m_main, signal_workers, m_options.others != nullptr ? m_options.others->pauses() : nullptr, from_terminal);
-    if (m_deadline) *m_deadline += took;
+        suspend_job(main(), signal_workers, m_options.others != nullptr ? m_options.others->pauses() : nullptr, from_terminal);
+    if (m_deadline != steady::time_point::max()) m_deadline += took;
+    main().postpone(took);
+    for (const server& s : m_servers) s.process().postpone(took);
 }
 
 void job::on_deadline() {
-    if (m_phase == phase::starting && has_stopped_process(m_main->pid())) return go(m_phase, std::chrono::seconds(m_options.ready_limit_s));
+    if (m_phase == phase::starting && has_stopped_process(main().pid())) return go(m_phase, std::chrono::seconds(m_options.ready_limit_s));
     switch (m_phase) {
         case phase::starting:
             say(m_options.argv[0] + " did not start listening within " + std::to_string(m_options.ready_limit_s) +
                 " s: is it a covey program, one whose main() calls covey::run() or uses peer_config::from_environment()?");
             stop(1);
             break;
-        case phase::ending:
-            signal_all(SIGTERM);
-            go(phase::stopping, grace);
-            break;
-        case phase::stopping:
-            signal_all(SIGKILL);
-            go(phase::killing, grace);
-            break;
+        case phase::ending: end_all(false); break;
+        case phase::stopping: end_all(true); break;
         case phase::killing:
-            m_deadline.reset();
+            m_deadline = steady::time_point::max();
             // A machine that does not say that they have ended is out of reach, and ends them itself.
             for (distant_server& s : m_distant) s.is_running = false;
             break;
-        case phase::running: m_deadline.reset(); break;
+        case phase::running: m_deadline = steady::time_point::max(); break;
     }
 }
 
 bool job::all_ended() const {
-    if (m_main->running()) return false;
-    return std::none_of(m_servers.begin(), m_servers.end(), [](const server& s) { return s.process.running(); }) &&
+    return main().has_ended() && std::all_of(m_servers.begin(), m_servers.end(), [](const server& s) { return s.process().has_ended(); }) &&
            std::none_of(m_distant.begin(), m_distant.end(), [](const distant_server& s) { return s.is_running; });
 }
 
@@ -538,7 +457,7 @@ std::string peer_name(const std::string& program, unsigned number) {
 }
 
 void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle) {
-    if (threads == 0 && std::getenv("COVEY_THREADS") == nullptr) threads = std::max(1u, cpus() / count);
+    if (threads == 0 && std::getenv("COVEY_THREADS") == nullptr) threads = std::max(1u, covey::available_cpus() / count);
     if (threads != 0) environment.push_back("COVEY_THREADS=" + std::to_string(threads));
     if (std::none_of(environment.begin(), environment.end(),
                      [](const std::string& each) { return each.starts_with("OMP_NUM_THREADS="); })) {

@@ -68,8 +68,8 @@ covey::task<void> pause_reporter::send(covey::peer_id daemon, job_state state, s
     m_replied.notify_all();
 }
 
-std::chrono::steady_clock::duration suspend_job(const child& main, const std::function<void(int)>& signal_workers, pause_reporter* daemons,
-                                                bool from_terminal) {
+std::chrono::steady_clock::duration suspend_job(const process_group& main, const std::function<void(int)>& signal_workers,
+                                                pause_reporter* daemons, bool from_terminal) {
     const auto begin = std::chrono::steady_clock::now();
     if (!from_terminal) main.signal(SIGSTOP);  // a terminal signals the main process too, which may have its own handler
     signal_workers(SIGSTOP);

@@ -1,7 +1,7 @@
 // Pauses of a job: a stopped main process, and Ctrl-Z.
 #pragma once
 
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 #include <peerd/remote/deploy.hpp>
 
 #include <covey/core/detail/pause_file.hpp>
@@ -64,8 +64,8 @@ private:
 
 /// Handles SIGTSTP: stops the job and this process, and returns the time taken once they run again. SIGTSTP and SIGCONT must be blocked
 /// in all threads. `daemons` may be null.
-std::chrono::steady_clock::duration suspend_job(const child& main, const std::function<void(int)>& signal_workers, pause_reporter* daemons,
-                                                bool from_terminal);
+std::chrono::steady_clock::duration suspend_job(const process_group& main, const std::function<void(int)>& signal_workers,
+                                                pause_reporter* daemons, bool from_terminal);
 
 /// True if the process or a descendant is stopped, such as a program under a debugger.
 bool has_stopped_process(pid_t root);

@@ -14,6 +14,7 @@
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -21,8 +22,6 @@
 namespace peerd {
 
 namespace {
-
-[[noreturn]] void throw_errno(const char* what) { throw std::system_error(errno, std::generic_category(), what); }
 
 /// Returns an empty text unless `file` is an executable file, here or in PATH.
 std::string first_line_of_program(const std::string& file) {
@@ -68,40 +67,33 @@ start_failure describe_exec_error(const std::string& program, const std::string&
     }
 }
 
-/// Makes the kernel kill this process's group when the pipe is closed, which happens when the parent dies. The end that closes first
-/// raises the other end's signal. The kernel refers to the group itself, so a reused number is never hit.
-void tie_own_group(const pipe_ends& tie) {
-    for (const int end : {tie.read.get(), tie.write.get()}) {
-        fcntl(end, F_SETOWN, -getpid());
-        fcntl(end, F_SETSIG, SIGKILL);
-        fcntl(end, F_SETFL, O_ASYNC);
-    }
+/// Makes room for the descriptors of many children, and returns the file limit that those get.
+rlimit prepare_for_children() {
+    std::signal(SIGCHLD, SIG_DFL);  // if it is ignored, exit codes are lost
+    rlimit files{};
+    getrlimit(RLIMIT_NOFILE, &files);
+    const rlimit raised{std::clamp<rlim_t>(16384, files.rlim_cur, files.rlim_max), files.rlim_max};
+    setrlimit(RLIMIT_NOFILE, &raised);
+    return files;
 }
 
-/// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken.
-[[noreturn]] void become(const program& what, char** argv, char** env, pid_t parent, int out, int err, int failure, const pipe_ends& tie) {
+/// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken. Returns on failure, with errno set.
+void become(const program& what, char* const* argv, char* const* env, pid_t parent, const std::function<bool()>& prepare, rlimit files) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) _exit(1);  // it died before the line above
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
     std::signal(SIGPIPE, SIG_DFL);
-    if (what.detached) {
-        setpgid(0, 0);
-        if (what.ties_group) tie_own_group(tie);
-        const int nothing = open("/dev/null", O_RDONLY | O_CLOEXEC);
-        if (nothing >= 0) dup2(nothing, STDIN_FILENO);
-        dup2(out, STDOUT_FILENO);
-        dup2(err, STDERR_FILENO);
-    }
 #ifdef SYS_close_range
     // Other threads may have opened something a moment ago that is not marked yet. Who names no file of its own gets those that are meant for all.
     constexpr unsigned mark_to_close = 4;  // CLOSE_RANGE_CLOEXEC, of Linux 5.11
     if (what.detached && what.inherited_fd >= 0) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
 #endif
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
-    if (what.ready_fd >= 0) fcntl(what.ready_fd, F_SETFD, 0);
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
+    if (!prepare()) return;
+    setrlimit(RLIMIT_NOFILE, &files);
     if (!what.directory.empty() && chdir(what.directory.c_str()) != 0) {
         constexpr char message[] = "peerd: cannot enter the working directory\n";
         [[maybe_unused]] const ssize_t n = write(STDERR_FILENO, message, sizeof message - 1);
@@ -115,12 +107,11 @@ void tie_own_group(const pipe_ends& tie) {
         nanosleep(&pause, nullptr);
         execvpe(file, argv, env);
     }
-    const int error = errno;
-    [[maybe_unused]] const ssize_t n = write(failure, &error, sizeof error);
-    _exit(127);
 }
 
 }  // namespace
+
+void throw_errno(const char* what) { throw std::system_error(errno, std::generic_category(), what); }
 
 pipe_ends make_pipe() {
     int fds[2];
@@ -138,29 +129,22 @@ descriptor secret_file(const std::string& text, secret whose) {
     return file;
 }
 
-void set_non_blocking(int fd) { fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK); }
-
-child::child(const program& what) : m_own_group(what.detached) {
+pid_t spawn(const program& what, const std::function<bool()>& prepare) {
+    static const rlimit files = prepare_for_children();
     std::vector<std::string> argv_text = what.argv;
     std::vector<std::string> env_text = covey::detail::changed_environment(what.environment);
     const std::vector<char*> argv = covey::detail::pointers_to(argv_text);
     const std::vector<char*> env = covey::detail::pointers_to(env_text);
     pipe_ends failure = make_pipe();
-    pipe_ends out_pipe;
-    pipe_ends err_pipe;
-    if (what.detached) {
-        out_pipe = make_pipe();
-        err_pipe = make_pipe();
-        if (what.ties_group) m_tie = make_pipe();
-    }
     const pid_t parent = getpid();
     const pid_t pid = fork();
     if (pid < 0) throw_errno("fork");
     if (pid == 0) {
-        become(what, const_cast<char**>(argv.data()), const_cast<char**>(env.data()), parent, out_pipe.write.get(), err_pipe.write.get(),
-               failure.write.get(), m_tie);
+        become(what, argv.data(), env.data(), parent, prepare, files);
+        const int error = errno;
+        [[maybe_unused]] const ssize_t n = write(failure.write.get(), &error, sizeof error);
+        _exit(127);
     }
-    if (what.detached) setpgid(pid, pid);  // the child does so too: whoever is first
     failure.write.reset();
     int error = 0;
     ssize_t n;
@@ -171,35 +155,7 @@ child::child(const program& what) : m_own_group(what.detached) {
         waitpid(pid, nullptr, 0);
         throw describe_exec_error(what.argv[0], what.file.empty() ? what.argv[0] : what.file, error);
     }
-    m_pid.value = pid;
-    if (what.detached) {
-        out = std::move(out_pipe.read);
-        err = std::move(err_pipe.read);
-        set_non_blocking(out.get());
-        set_non_blocking(err.get());
-    }
-}
-
-child::~child() {
-    if (!running()) return;
-    signal(SIGKILL);
-    waitpid(pid(), nullptr, 0);
-}
-
-void child::signal(int number) const noexcept {
-    if (running()) kill(m_own_group ? -m_pid.value : m_pid.value, number);
-}
-
-bool child::reap() noexcept {
-    if (!running()) return false;
-    siginfo_t info{};
-    if (waitid(P_PID, static_cast<id_t>(m_pid.value), &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid == 0) return false;
-    // Before waitpid: until then the number of the group cannot be given to anybody else.
-    if (m_own_group) kill(-m_pid.value, SIGKILL);
-    waitpid(m_pid.value, &m_status, 0);
-    m_tie = pipe_ends();
-    m_ended = true;
-    return true;
+    return pid;
 }
 
 sigset_t signals_of_a_job() {

@@ -6,35 +6,21 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
-#include <memory>
 #include <set>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include <dirent.h>
-#include <fcntl.h>
 #include <sched.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 namespace peerd {
 
 namespace {
 
-/// Calls f(directory, name) for each entry whose name is a number.
-template <class F>
-void for_each_numbered(const std::string& path, F f) {
-    const std::unique_ptr<DIR, int (*)(DIR*)> directory(opendir(path.c_str()), closedir);
-    if (directory == nullptr) return;
-    for (const dirent* each = readdir(directory.get()); each != nullptr; each = readdir(directory.get())) {
-        if (each->d_name[0] >= '0' && each->d_name[0] <= '9') f(dirfd(directory.get()), each->d_name);
-    }
-}
-
 std::uint64_t object_store_bytes(int pid) {
     std::uint64_t bytes = 0;
-    for_each_numbered("/proc/" + std::to_string(pid) + "/fd", [&bytes](int directory, const char* name) {
+    for_each_numbered(("/proc/" + std::to_string(pid) + "/fd").c_str(), [&bytes](int directory, const char* name, int) {
         std::array<char, 64> target{};
         if (readlinkat(directory, name, target.data(), target.size() - 1) < 0) return;
         if (!std::string_view(target.data()).starts_with("/memfd:covey-objects")) return;
@@ -51,7 +37,7 @@ std::uint64_t object_store_bytes(int pid) {
 process_table::process_table() : m_measured_ns(std::chrono::nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count()) {
     const std::int64_t tick_ns = 1'000'000'000 / sysconf(_SC_CLK_TCK);
     const auto page_bytes = static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
-    for_each_numbered("/proc", [&](int directory, const char* name) {
+    for_each_numbered("/proc", [&](int directory, const char* name, int pid) {
         const int file = openat(directory, (std::string(name) + "/stat").c_str(), O_RDONLY | O_CLOEXEC);
         if (file < 0) return;
         std::array<char, 1024> text{};
@@ -62,7 +48,6 @@ process_table::process_table() : m_measured_ns(std::chrono::nanoseconds(std::chr
         at += 3;
         std::array<std::int64_t, 25> field{};  // numbered as in proc(5)
         for (std::size_t i = 4; i < field.size(); ++i) field[i] = std::strtoll(at, &at, 10);
-        const auto pid = static_cast<int>(std::strtol(name, nullptr, 10));
         m_entries[pid] = {(field[14] + field[15]) * tick_ns, (field[16] + field[17]) * tick_ns,
                           static_cast<std::uint64_t>(field[24]) * page_bytes};
         m_children.emplace(static_cast<int>(field[4]), pid);

@@ -3,9 +3,32 @@
 
 #include <peerd/launch/job_report.hpp>
 
+#include <covey/core/detail/descriptor.hpp>
+
+#include <array>
+#include <cstdlib>
 #include <map>
 
+#include <dirent.h>
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
 namespace peerd {
+
+/// Calls f(directory, name, number) for each entry whose name is a number. It allocates nothing, so it is safe after fork.
+template <class F>
+void for_each_numbered(const char* path, F f) {
+    const covey::detail::descriptor directory(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    alignas(dirent64) std::array<char, 4096> entries{};
+    for (long size = 0; (size = syscall(SYS_getdents64, directory.get(), entries.data(), entries.size() - sizeof(dirent64))) > 0;) {
+        for (const char* at = entries.data(); at < entries.data() + size;) {
+            const auto* const each = reinterpret_cast<const dirent64*>(at);
+            if (each->d_name[0] >= '0' && each->d_name[0] <= '9') f(directory.get(), each->d_name, std::atoi(each->d_name));
+            at += each->d_reclen;
+        }
+    }
+}
 
 /// The processes of this host at one moment.
 class process_table {

@@ -4,29 +4,27 @@
 
 #include <algorithm>
 #include <array>
-#include <cerrno>
-#include <system_error>
 
 namespace peerd {
 
-child supervisor::start(program what) {
+void supervisor::start(program what) {
     m_restart_time.reset();
     std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0)
-        throw std::system_error(errno, std::generic_category(), "socketpair");
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) throw_errno("socketpair");
     m_socket = covey::detail::launcher_socket(descriptor(ends[0]));
     const descriptor other_end(ends[1]);
     what.launcher_fd = other_end.get();
     what.environment.push_back(std::string(covey::detail::launcher_socket::variable) + "=" + std::to_string(other_end.get()));
     m_oom_kills_at_start = count_oom_kills();
     m_started = clock::now();
-    return child(what);
+    m_process = std::make_unique<process_group>(std::move(what));
 }
 
-std::optional<crash_report> supervisor::on_end(int status, bool may_restart) {
+std::optional<crash_report> supervisor::on_end(bool may_restart) {
     using covey::crash_cause;
     using type = covey::detail::launcher_message::type;
     constexpr int max_messages = 8;
+    const int status = m_process->status();
     crash_report report;
     bool is_leaving = false;
     bool is_explained = false;

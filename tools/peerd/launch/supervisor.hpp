@@ -1,12 +1,13 @@
 // Explains why a process of a job ended, and decides whether to replace it.
 #pragma once
 
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 
 #include <covey/impl/launcher_socket.hpp>
 
 #include <chrono>
 #include <cstdint>
+#include <memory>
 #include <optional>
 
 namespace peerd {
@@ -24,13 +25,21 @@ public:
     /// `max_restarts` counts restarts in a row; a process that lives for ten seconds or reports progress resets the count.
     supervisor(unsigned number, unsigned max_restarts) noexcept : m_number(number), m_max_restarts(max_restarts) {}
 
-    /// Starts the process or its replacement. Throws as `child` does.
-    child start(program what);
-    /// The process has ended with this wait status. Returns nothing if it ended on purpose, or never ran a peer and exited.
-    std::optional<crash_report> on_end(int status, bool may_restart);
+    /// Starts the process or its replacement. Throws as `spawn` does.
+    void start(program what);
+    /// Returns the latest start.
+    process_group& process() const noexcept { return *m_process; }
+    /// Call it when the leader has ended. Returns nothing if it ended on purpose, or never ran a peer and exited.
+    std::optional<crash_report> on_end(bool may_restart);
 
-    /// Returns when to call `start` again, if at all.
-    std::optional<clock::time_point> restart_time() const noexcept { return m_restart_time; }
+    /// As process_group::watch, but it also waits for the restart.
+    clock::time_point watch(std::vector<pollfd>& fds, bool with_output, bool with_errors) const {
+        return m_process->has_ended() && m_restart_time ? *m_restart_time : m_process->watch(fds, with_output, with_errors);
+    }
+    /// A replacement starts only when nothing is left of its predecessor.
+    bool is_restart_due() const noexcept { return m_process->has_ended() && m_restart_time && *m_restart_time <= clock::now(); }
+    /// Returns true if nothing runs or will run.
+    bool has_ended() const noexcept { return m_process->has_ended() && !m_restart_time; }
     void cancel_restart() noexcept { m_restart_time.reset(); }
     /// Returns true for a replacement that may not have joined yet.
     bool was_just_restarted() const noexcept { return m_restarts != 0 && clock::now() < m_started + std::chrono::seconds(1); }
@@ -46,6 +55,7 @@ private:
     bool was_out_of_memory() const;
     void plan_restart(covey::crash_cause cause);
 
+    std::unique_ptr<process_group> m_process;
     unsigned m_number;
     unsigned m_max_restarts;
     unsigned m_restarts = 0;

@@ -1,23 +1,10 @@
 #include <peerd/launch/tool.hpp>
 
-#include <cerrno>
+#include <peerd/launch/process_group.hpp>
+
 #include <stdexcept>
 
-#include <poll.h>
-#include <unistd.h>
-
 namespace peerd {
-
-namespace {
-
-void read_tool_output(descriptor& from, std::string& to, std::size_t max_bytes) {
-    char bytes[4096];
-    const ssize_t n = from ? read(from.get(), bytes, sizeof bytes) : 0;
-    if (n > 0 && to.size() < max_bytes) to.append(bytes, static_cast<std::size_t>(n));
-    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) from.reset();
-}
-
-}  // namespace
 
 std::string run_tool(std::vector<std::string> argv, const std::string& failure) {
     program what;
@@ -28,22 +15,21 @@ std::string run_tool(std::vector<std::string> argv, const std::string& failure) 
 
 std::string run_tool(program what, const std::string& failure, std::chrono::seconds limit, const std::atomic<bool>* is_cancelled) {
     using std::chrono::steady_clock;
-    what.detached = true;
+    what.detached = what.may_daemonize = true;
     std::string output;
     std::string errors;
     try {
-        child tool(what);
+        process_group tool(what);
         const steady_clock::time_point deadline = steady_clock::now() + limit;
-        // A process that the tool leaves behind may keep the pipes open, so their end is not awaited.
-        for (bool has_ended = false;; has_ended = has_ended || tool.reap()) {
+        while (!tool.has_ended()) {
             if (steady_clock::now() > deadline)
                 throw std::runtime_error(failure + ": it did not end within " + std::to_string(limit.count()) + " s");
             if (is_cancelled != nullptr && *is_cancelled) throw std::runtime_error(failure + ": it was cancelled");
-            pollfd fds[] = {{tool.out.get(), POLLIN, 0}, {tool.err.get(), POLLIN, 0}};
-            const int wait_ms = tool.out || tool.err ? 100 : 1;
-            if (poll(fds, 2, has_ended ? 0 : wait_ms) == 0 && has_ended) break;
-            read_tool_output(tool.out, output, tool_output_bytes_max);
-            read_tool_output(tool.err, errors, 1);
+            std::vector<pollfd> fds;
+            poll_until(fds, std::min(tool.watch(fds), steady_clock::now() + std::chrono::milliseconds(100)));
+            tool.update();
+            tool.read_output(false, [&](std::string_view bytes) { output += bytes.substr(0, tool_output_bytes_max - output.size()); });
+            tool.read_output(true, [&](std::string_view bytes) { errors += bytes.substr(0, 4096 - errors.size()); });
         }
         if (tool.status() == 0) return output;
         errors.erase(errors.find_last_not_of('\n') + 1);

@@ -3,6 +3,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/launch/process_group.hpp>
 #include <peerd/remote/deploy.hpp>
 #include <peerd/remote/job_scaling.hpp>
 

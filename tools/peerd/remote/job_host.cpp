@@ -6,7 +6,6 @@
 #include <peerd/remote/libraries.hpp>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
@@ -18,7 +17,6 @@
 
 #include <poll.h>
 #include <sys/eventfd.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -39,12 +37,6 @@ std::optional<unsigned> max_restarts_of(const job_order& order) {
     return static_cast<unsigned>(std::strtoul(at->c_str() + prefix.size(), nullptr, 10));
 }
 
-descriptor pidfd_of(const child& process) {
-    descriptor end(static_cast<int>(syscall(SYS_pidfd_open, process.pid(), 0)));
-    if (!end) throw std::system_error(errno, std::generic_category(), "pidfd_open");
-    return end;
-}
-
 program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main,
                    const std::string& bound_host) {
     program p;
@@ -60,7 +52,7 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
     share_machine(p.environment, order.threads, index, order.count);
     p.detached = true;
-    p.ties_group = true;
+    p.reports_address = is_main;
     p.inherited_fd = key;
     return p;
 }
@@ -264,7 +256,7 @@ void job_host::apply_state(hosted_job& job) {
     if (state == before) return;
     job.m_pause.set_paused(state != job_state::running);
     if (state != job_state::suspended && before != job_state::suspended) return;
-    for (const auto& each : job.m_processes) each.process.signal(state == job_state::suspended ? SIGSTOP : SIGCONT);
+    for (const auto& each : job.m_processes) each.lifecycle.process().signal(state == job_state::suspended ? SIGSTOP : SIGCONT);
 }
 
 void job_host::say_stopped(hosted_job& job, const std::string& by) {
@@ -296,8 +288,6 @@ bool job_host::look_around() {
     for (const auto& job : all) {
         if (is_closing && job->m_done == hosted_job::wish::go_on) end(*job, false, true);
         if (!job->m_has_begun) begin(*job);
-        // What it says before its end stands before that.
-        for (auto& process : job->m_processes) read_output(*job, process, false);
         heed_wish(*job);
         read_ready(*job);
         apply_state(*job);
@@ -315,21 +305,12 @@ void job_host::begin(hosted_job& job) {
     start_peers(job, job.m_launch.has_main ? 1 : job.m_order.count);
 }
 
-child job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
+void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
     const bool is_main = job.m_launch.has_main && number == 0;
     program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main, m_bound_host);
-    pipe_ends ready;
-    if (is_main) {
-        ready = make_pipe();
-        set_non_blocking(ready.read.get());
-        job.m_ready = std::move(ready.read);
-        p.ready_fd = ready.write.get();
-        p.environment.push_back("COVEY_READY_FD=" + std::to_string(p.ready_fd));
-    }
     for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
-    child process = lifecycle.start(std::move(p));
-    job.m_monitor->on_start(number, process.pid());
-    return process;
+    lifecycle.start(std::move(p));
+    job.m_monitor->on_start(number, lifecycle.process().pid());
 }
 
 void job_host::start_peers(hosted_job& job, std::uint32_t until) {
@@ -339,9 +320,8 @@ void job_host::start_peers(hosted_job& job, std::uint32_t until) {
         for (; job.m_started < until; ++job.m_started) {
             const std::uint32_t number = order.first + job.m_started;
             supervisor lifecycle(number, job.m_launch.has_main && number == 0 ? 0 : max_restarts_of(order).value_or(0));
-            child process = start_process(job, lifecycle, number);
-            descriptor end = pidfd_of(process);
-            job.m_processes.push_back({number, std::move(process), std::move(end), std::move(lifecycle)});
+            start_process(job, lifecycle, number);
+            job.m_processes.push_back({number, std::move(lifecycle)});
         }
         return;
     } catch (const start_failure& failure) {
@@ -356,21 +336,13 @@ void job_host::start_peers(hosted_job& job, std::uint32_t until) {
 }
 
 void job_host::forget_unstarted(hosted_job& job) {
-    job.m_ready.reset();
     for (; job.m_started < job.m_order.count; ++job.m_started) job.forget(job.m_order.first + job.m_started);
 }
 
 void job_host::read_ready(hosted_job& job) {
-    if (!job.m_ready) return;
-    std::array<char, 256> bytes;  // an address is far shorter
-    const ssize_t n = read(job.m_ready.get(), bytes.data(), bytes.size());
-    if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
-    if (n > 0) job.m_ready_text.append(bytes.data(), static_cast<std::size_t>(n));
-    const std::size_t line_end = job.m_ready_text.find('\n');
-    if (line_end == std::string::npos && n > 0 && job.m_ready_text.size() < bytes.size()) return;
-    job.m_ready.reset();
-    if (line_end == std::string::npos || job.m_done != hosted_job::wish::go_on) return;
-    const std::string address = job.m_ready_text.substr(0, line_end);
+    if (job.m_processes.empty()) return;
+    const std::string address = job.m_processes.front().lifecycle.process().read_address().value_or("");
+    if (address.empty() || job.m_done != hosted_job::wish::go_on) return;
     job.m_order.environment.push_back("COVEY_JOIN=" + address);
     job.m_monitor->set_address(address);
     job.add({happening::what::listening, 0, 0, address});
@@ -383,41 +355,23 @@ void job_host::heed_wish(hosted_job& job) {
         const std::lock_guard lock(job.m_mutex);
         wanted = job.m_wish;
     }
-    if (job.m_done == hosted_job::wish::end && steady::now() >= job.m_kill_at) {
-        wanted = hosted_job::wish::kill;
-        count_killed(job.m_processes.size());
-    }
     if (wanted <= job.m_done) return;
     job.m_done = wanted;
     job.m_monitor->on_stop();
-    // Without its main peer a job has nowhere to move to.
-    job.m_kill_at = steady::now() + (job.m_launch.has_main ? grace : worker_grace());
-    for (const auto& each : job.m_processes) {
-        each.process.signal(wanted == hosted_job::wish::kill ? SIGKILL : SIGTERM);
-        each.process.signal(SIGCONT);  // a stopped process heeds nothing else
+    for (auto& each : job.m_processes) {
+        each.lifecycle.cancel_restart();
+        if (wanted == hosted_job::wish::kill) each.lifecycle.process().kill();
+        // Without its main peer a job has nowhere to move to.
+        each.lifecycle.process().stop(job.m_launch.has_main ? grace : worker_grace());
     }
 }
 
-void job_host::read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end) {
-    std::array<char, 16384> bytes;
-    for (descriptor* const from : {&of.process.out, &of.process.err}) {
-        // A few pieces at a time, so that a process that prints without end does not keep the others waiting.
-        // At its end a pipe has a MiB at most, of processes that are gone; more comes from one that has escaped.
-        for (int i = 0; *from && (to_the_end ? i < 64 : i < 4 && !job.is_full()); ++i) {
-            const ssize_t n = read(from->get(), bytes.data(), bytes.size());
-            if (n < 0 && errno == EINTR) continue;
-            if (n < 0 && errno == EAGAIN) break;
-            if (n <= 0) {
-                from->reset();
-                break;
-            }
-            happening h;
-            h.kind = from == &of.process.out ? happening::what::output : happening::what::error_output;
-            h.peer = of.number;
-            h.text.assign(bytes.data(), static_cast<std::size_t>(n));
-            if (from == &of.process.err) of.first_errors.append(h.text, 0, first_error_bytes_max - of.first_errors.size());
-            job.add(std::move(h));
-        }
+void job_host::read_output(hosted_job& job, hosted_job::peer_process& of) {
+    for (const bool is_error : {false, true}) {
+        of.lifecycle.process().read_output(is_error, [&](std::string_view bytes) {
+            if (is_error) of.first_errors += bytes.substr(0, first_error_bytes_max - of.first_errors.size());
+            job.add({is_error ? happening::what::error_output : happening::what::output, of.number, 0, std::string(bytes)});
+        });
     }
 }
 
@@ -437,42 +391,41 @@ void job_host::reap(hosted_job& job) {
     job.m_monitor->finish();
 }
 
-bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
-    const bool has_just_ended = peer.process.reap();
-    if (peer.process.running()) return true;
-    const int status = peer.process.status();
+void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
+    const int status = peer.lifecycle.process().status();
     const bool may_restart = job.m_done == hosted_job::wish::go_on;
-    std::string why = describe_status(status);
-    if (has_just_ended) {
-        // Nobody writes there any more: what it has started has been killed.
-        read_output(job, peer, true);
-        peer.end.reset();
-        const std::optional<crash_report> crash = peer.lifecycle.on_end(status, may_restart);
-        const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
-        if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
-        if (crash) why = describe_crash(*crash) + (peer.lifecycle.has_given_up() ? ", and it has reached --max-restarts" : "");
-        const hosted_job::peer_process& main = job.m_processes.front();
-        if (crash && job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
-        const bool was_killed_here = !may_restart && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
-        if (crash && !was_killed_here && max_restarts_of(job.m_order)) {
-            covey::byte_buffer encoded;
-            covey::wire::encode(encoded, *crash);
-            job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
-        }
+    const std::optional<crash_report> crash = peer.lifecycle.on_end(may_restart);
+    const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
+    if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
+    peer.why_ended = crash ? describe_crash(*crash) : describe_status(status);
+    if (!crash) return;
+    if (peer.lifecycle.has_given_up()) peer.why_ended += ", and it has reached --max-restarts";
+    const hosted_job::peer_process& main = job.m_processes.front();
+    if (job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
+    const bool was_killed_here = !may_restart && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
+    if (was_killed_here || !max_restarts_of(job.m_order)) return;
+    covey::byte_buffer encoded;
+    covey::wire::encode(encoded, *crash);
+    job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
+}
+
+bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
+    const bool has_just_ended = peer.lifecycle.process().update();
+    // What it says before its end stands before that.
+    if (has_just_ended || peer.lifecycle.process().has_ended() || !job.is_full()) read_output(job, peer);
+    if (has_just_ended) on_peer_end(job, peer);
+    try {
+        if (peer.lifecycle.is_restart_due()) start_process(job, peer.lifecycle, peer.number);
+    } catch (const start_failure& failure) {
+        peer.why_ended = "it cannot be restarted: " + failure.what;
+        peer.lifecycle.cancel_restart();
+    } catch (const std::runtime_error& failure) {
+        peer.why_ended = std::string("it cannot be restarted: ") + failure.what();
+        peer.lifecycle.cancel_restart();
     }
-    if (const std::optional<steady::time_point> due = peer.lifecycle.restart_time(); due && may_restart) {
-        if (*due > steady::now()) return true;
-        try {
-            peer.process = start_process(job, peer.lifecycle, peer.number);
-            peer.end = pidfd_of(peer.process);
-            return true;
-        } catch (const start_failure& failure) {
-            why = "it cannot be restarted: " + failure.what;
-        } catch (const std::runtime_error& failure) {
-            why = std::string("it cannot be restarted: ") + failure.what();
-        }
-    }
-    job.add({happening::what::ended, peer.number, status, why});
+    if (!peer.lifecycle.has_ended()) return true;
+    if (peer.lifecycle.process().has_timed_out()) count_killed(1);
+    job.add({happening::what::ended, peer.number, peer.lifecycle.process().status(), peer.why_ended});
     return false;
 }
 
@@ -485,26 +438,12 @@ void job_host::forget_oldest() {
 
 void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all) {
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}};
-    int limit_ms = -1;
-    const auto wake_at = [&limit_ms](steady::time_point when) {
-        const auto left = std::chrono::ceil<std::chrono::milliseconds>(when - steady::now()).count();
-        const int ms = static_cast<int>(std::max<std::chrono::milliseconds::rep>(left, 0));
-        limit_ms = limit_ms < 0 ? ms : std::min(limit_ms, ms);
-    };
+    steady::time_point wake_at = steady::time_point::max();
     for (const auto& job : all) {
-        const bool is_full = job->is_full();
-        fds.push_back({job->m_ready.get(), POLLIN, 0});
-        for (const auto& each : job->m_processes) {
-            fds.push_back({each.end.get(), POLLIN, 0});
-            if (const auto due = each.lifecycle.restart_time()) wake_at(*due);
-            if (is_full) continue;
-            fds.push_back({each.process.out.get(), POLLIN, 0});  // poll skips negative numbers
-            fds.push_back({each.process.err.get(), POLLIN, 0});
-        }
-        if (!job->m_processes.empty() && job->m_done == hosted_job::wish::end) wake_at(job->m_kill_at);
+        const bool has_room = !job->is_full();
+        for (const auto& each : job->m_processes) wake_at = std::min(wake_at, each.lifecycle.watch(fds, has_room, has_room));
     }
-    // Where there is no memory for it now there may be soon.
-    if (poll(fds.data(), fds.size(), limit_ms) < 0 && errno != EINTR) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    poll_until(fds, wake_at);
     std::uint64_t ignored = 0;
     static_cast<void>(!read(m_wake.get(), &ignored, sizeof ignored));
 }

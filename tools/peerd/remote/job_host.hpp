@@ -63,10 +63,9 @@ private:
     enum class wish : std::uint8_t { go_on, end, kill };
     struct peer_process {
         std::uint32_t number;
-        child process;
-        descriptor end;  // a pidfd; empty while the peer waits for its restart
         supervisor lifecycle;
         std::string first_errors = {};  // for the loader's message
+        std::string why_ended = {};
     };
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
@@ -101,10 +100,7 @@ private:
     descriptor m_key;  // for restarts
     bool m_has_begun = false;
     std::uint32_t m_started = 0;  // how many of its peers were started or given up
-    descriptor m_ready;           // on which the main peer reports its address
-    std::string m_ready_text;
     wish m_done = wish::go_on;
-    std::chrono::steady_clock::time_point m_kill_at{};
     job_pause m_pause;
     job_state m_applied_state = job_state::running;
 };
@@ -148,13 +144,14 @@ private:
     bool look_around();
     void begin(hosted_job& job);
     void start_peers(hosted_job& job, std::uint32_t until);
-    child start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
+    void start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
     /// Gives up the peers that have not been started.
     static void forget_unstarted(hosted_job& job);
     void read_ready(hosted_job& job);
     static void apply_state(hosted_job& job);
     void heed_wish(hosted_job& job);
-    void read_output(hosted_job& job, hosted_job::peer_process& of, bool to_the_end);
+    static void read_output(hosted_job& job, hosted_job::peer_process& of);
+    static void on_peer_end(hosted_job& job, hosted_job::peer_process& peer);
     void reap(hosted_job& job);
     /// Returns true if the peer runs, or will run again.
     bool supervise(hosted_job& job, hosted_job::peer_process& peer);

@@ -1,0 +1,284 @@
+#include <peerd/launch/process_group.hpp>
+
+#include <peerd/launch/process_table.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <climits>
+#include <cstring>
+#include <random>
+#include <thread>
+
+#include <sys/prctl.h>
+#include <sys/resource.h>
+
+namespace peerd {
+
+namespace {
+
+// Descendants are recognized by a mark in their soft RLIMIT_LOCKS. Linux does not enforce that limit, and it is inherited through fork,
+// exec, setsid and a cleared environment. The low bits are the leader's pid, and the others identify the launcher.
+constexpr int mark_pid_bits = 22;
+
+std::uint64_t mark_of(pid_t pid) noexcept {
+    rlimit limit{};
+    return prlimit(pid, RLIMIT_LOCKS, nullptr, &limit) == 0 ? limit.rlim_cur : RLIM_INFINITY;
+}
+
+/// Fails under a finite hard limit. Then only the process group is supervised.
+void set_mark(std::uint64_t mark) noexcept {
+    const rlimit limit{mark, RLIM_INFINITY};
+    setrlimit(RLIMIT_LOCKS, &limit);
+}
+
+descriptor open_pidfd(pid_t pid) noexcept { return descriptor(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
+
+bool has_exited(const descriptor& pidfd, int wait_ms = 0) noexcept {
+    pollfd end{pidfd.get(), POLLIN, 0};
+    return !pidfd || poll(&end, 1, wait_ms) > 0;
+}
+
+/// Returns a pidfd of any matching process that has not exited. Kills those that cannot be awaited, or all with `kills`.
+template <class Predicate>
+descriptor find_process(Predicate matches, bool kills) noexcept {
+    descriptor found;
+    // One pass misses the child of a process that forks and exits meanwhile.
+    for (int pass = 0; pass < 2 && !found; ++pass) {
+        for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
+            if (!matches(pid)) return;
+            descriptor pidfd = open_pidfd(pid);
+            if (pidfd ? kills : errno != ESRCH) kill(pid, SIGKILL);
+            if (!has_exited(pidfd)) found = std::move(pidfd);
+        });
+    }
+    return found;
+}
+
+template <class Predicate>
+void kill_processes(Predicate matches) noexcept {
+    for (int round = 0; round < 100; ++round) {
+        const descriptor left = find_process(matches, true);
+        if (!left) return;
+        has_exited(left, 10);
+    }
+}
+
+/// Kills all that the launcher has marked, once the pipe closes with it. It runs after fork, so it allocates nothing.
+[[noreturn]] void become_guard(int launcher_pipe, std::uint64_t launcher) {
+    // Under its own name, it is spared by commands that kill peerd by name.
+    constexpr const char* name = "covey-guard";
+    prctl(PR_SET_NAME, name);
+    std::array<char, 4096> bytes{};
+    const ssize_t argv_size = read(open("/proc/self/cmdline", O_RDONLY), bytes.data(), bytes.size());
+    if (argv_size > 0) std::strncpy(program_invocation_name, name, static_cast<std::size_t>(argv_size) - 1);
+    for_each_numbered("/proc/self/fd", [&](int directory, const char*, int fd) {
+        if (fd != directory && fd != launcher_pipe) close(fd);
+    });
+    static_cast<void>(!chdir("/"));
+    while (read(launcher_pipe, bytes.data(), 1) < 0 && errno == EINTR) {}
+    kill_processes([launcher](pid_t pid) { return mark_of(pid) >> mark_pid_bits == launcher >> mark_pid_bits; });
+    _exit(0);
+}
+
+/// Returns the launcher's part of a mark. The guard is no child, so that a launcher's children are its peers.
+std::uint64_t start_guard() {
+    std::random_device random;
+    const std::uint64_t launcher = std::uniform_int_distribution<std::uint64_t>(1, INT64_MAX >> mark_pid_bits)(random) << mark_pid_bits;
+    if (getpid() == 1) return launcher;  // the kernel kills all with it
+    pipe_ends alive = make_pipe();
+    const pid_t pid = fork();
+    if (pid < 0) throw_errno("fork");
+    if (pid == 0) {
+        setsid();
+        clear_mark();
+        if (fork() == 0) become_guard(alive.read.get(), launcher);
+        _exit(0);
+    }
+    waitpid(pid, nullptr, 0);
+    static_cast<void>(alive.write.release());
+    return launcher;
+}
+
+std::uint64_t launcher_mark() {
+    static const std::uint64_t mark = start_guard();
+    return mark;
+}
+
+/// Makes the kernel kill this process's group when the parent's ends of the pipe close, even if the guard has died too. The end that
+/// closes first raises the other end's signal. The kernel refers to the group itself, so a reused number is never hit.
+void tie_own_group(const pipe_ends& tie) {
+    for (const int end : {tie.read.get(), tie.write.get()}) {
+        fcntl(end, F_SETOWN, -getpid());
+        fcntl(end, F_SETSIG, SIGKILL);
+        fcntl(end, F_SETFL, O_ASYNC);
+    }
+}
+
+descriptor open_child_pipe(descriptor& own_end) {
+    pipe_ends ends = make_pipe();
+    fcntl(ends.read.get(), F_SETFL, O_NONBLOCK);
+    own_end = std::move(ends.read);
+    return std::move(ends.write);
+}
+
+sigset_t stop_signals() {
+    sigset_t all;
+    sigemptyset(&all);
+    for (const int number : {SIGINT, SIGTERM, SIGCHLD}) sigaddset(&all, number);
+    return all;
+}
+
+}  // namespace
+
+process_group::process_group(program what) : m_is_detached(what.detached), m_awaits_address(what.reports_address) {
+    const std::uint64_t launcher = what.may_daemonize ? 0 : launcher_mark();
+    descriptor out, err, ready;
+    if (m_is_detached) {
+        out = open_child_pipe(m_out);
+        err = open_child_pipe(m_err);
+        m_tie = make_pipe();
+    }
+    if (m_awaits_address) {
+        ready = open_child_pipe(m_ready);
+        what.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.get()));
+    }
+    m_pid = spawn(what, [&] {
+        set_mark(launcher != 0 ? launcher | static_cast<std::uint64_t>(getpid()) : RLIM_INFINITY);
+        if (ready) fcntl(ready.get(), F_SETFD, 0);
+        if (!m_is_detached) return true;
+        setpgid(0, 0);
+        tie_own_group(m_tie);
+        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+        return dup2(out.get(), STDOUT_FILENO) >= 0 && dup2(err.get(), STDERR_FILENO) >= 0;
+    });
+    if (launcher != 0) m_mark = launcher | static_cast<std::uint64_t>(m_pid);
+    m_awaited = open_pidfd(m_pid);
+}
+
+process_group::~process_group() {
+    if (has_ended()) return;
+    ::kill(m_pid, SIGKILL);
+    kill_processes([this](pid_t pid) { return has_member(pid); });
+    waitpid(m_pid, nullptr, 0);
+}
+
+bool process_group::has_member(pid_t pid) const noexcept {
+    return pid != m_pid && ((m_is_detached && getpgid(pid) == m_pid) || (m_mark != 0 && mark_of(pid) == m_mark));
+}
+
+void process_group::enter(phase next, clock::duration limit) noexcept {
+    m_phase = next;
+    m_deadline = clock::now() + limit;
+}
+
+void process_group::signal(int number) const {
+    if (has_ended()) return;
+    // The list comes first, so that it leaves out what a signal handler starts.
+    std::vector<pid_t> targets{m_is_detached ? -m_pid : m_pid};
+    for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
+        if (has_member(pid) && getpgid(pid) != -targets.front()) targets.push_back(pid);
+    });
+    // A stopped process cannot handle SIGTERM, and would get SIGHUP when its wrapper exits.
+    for (const pid_t each : targets) ::kill(each, number == SIGTERM ? SIGCONT : 0);
+    for (const pid_t each : targets) ::kill(each, number);
+}
+
+void process_group::stop(clock::duration limit) {
+    if (m_phase >= phase::stopping) return;
+    signal(SIGTERM);
+    enter(phase::stopping, limit);
+}
+
+void process_group::kill() {
+    signal(SIGKILL);
+    if (!has_ended()) enter(phase::killing, grace);
+}
+
+void process_group::postpone(clock::duration by) noexcept {
+    if (m_deadline != clock::time_point::max()) m_deadline += by;
+}
+
+process_group::clock::time_point process_group::watch(std::vector<pollfd>& fds, bool with_output, bool with_errors) const {
+    if (has_ended()) return clock::time_point::max();
+    for (const int fd :
+         {m_awaited.get(), m_awaits_address ? m_ready.get() : -1, with_output ? m_out.get() : -1, with_errors ? m_err.get() : -1}) {
+        if (fd >= 0) fds.push_back({fd, POLLIN, 0});
+    }
+    return m_awaited ? m_deadline : clock::now() + std::chrono::milliseconds(50);  // Linux before 5.3 has no pidfd
+}
+
+bool process_group::update() {
+    constexpr std::chrono::milliseconds linger{250};  // for a helper that is about to end by itself, such as tee
+    if (has_ended()) return false;
+    siginfo_t end{};
+    if (!m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && end.si_pid != 0) {
+        m_status = end.si_code == CLD_EXITED ? W_EXITCODE(end.si_status, 0) : W_EXITCODE(0, end.si_status);
+        if (m_phase == phase::running) enter(phase::lingering, linger);
+    }
+    if (m_status && has_exited(m_awaited))
+        m_awaited = find_process([this](pid_t pid) { return has_member(pid); }, m_phase == phase::killing);
+    const bool is_late = clock::now() >= m_deadline;
+    // A process that outlasts SIGKILL belongs to another user, or hangs in the kernel.
+    if (m_status && (!m_awaited || (is_late && m_phase == phase::killing))) {
+        m_tie = pipe_ends();
+        m_awaited.reset();
+        waitpid(m_pid, nullptr, 0);
+        m_phase = phase::ended;
+    } else if (is_late && m_phase == phase::lingering) {
+        stop();
+    } else if (is_late) {
+        m_has_timed_out = m_has_timed_out || m_phase == phase::stopping;
+        kill();
+    }
+    return end.si_pid != 0;
+}
+
+void process_group::read_output(bool is_error, const std::function<void(std::string_view)>& take) {
+    descriptor& from = is_error ? m_err : m_out;
+    std::array<char, 16384> bytes;  // NOLINT(cppcoreguidelines-pro-type-member-init): read fills it
+    for (int i = 0; from && i < (m_status ? 64 : 4); ++i) {
+        const ssize_t size = read(from.get(), bytes.data(), bytes.size());
+        if (size == 0) from.reset();
+        if (size <= 0) break;
+        take({bytes.data(), static_cast<std::size_t>(size)});
+    }
+    if (has_ended()) from.reset();
+}
+
+std::optional<std::string> process_group::read_address() {
+    std::array<char, 256> bytes{};  // the line is written at once, and is far shorter
+    if (!m_awaits_address || read(m_ready.get(), bytes.data(), bytes.size() - 1) < 0) return std::nullopt;
+    m_awaits_address = false;
+    const std::size_t end = std::string_view(bytes.data()).find('\n');
+    if (end == 0 || end == std::string_view::npos) return std::nullopt;
+    return std::string(bytes.data(), end);
+}
+
+void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until) {
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(until - process_group::clock::now()).count();
+    if (poll(fds.data(), fds.size(), static_cast<int>(std::clamp<std::int64_t>(left, 0, INT_MAX))) < 0 && errno != EINTR)
+        std::this_thread::sleep_for(std::chrono::milliseconds(10));  // there may be memory for it soon
+}
+
+void clear_mark() noexcept { set_mark(RLIM_INFINITY); }
+
+void reap_orphans(const std::function<bool(pid_t)>& is_leader) {
+    siginfo_t end{};
+    while (waitid(P_ALL, 0, &end, WEXITED | WNOHANG | WNOWAIT | __WNOTHREAD) == 0 && end.si_pid != 0 && !is_leader(end.si_pid))
+        waitpid(std::exchange(end.si_pid, 0), nullptr, 0);
+}
+
+void block_stop_signals() {
+    const sigset_t heeded = stop_signals();
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+}
+
+int wait_for_stop_signal() {
+    const sigset_t heeded = stop_signals();
+    int number = SIGCHLD;
+    for (; number == SIGCHLD; sigwait(&heeded, &number)) reap_orphans([](pid_t) { return false; });
+    return number;
+}
+
+}  // namespace peerd
