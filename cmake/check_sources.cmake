@@ -1,5 +1,5 @@
 # Checks of the sources that need no compiler. Run as
-#   cmake -DCHECK=order -P cmake/check_sources.cmake    a room includes only rooms above it
+#   cmake -DCHECK=order -P cmake/check_sources.cmake    a room includes only rooms above it, and so do the folders of peerd
 #   cmake -DCHECK=heavy -P cmake/check_sources.cmake    public headers leave heavy headers out
 #   cmake -DCHECK=loops -P cmake/check_sources.cmake    no loop runs over a member of a temporary pointer
 cmake_policy(SET CMP0057 NEW)  # if(... IN_LIST ...)
@@ -49,6 +49,31 @@ if(CHECK STREQUAL "order")
         list(APPEND faults "${file}: room ${room} includes <${included}>, which stands above all rooms")
       elseif(NOT included MATCHES "/" AND EXISTS ${include_dir}/covey/${room}/${included})
         list(APPEND faults "${file}: write <covey/${room}/${included}> instead of \"${included}\"")
+      endif()
+    endforeach()
+  endforeach()
+  # A folder of peerd includes only earlier ones, in headers and sources alike. The launcher needs nothing that the library does not.
+  set(folders launch common remote records jobs apps autoscale observe daemon cli)
+  file(GLOB_RECURSE peerd_files RELATIVE ${top}/tools ${top}/tools/peerd/*.[chi]pp)
+  foreach(file IN LISTS peerd_files)
+    string(REGEX REPLACE "^peerd/([^/]+)/.*" "\\1" folder ${file})
+    list(FIND folders ${folder} place)
+    if(place EQUAL -1)
+      list(APPEND faults "${file}: it is in none of the folders that cmake/check_sources.cmake names")
+    endif()
+    read_includes(../tools/${file})
+    foreach(included IN LISTS includes)
+      if(included MATCHES "^peerd/([^/]+)/")
+        list(FIND folders ${CMAKE_MATCH_1} other)
+        if(other GREATER place OR other EQUAL -1)
+          list(APPEND faults "${file}: includes <${included}>, which is not in ${folder}/ or an earlier folder")
+        endif()
+      elseif(included MATCHES "^CLI/" AND NOT folder STREQUAL "cli")
+        list(APPEND faults "${file}: includes <${included}>, but only cli/ may use CLI11")
+      elseif(included MATCHES "^(nlohmann|httplib|sqlite3|toml|cctz|kubernetes)" AND folder STREQUAL "launch")
+        list(APPEND faults "${file}: includes <${included}>, which peerd-run must not need")
+      elseif(included MATCHES "\\.\\./" OR (included MATCHES "\\.hpp$" AND EXISTS ${top}/tools/peerd/${folder}/${included}))
+        list(APPEND faults "${file}: write <peerd/FOLDER/FILE> instead of \"${included}\"")
       endif()
     endforeach()
   endforeach()

@@ -1,6 +1,6 @@
 // A job on two machines with networks of their own.
 #include <hosts/network.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/fixture.hpp>
 
 #include <catch2/catch.hpp>
 

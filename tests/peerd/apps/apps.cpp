@@ -1,5 +1,5 @@
 // `peerd deploy` and `peerd app`, with real daemons and services.
-#include "daemons.hpp"
+#include "support.hpp"
 
 #include <peerd/apps/http_tracker.hpp>
 
@@ -60,7 +60,7 @@ public:
 
     bool goes_on() const {
         const std::uint64_t before = m_answers;
-        return eventually([&] { return m_answers > before + 20; });
+        return comes_true([&] { return m_answers > before + 20; });
     }
     words finish() {
         m_clients.clear();
@@ -74,19 +74,19 @@ private:
     std::vector<std::jthread> m_clients;
 };
 
-nlohmann::json only_app(const daemons& mesh) { return mesh.list({"app", "list"}).at(0); }
+nlohmann::json only_app(const app_cluster& mesh) { return mesh.list("app list").at(0); }
 
 std::string executable_of(const nlohmann::json& app) { return fs::read_symlink("/proc/" + app.at("pid").dump() + "/exe").filename(); }
 
 /// Deploys a second build and rolls back, while `load` runs.
-void roll_and_roll_back(const daemons& mesh, const std::string& example, const words& options, const words& arguments, app_load& load) {
+void roll_and_roll_back(const app_cluster& mesh, const std::string& example, const words& options, const words& arguments, app_load& load) {
     const std::string newer = mesh.files.file("newer");
     fs::copy_file(covey_test::program(example), newer);
     std::ofstream(newer, std::ios::app) << "another build";
     const nlohmann::json first = only_app(mesh);
     REQUIRE(load.goes_on());
 
-    mesh.ok({"deploy"}, options + words{newer} + arguments);
+    mesh.ok("deploy", options + words{newer} + arguments);
     const nlohmann::json second = only_app(mesh);
     CHECK(second.at("build") == 2);
     CHECK(second.at("url") == first.at("url"));
@@ -94,12 +94,12 @@ void roll_and_roll_back(const daemons& mesh, const std::string& example, const w
     CHECK(covey_test::all_gone({first.at("pid").get<pid_t>()}, 90s));
     REQUIRE(load.goes_on());
 
-    const command_result broken = mesh.run({"deploy"}, options + words{"/bin/sh", "-c", "echo bad build >&2; exit 3"});
+    const finished broken = mesh.run("deploy", options + words{"/bin/sh", "-c", "echo bad build >&2; exit 3"});
     CHECK(broken.code == 1);
     CHECK_THAT(broken.err, Contains("bad build"));
     CHECK(only_app(mesh).at("pid") == second.at("pid"));
 
-    mesh.ok({"app", "rollback"}, {first.at("name").get<std::string>()});
+    mesh.ok("app rollback", {first.at("name").get<std::string>()});
     CHECK(only_app(mesh).at("build") == 1);
     CHECK(executable_of(only_app(mesh)) == example);
     CHECK(covey_test::all_gone({second.at("pid").get<pid_t>()}, 90s));
@@ -142,57 +142,56 @@ TEST_CASE("a connection is quiet exactly between exchanges") {
 
 TEST_CASE("an app stops when idle, starts on a request, and keeps its port when its daemon restarts", "[timeout=300]") {
     if (!has_example("serve_echo")) return;
-    daemons mesh;
+    app_cluster mesh;
     mesh.start("a");
     const std::string port = std::to_string(covey_test::free_port());
-    mesh.ok({"deploy"}, {"--name", "echo", "--listen", port, "--idle", "1", covey_test::program("serve_echo"), "--port", "{port}"});
+    mesh.ok("deploy", {"--name", "echo", "--listen", port, "--idle", "1", covey_test::program("serve_echo"), "--port", "{port}"});
     const std::string url = only_app(mesh).at("url");
     CHECK(url == "http://127.0.0.1:" + port);
-    REQUIRE(eventually([&] { return only_app(mesh).at("state") == "idle"; }));
+    REQUIRE(comes_true([&] { return only_app(mesh).at("state") == "idle"; }));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
     CHECK(only_app(mesh).at("starts") == 2);
     const std::string large(1 << 20, 'x');
     CHECK((post_to_app(url, "/echo", large) == large));
-    CHECK_THAT(mesh.ok({"app", "logs"}, {"echo"}), Contains("listening on"));
-    CHECK_THAT(mesh.run({"app", "rollback"}, {"echo"}).err, Contains("no previous build"));
+    CHECK_THAT(mesh.ok("app logs", {"echo"}), Contains("listening on"));
+    CHECK_THAT(mesh.run("app rollback", {"echo"}).err, Contains("no previous build"));
 
     mesh.start("a");  // after SIGKILL
-    CHECK(eventually([&] { return post_to_app(url, "/echo", "again") == "again"; }));
-    mesh.ok({"app", "remove"}, {"echo"});
-    CHECK(mesh.list({"app", "list"}).empty());
+    CHECK(comes_true([&] { return post_to_app(url, "/echo", "again") == "again"; }));
+    mesh.ok("app remove", {"echo"});
+    CHECK(mesh.list("app list").empty());
     CHECK(post_to_app(url, "/echo", "gone").starts_with("error"));
 }
 
 TEST_CASE("an app that has crashed starts again, and answers 503 while it cannot") {
     if (!has_example("serve_echo")) return;
-    daemons mesh;
+    app_cluster mesh;
     mesh.start("a");
     const std::string gate = mesh.files.write("gate", "");
     const words script = {"/bin/sh", "-c", R"(ls "$1" && exec "$0" --port $PORT)", covey_test::program("serve_echo"), gate};
-    CHECK_THAT(mesh.run({"deploy"}, words{"--name", "echo", "--listen", "0.0.0.0:0"} + script).err, Contains("COVEY_HTTP_TOKEN"));
-    CHECK_THAT(mesh.run({"deploy"}, {"--name", "mute", "--ready-limit", "1", "/bin/sh", "-c", "sleep 100"}).err,
-               Contains("did not listen"));
-    CHECK(mesh.list({"app", "list"}).empty());
+    CHECK_THAT(mesh.run("deploy", words{"--name", "echo", "--listen", "0.0.0.0:0"} + script).err, Contains("COVEY_HTTP_TOKEN"));
+    CHECK_THAT(mesh.run("deploy", {"--name", "mute", "--ready-limit", "1", "/bin/sh", "-c", "sleep 100"}).err, Contains("did not listen"));
+    CHECK(mesh.list("app list").empty());
 
-    mesh.ok({"deploy"}, words{"--name", "echo"} + script);
+    mesh.ok("deploy", words{"--name", "echo"} + script);
     const nlohmann::json app = only_app(mesh);
     fs::remove(gate);
     REQUIRE(app.at("pid") > 0);
     kill(app.at("pid").get<pid_t>(), SIGKILL);
-    REQUIRE(eventually([&] { return only_app(mesh).at("state") == "failed"; }));
+    REQUIRE(comes_true([&] { return only_app(mesh).at("state") == "failed"; }));
     CHECK(post_to_app(app.at("url"), "/echo", "hello").starts_with("status 503"));
     mesh.files.write("gate", "");
-    CHECK(eventually([&] { return post_to_app(app.at("url"), "/echo", "hello") == "hello"; }));
+    CHECK(comes_true([&] { return post_to_app(app.at("url"), "/echo", "hello") == "hello"; }));
 }
 
 TEST_CASE("an app that never idles returns by itself when its process or its daemon is killed", "[timeout=300]") {
     if (!has_example("serve_echo")) return;
-    daemons mesh;
+    app_cluster mesh;
     mesh.start("a");
-    mesh.ok({"secret", "set"}, {"TOKEN"}, "dummy");
+    mesh.ok("secret set", {"TOKEN"}, "dummy");
     const words script = {"/bin/sh", "-c", R"(test "$TOKEN" = dummy && exec "$0" --port $PORT)", covey_test::program("serve_echo")};
     const std::string port = std::to_string(covey_test::free_port());
-    mesh.ok({"deploy"}, words{"--name", "echo", "--listen", port, "--idle", "0", "--secret", "TOKEN"} + script);
+    mesh.ok("deploy", words{"--name", "echo", "--listen", port, "--idle", "0", "--secret", "TOKEN"} + script);
     const std::string url = only_app(mesh).at("url");
     pid_t pid = only_app(mesh).at("pid");
     const auto is_replaced = [&] {
@@ -201,68 +200,68 @@ TEST_CASE("an app that never idles returns by itself when its process or its dae
     };
     REQUIRE(pid > 0);
     kill(pid, SIGKILL);
-    REQUIRE(eventually(is_replaced));
+    REQUIRE(comes_true(is_replaced));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
 
     mesh.start("a");  // after SIGKILL
     CHECK(covey_test::all_gone({pid}, 90s));
-    REQUIRE(eventually(is_replaced));
+    REQUIRE(comes_true(is_replaced));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
 
     // A daemon that cannot restore the app says why, and keeps no client waiting.
-    mesh.ok({"secret", "remove"}, {"TOKEN"});
+    mesh.ok("secret remove", {"TOKEN"});
     mesh.start("a");
-    REQUIRE(eventually([&] { return has(only_app(mesh).at("failure").get<std::string>(), "there is no secret TOKEN"); }));
+    REQUIRE(comes_true([&] { return has(only_app(mesh).at("failure").get<std::string>(), "there is no secret TOKEN"); }));
     CHECK(post_to_app(url, "/echo", "hello").starts_with("status 503"));
-    CHECK_THAT(mesh.ok({"app", "logs"}, {"echo"}), Contains("there is no secret TOKEN"));
-    mesh.ok({"secret", "set"}, {"TOKEN"}, "dummy");
-    REQUIRE(eventually(is_replaced));
+    CHECK_THAT(mesh.ok("app logs", {"echo"}), Contains("there is no secret TOKEN"));
+    mesh.ok("secret set", {"TOKEN"}, "dummy");
+    REQUIRE(comes_true(is_replaced));
     CHECK(post_to_app(url, "/echo", "hello") == "hello");
 }
 
 TEST_CASE("each process of an app gets the current secrets, and its children die with the daemon", "[timeout=300]") {
     if (!has_example("serve_echo")) return;
-    daemons mesh;
+    app_cluster mesh;
     mesh.start("a");
     const std::string token = "COVEY_HTTP_TOKEN";
-    mesh.ok({"secret", "set"}, {token}, "dummy-0123456789-first");
+    mesh.ok("secret set", {token}, "dummy-0123456789-first");
     const std::string pid_file = mesh.files.file("pid");
     const std::string wrapper = R"(echo "has $COVEY_HTTP_TOKEN"; sleep 280 & echo $! > "$1"; "$0" --port $PORT; :)";
     const words script = {"--", "/bin/sh", "-c", wrapper, covey_test::program("serve_echo"), pid_file};
     const words options = {"--name", "echo", "--idle", "0"};
-    mesh.ok({"deploy"}, options + words{"--secret", token} + script);
+    mesh.ok("deploy", options + words{"--secret", token} + script);
     const auto logs_after_restart = [&](const std::string& text) {
         pid_t pid = 0;
-        REQUIRE(eventually([&] {
+        REQUIRE(comes_true([&] {
             const nlohmann::json app = only_app(mesh);
             pid = app.at("pid");
             return app.at("state") == "running";
         }));
         kill(pid, SIGKILL);
-        return eventually([&] { return has(mesh.ok({"app", "logs"}, {"echo"}), text); });
+        return comes_true([&] { return has(mesh.ok("app logs", {"echo"}), text); });
     };
-    mesh.ok({"secret", "set"}, {token}, "dummy-0123456789-second");
+    mesh.ok("secret set", {token}, "dummy-0123456789-second");
     CHECK(logs_after_restart("has dummy-0123456789-second"));
-    CHECK_THAT(mesh.run({"secret", "remove"}, {token}).err, Contains("warning: app echo names " + token));
+    CHECK_THAT(mesh.run("secret remove", {token}).err, Contains("warning: app echo names " + token));
     CHECK(logs_after_restart("there is no secret " + token));
 
-    const command_result open = mesh.run({"deploy"}, options + script);
+    const finished open = mesh.run("deploy", options + script);
     REQUIRE(open.code == 0);
     CHECK_THAT(open.err, Contains("the previous build had --secret " + token));
     const pid_t grandchild = std::stoi(read_file(pid_file));
     REQUIRE(covey_test::is_running(grandchild));
-    mesh.running.at("a").signal(SIGKILL);
+    mesh.daemons[0].running->signal(SIGKILL);
     CHECK(covey_test::all_gone({grandchild}, 90s));
 }
 
 TEST_CASE("an app on another daemon rolls to a new build and back with no failed request", "[timeout=300][busy]") {
     if (!has_example("serve_echo")) return;
-    daemons mesh;
+    app_cluster mesh;
     mesh.start("a");
     mesh.start("b");
-    REQUIRE(eventually([&] { return mesh.list({"members"}).size() == 2; }));
+    REQUIRE(comes_true([&] { return mesh.list("members").size() == 2; }));
     const words arguments = {"--port", "{port}"};
-    mesh.ok({"deploy"}, words{"--name", "echo", "--on", "a", covey_test::program("serve_echo")} + arguments);
+    mesh.ok("deploy", words{"--name", "echo", "--on", "a", covey_test::program("serve_echo")} + arguments);
     CHECK(only_app(mesh).at("machine") == "a");
     app_load load(only_app(mesh).at("url"), "/echo", "hello", "hello");
     roll_and_roll_back(mesh, "serve_echo", {"--name", "echo"}, arguments, load);
@@ -276,13 +275,13 @@ TEST_CASE("the ONNX service deploys to a host that lacks its libraries, and roll
     const fs::path libraries = fs::canonical(finder.expect("", 60s)).parent_path();
     const words bare_host = {"/usr/bin/env", "bwrap",   "--die-with-parent",         "--dev-bind", "/", "/", "--tmpfs",
                              libraries,      "--tmpfs", fs::canonical(MAGIKA_FOLDER)};
-    daemons mesh;
-    mesh.start("a", {}, bare_host);
+    app_cluster mesh;
+    mesh.start("a", bare_host);
     const words options = {"--name", "magika", "--files", MAGIKA_FOLDER "=model"};
     const words arguments = {"--port", "{port}", "--model", "model"};
-    CHECK_THAT(mesh.run({"deploy"}, options + words{"--no-libraries", onnx} + arguments).err, Contains("libonnxruntime.so.1: cannot open"));
+    CHECK_THAT(mesh.run("deploy", options + words{"--no-libraries", onnx} + arguments).err, Contains("libonnxruntime.so.1: cannot open"));
 
-    mesh.ok({"deploy"}, options + words{onnx} + arguments);
+    mesh.ok("deploy", options + words{onnx} + arguments);
     const std::string page =
         "<!DOCTYPE html>\n<html><head><title>A page</title></head>\n<body><h1>Hello</h1><p>Some text.</p></body></html>\n";
     app_load load(only_app(mesh).at("url"), "/classify", page, "\"html\"");

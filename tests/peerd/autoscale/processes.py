@@ -1,4 +1,4 @@
-"""Autoscales real processes. Usage: processes.py CASE PEERD BURST_PROGRAM"""
+"""Autoscales real processes. Usage: processes.py CASE BURST_PROGRAM"""
 
 import json
 import os
@@ -11,9 +11,10 @@ from pathlib import Path
 
 import mock_kubernetes
 import slurm
-from cluster import NO_ANSWER, PATIENT_MESH, Cluster, Process, cleanup, enter_temporary_directory, until
+from cluster import Cluster, adopt_orphans
+from harness import NO_ANSWER, PATIENT_MESH, PEERD, Process, cleanup, peerd, run_case, until
 
-CASE, PEERD, BURST = sys.argv[1], os.path.abspath(sys.argv[2]), os.path.abspath(sys.argv[3])
+CASE, BURST = sys.argv[1], os.path.abspath(sys.argv[2])
 LOCAL = 'kind = "local"\ndirectory = "nodes"'
 SMALL = '[node.small]\ncpus = 1\nmemory = "512MiB"\nmax = 8\nprice = 36'
 
@@ -29,7 +30,7 @@ def run_burst(cluster, provider):
     cluster.configure(provider, SMALL)
     first = cluster.start_autoscaler()
     first.wait_for("active")
-    cluster.peerd("submit", "-d", "--id", "burst", "--max-peers", "20", "--env", "COVEY_MEMBERSHIP=" + PATIENT_MESH,
+    peerd("submit", "-d", "--id", "burst", "--max-peers", "20", "--env", "COVEY_MEMBERSHIP=" + PATIENT_MESH,
                   "--env", "COVEY_LEAVE_WHEN_IDLE=5s", BURST, os.getcwd(), "8")
     until(Path("ready").exists)
     assert not cluster.nodes()
@@ -40,11 +41,11 @@ def run_burst(cluster, provider):
     second = cluster.start_autoscaler()
     until(lambda: (cluster.nodes(), running_calls()), lambda both: both[1] == 8)
     assert len(cluster.nodes()) == 8
-    assert all(len(each["voters"]) <= 1 for each in json.loads(cluster.peerd("state", "--json")))
+    assert all(len(each["voters"]) <= 1 for each in json.loads(peerd("state", "--json")))
     Path("finish").touch()
-    until(lambda: cluster.peerd("logs", "burst"), lambda log: "the sum is 204, from 8 processes" in log)
+    until(lambda: peerd("logs", "burst"), lambda log: "the sum is 204, from 8 processes" in log)
 
-    second.stop()
+    assert second.stop() == 0
     assert len(cluster.nodes()) == 8
     cluster.configure(provider, SMALL, idle_timeout="1s")
     third = cluster.start_autoscaler()
@@ -57,8 +58,8 @@ def run_burst(cluster, provider):
     job = cluster.job("burst")
     assert job["state"] == "running" and job["requeues"] == 0 and list(job["machines"]) == ["head"] and job["cost"] > 0, job
     Path("end").touch()
-    cluster.peerd("wait", "burst")
-    log = cluster.peerd("logs", "burst")
+    peerd("wait", "burst")
+    log = peerd("logs", "burst")
     assert sorted(re.findall(r"computing (\d)", log)) == list("12345678"), log
     job = cluster.job("burst")
     assert job["peers"] == 9 and len(job["machines"]) == 9, job
@@ -98,7 +99,7 @@ def commands_provider():
 
 
 def dashboard_job(cluster, name):
-    dashboard = Process(cluster.program, "dashboard", "--listen", "127.0.0.1:0")
+    dashboard = Process(PEERD, "dashboard", "--listen", "127.0.0.1:0")
     url = until(lambda: re.search(r"http://127.0.0.1:\d+/", dashboard.output()))[0]
 
     def read():
@@ -115,43 +116,43 @@ def case_queued(cluster):
     types = ('[node.spot]\ncpus = 4\nmax = 1\nprice = 1\noptions = ["--spot"]\nresources = {seats = 1}\n'
              '[node.regular]\ncpus = 4\nmax = 1\nprice = 3600\nresources = {seats = 1}\nlabels = {zone = "a"}')
     cluster.configure(provider, types)
-    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == "would start nothing\n"
+    assert peerd("autoscale", "--dry-run", "cluster.toml") == "would start nothing\n"
     script = f'echo "on $COVEY_LABELS"; until [ -e {os.getcwd()}/end ]; do sleep 0.2; done'
-    cluster.peerd("submit", "-d", "--id", "wide", "--cpus", "2", "--resource", "seats=1", "sh", "-c", script)
-    cluster.peerd("submit", "-d", "--id", "huge", "--cpus", "5", "true")
+    peerd("submit", "-d", "--id", "wide", "--cpus", "2", "--resource", "seats=1", "sh", "-c", script)
+    peerd("submit", "-d", "--id", "huge", "--cpus", "5", "true")
     unsuited = "job huge cannot run on the daemons and node types, even at their max; see `peerd why`"
-    assert cluster.peerd("autoscale", "--dry-run", "cluster.toml") == f"would start 1 of type spot\nthat adds 1 per hour\n{unsuited}\n"
+    assert peerd("autoscale", "--dry-run", "cluster.toml") == f"would start 1 of type spot\nthat adds 1 per hour\n{unsuited}\n"
     until(lambda: cluster.job("wide"), lambda job: "even when idle" in job["reason"])
     assert not list(Path("machines").iterdir())
 
-    follower = Process(cluster.program, "logs", "--follow", "wide")
+    follower = Process(PEERD, "logs", "--follow", "wide")
     autoscaler = cluster.start_autoscaler()
     assert "sold out" in autoscaler.wait_for("refused")["reason"]
     until(lambda: cluster.job("wide"), lambda job: job["state"] == "running" and job["node_seconds"] > 0)
     assert [event["reason"] for event in autoscaler.events("unmet")].count(unsuited) == 1
     [node] = cluster.nodes()
     assert "-regular-" in node and Path("it's $HOME; here", node, "state.db").exists()
-    until(lambda: cluster.peerd("why"), lambda text: re.search(r"huge .*even when idle, and no node type suits it", text))
-    plan = json.loads(cluster.peerd("autoscale", "--dry-run", "--json", "cluster.toml"))
+    until(lambda: peerd("why"), lambda text: re.search(r"huge .*even when idle, and no node type suits it", text))
+    plan = json.loads(peerd("autoscale", "--dry-run", "--json", "cluster.toml"))
     assert {"node": node, "type": "regular", "state": "busy", "plan": "keep"} in plan["nodes"], plan
     shown = dashboard_job(cluster, "wide")
     assert abs(shown["cost"] - shown["node_seconds"]) < 1e-6, shown
 
     until(follower.output, lambda text: "on node-type" in text or follower.child.poll() == NO_ANSWER)
     Path("end").touch()
-    cluster.peerd("wait", "wide")
-    autoscaler.stop()
+    peerd("wait", "wide")
+    assert autoscaler.stop() == 0
     cluster.configure(provider, types.replace("max = 1", "max = 0"))
     cluster.start_autoscaler()
     until(cluster.nodes, lambda nodes: not nodes)
-    assert cluster.peerd("logs", "wide").count("on node-type=regular,zone=a") == 1
+    assert peerd("logs", "wide").count("on node-type=regular,zone=a") == 1
     job = cluster.job("wide")
     assert abs(job["cost"] - job["node_seconds"]) < 1e-6 and job["requeues"] == 0, job
-    assert re.search(r"MACHINES +STATE +NODE-SECONDS +COST\n(.*\n)*wide .* succeeded +\d+ +\d+\.\d+", cluster.peerd("ps", "--all"))
+    assert re.search(r"MACHINES +STATE +NODE-SECONDS +COST\n(.*\n)*wide .* succeeded +\d+ +\d+\.\d+", peerd("ps", "--all"))
 
-    cluster.peerd("submit", "--id", "resumed", "sh", "-c", "sleep 0.1; exit 7", code=7)
+    peerd("submit", "--id", "resumed", "sh", "-c", "sleep 0.1; exit 7", code=7)
     used = cluster.job("resumed")["node_seconds"]
-    cluster.peerd("submit", "-d", "--id", "resumed", "--resume", "--cpus", "5", "true")
+    peerd("submit", "-d", "--id", "resumed", "--resume", "--cpus", "5", "true")
     assert cluster.job("resumed")["node_seconds"] == used > 0
 
 
@@ -162,18 +163,18 @@ def case_daemons(cluster):
     first = cluster.start_daemon("first", "--join", head.address, "--autoscale", "cluster.toml")
     first.wait_for("ready", 2)
     second = cluster.start_daemon("second", "--join", head.address, "--autoscale", "cluster.toml")
-    until(lambda: json.loads(cluster.peerd("state", "--json")), lambda daemons: len(daemons[0]["voters"]) == 3)
+    until(lambda: json.loads(peerd("state", "--json")), lambda daemons: len(daemons[0]["voters"]) == 3)
     kept, killed = until(cluster.nodes, lambda nodes: len(nodes) == 2).items()
     first.kill()
     os.kill(killed[1], signal.SIGKILL)
     until(cluster.nodes, lambda nodes: len(nodes) == 2 and kept[0] in nodes and killed[0] not in nodes)
-    second.stop()
+    assert second.stop() == 0
     assert len(cluster.seen) == 3
 
     head.kill()
-    cluster.peerd("autoscale", "--stop-all", "--dry-run", "cluster.toml")
+    peerd("autoscale", "--stop-all", "--dry-run", "cluster.toml")
     assert len(cluster.nodes()) == 2
-    cluster.peerd("autoscale", "--stop-all", "cluster.toml")
+    peerd("autoscale", "--stop-all", "cluster.toml")
     assert not cluster.nodes()
 
 
@@ -183,10 +184,10 @@ def case_drained(cluster):
     cluster.configure(LOCAL, SMALL.replace("max = 8", "max = 1"))
     cluster.start_autoscaler().wait_for("active")
     job = ["--requeues", "0", "--where", "node-type=small", "true"]
-    cluster.peerd("submit", "--id", "first", *job)
+    peerd("submit", "--id", "first", *job)
     [drained] = cluster.nodes()
-    cluster.peerd("drain", drained)
-    cluster.peerd("submit", "--id", "second", *job)
+    peerd("drain", drained)
+    peerd("submit", "--id", "second", *job)
     assert drained not in cluster.job("second")["machines"]
     assert not Path("nodes/last-failure.log").exists()
     logs = until(lambda: subprocess.run([PEERD, "logs", "first"], capture_output=True, text=True, timeout=240, check=False),
@@ -202,9 +203,9 @@ def case_launcher(cluster):
     head = cluster.start_daemon("head")
     cluster.configure(LOCAL, SMALL.replace("max = 8", "max = 2"))
     autoscaler = cluster.start_autoscaler()
-    cluster.peerd("submit", "-d", "--where", "node-type=small", "true")
+    peerd("submit", "-d", "--where", "node-type=small", "true")
     autoscaler.wait_for("start")  # by now the daemon knows the node types
-    launcher = Process(cluster.program, "run", "--address", head.address, "--env", "COVEY_MEMBERSHIP", BURST, os.getcwd(), "2")
+    launcher = Process(PEERD, "run", "--address", head.address, "--env", "COVEY_MEMBERSHIP", BURST, os.getcwd(), "2")
     Path("begin").touch()
     until(lambda: running_calls() == 2 or launcher.child.poll() is not None)
     Path("finish").touch()
@@ -228,37 +229,40 @@ def case_kubernetes(cluster):
 
     first["status"] = {"phase": "Failed"}
     until(lambda: list(api.pods), lambda names: names[0] != metadata["name"])
-    autoscaler.stop()
-    cluster.peerd("autoscale", "--stop-all", "cluster.toml")
+    assert autoscaler.stop() == 0
+    peerd("autoscale", "--stop-all", "cluster.toml")
     assert not api.pods
 
 
 def case_misuse(cluster):
     cluster.configure(LOCAL, "[node.small]\ncpus = 0\nmax = 1")
     message = "peerd: cluster.toml:9: node.small.cpus: expected a whole number from 1 to 1024\n"
-    assert cluster.peerd("autoscale", "cluster.toml", code=1) == message
-    assert message in cluster.peerd("up", "--bind", "127.0.0.1:0", "--state-dir", "state", "--autoscale", "cluster.toml", code=1)
-    assert "--join" in cluster.peerd("up", "--worker", "--state-dir", "state", code=2)
-    assert "--price" in cluster.peerd("up", "--price", "free", "--state-dir", "state", code=2)
+    assert peerd("autoscale", "cluster.toml", code=1) == message
+    assert message in peerd("up", "--bind", "127.0.0.1:0", "--state-dir", "state", "--autoscale", "cluster.toml", code=1)
+    assert "--join" in peerd("up", "--worker", "--state-dir", "state", code=2)
+    assert "--price" in peerd("up", "--price", "free", "--state-dir", "state", code=2)
 
     cluster.start_daemon("head")
-    assert "--max-peers" in cluster.peerd("submit", "-n", "3", "--max-peers", "2", "true", code=2)
+    assert "--max-peers" in peerd("submit", "-n", "3", "--max-peers", "2", "true", code=2)
     cluster.configure(LOCAL + '\npeerd = "/nonexistent/peerd"', SMALL + "\nmin = 1")
     autoscaler = cluster.start_autoscaler()
     assert "cannot run /nonexistent/peerd" in autoscaler.wait_for("refused")["reason"]
-    autoscaler.stop()
+    assert autoscaler.stop() == 0
     cluster.configure(LOCAL + '\nkey_file = "missing.key"', SMALL + "\nmin = 1")
     reason = cluster.start_autoscaler().wait_for("refused")["reason"]
     assert "missing.key" in reason and "last-failure.log" in reason, reason
 
 
-if CASE == "slurm":
-    slurm.enter_namespaces()
-with cleanup:
-    enter_temporary_directory()
-    tested = Cluster(PEERD)
+def main():
+    adopt_orphans()
+    tested = Cluster()
     try:
         globals()["case_" + CASE](tested)
     except AssertionError:
         tested.print_state()
         raise
+
+
+if CASE == "slurm":
+    slurm.enter_namespaces()
+run_case(main)

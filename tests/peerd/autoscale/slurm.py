@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster import Process, skip, until
+from harness import Process, skip, until
 
 CONFIGURATION = """\
 ClusterName=covey

@@ -1,5 +1,5 @@
 // `peerd submit`, `wait`, `ps`, `logs` and `stop` against real daemons.
-#include <peerd/jobs/daemons.hpp>
+#include <peerd/fixture.hpp>
 
 #include <filesystem>
 #include <sstream>

@@ -14,13 +14,9 @@ namespace covey_test_job_formats {
 using namespace covey_test;
 using Catch::Contains;
 
-TEST_CASE("a state file of format 1 opens with its identity and job record") {
+TEST_CASE("a job record of format 1 is read and written") {
     const temporary_directory files;
-    std::string bytes = read_file(COVEY_JOB_SAMPLES "/state-1.db");
-    const std::string path = files.write("state.db", bytes);
-    peerd::record_database database(path, 1);
-    CHECK(database.boot() == 2);
-    CHECK(database.load_header().voters == std::vector<peerd::daemon_id>{database.id()});
+    peerd::record_database database(files.write("state.db", read_file(COVEY_TESTS_DIR "/peerd/records/samples/state-1.db")), 1);
     std::string value = database.load_records().at("ended/sample").value;
     const peerd::job_record job = peerd::decode_job(value);
     CHECK(job.spec.argv == std::vector<std::string>{"sh", "-c", "echo out; echo err >&2; exit 7"});
@@ -33,18 +29,14 @@ TEST_CASE("a state file of format 1 opens with its identity and job record") {
     CHECK(job.shares.at(0).gpus == std::vector<std::string>{"0"});
     CHECK(peerd::encode_job(job) == value);
 
-    CHECK_THROWS_WITH(peerd::record_database(path, 1), Contains("another daemon uses it"));
     CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
     value[0] = 2;
     CHECK_THROWS_WITH(peerd::decode_job(value), Contains("newer peerd"));
-    bytes[63] = 2;  // SQLite's user_version
-    CHECK_THROWS_WITH(peerd::record_database(files.write("newer.db", bytes), 1), Contains("newer peerd"));
-    CHECK_THROWS_WITH(peerd::record_database(files.write("other.db", std::string(4096, 'x')), 1), Contains("not a database"));
 }
 
 TEST_CASE("a job log of format 1 is read, and so is every prefix of it") {
     const temporary_directory files;
-    const std::string bytes = read_file(COVEY_JOB_SAMPLES "/log-1");
+    const std::string bytes = read_file(COVEY_TESTS_DIR "/peerd/jobs/samples/log-1");
     std::vector<peerd::log_piece> pieces;
     peerd::log_cursor cursor;
     for (std::size_t size = 0; size <= bytes.size(); ++size) {

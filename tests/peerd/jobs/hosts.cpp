@@ -1,6 +1,6 @@
 // A durable job on three hosts with networks of their own.
 #include <hosts/network.hpp>
-#include <peerd/jobs/daemons.hpp>
+#include <peerd/fixture.hpp>
 
 #include <filesystem>
 #include <fstream>

@@ -1,5 +1,5 @@
 // Running jobs while daemons join, are drained and are preempted.
-#include <peerd/jobs/daemons.hpp>
+#include <peerd/fixture.hpp>
 
 #include <array>
 #include <csignal>

@@ -58,6 +58,15 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
     CHECK(jobs["a"].requeues == 0);
 }
 
+TEST_CASE_METHOD(scene, "a stopped job that a closing daemon has not started is not started elsewhere") {
+    submit("a", 1, 0);
+    jobs["a"].stopped_by = "ann";
+    active.begin()->second.value = encode_job(jobs["a"]);
+    hosts[jobs["a"].shares.at(0).daemon - 1].is_closing = true;
+    plan();
+    CHECK(jobs["a"].phase == job_phase::stopped);
+}
+
 TEST_CASE_METHOD(scene, "queued jobs start by priority, and a large one does not starve") {
     submit("first", 3, 1);
     CHECK(jobs["first"].shares.size() == 2);

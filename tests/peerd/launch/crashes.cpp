@@ -1,7 +1,7 @@
 // Functions that crash, exit, run out of memory or ignore their deadline, in real processes.
 #include <cluster/process.hpp>
+#include <peerd/fixture.hpp>
 #include <peerd/launch/oom_kills.hpp>
-#include <peerd/remote/machines.hpp>
 #include <support/skip.hpp>
 
 #include <covey/core/config.hpp>

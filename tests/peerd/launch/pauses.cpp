@@ -1,5 +1,5 @@
 // Jobs under `peerd run` whose processes are stopped and continued.
-#include <peerd/remote/machines.hpp>
+#include <peerd/fixture.hpp>
 
 #include <covey/core/detail/pause_file.hpp>
 

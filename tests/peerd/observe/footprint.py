@@ -28,7 +28,7 @@ def memory():
     need_release_build()
     need_state_directories()
     peerd("keygen", "key")
-    daemon = Process("up", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state")
+    daemon = Process(PEERD, "up", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state")
     mesh = ["--address", daemon.expect(r"up at (\S+),"), "--key-file", "key"]
     peerd("submit", *mesh, "true")  # so that the records and the program cache have been used
 

@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 
 from chromium import Browser
-from harness import Process, cleanup, hide_local_jobs, need_state_directories, peerd, skip, until
+from harness import PEERD, Process, cleanup, hide_local_jobs, need_state_directories, peerd, skip, until
 
 PROGRAM = os.environ["COVEY_TEST_JOB"]
 SCRIPT = os.path.abspath(sys.argv[0])
@@ -55,7 +55,7 @@ def start_daemons(*trust, has_state=False):
     daemons = []
     join: list[str] = []
     for name in ("node-a", "node-b"):
-        daemons.append(Process("up", "--bind", "127.0.0.1:0", "--deploy", "--name", name, "--programs", os.path.abspath(name),
+        daemons.append(Process(PEERD, "up", "--bind", "127.0.0.1:0", "--deploy", "--name", name, "--programs", os.path.abspath(name),
                                "--key-file", "key", *trust, *join, *(["--state-dir", name + "-state"] if has_state else [])))
         join = join or ["--join", daemons[0].expect(r"up at (\S+),")]
     daemons[0].expect("(node-b).* joined")
@@ -63,7 +63,7 @@ def start_daemons(*trust, has_state=False):
 
 
 def start_job(*arguments):
-    launcher = Process("run", "--threads", "1", *arguments)
+    launcher = Process(PEERD, "run", "--threads", "1", *arguments)
     launcher.expect("(started)")
     return launcher, launcher.expect(r"job (\w+):")
 
@@ -234,7 +234,7 @@ def local():
         command = [*enter, sys.executable, "-B", SCRIPT, "local"]
         sys.exit(subprocess.run(command, env={**os.environ, "COVEY_TEST_OWN_NETWORK": "1"}, check=False).returncode)
     os.environ["COVEY_TRACE"] = os.path.abspath("trace.json")
-    launcher = Process("run", "-n", "4", "--threads", "1", PROGRAM)
+    launcher = Process(PEERD, "run", "-n", "4", "--threads", "1", PROGRAM)
     launcher.expect("(started)")
     dashboard = Dashboard()
     job = until(dashboard.state, lambda state: state["jobs"] and not state["has_mesh"])["jobs"][0]["id"]

@@ -1,6 +1,6 @@
 // Jobs across machines: who takes them, what is sent there, and what is left when something ends. Each daemon stands for a machine; those with networks of
 // their own are in hosts/jobs.cpp.
-#include <peerd/remote/machines.hpp>
+#include <peerd/fixture.hpp>
 
 #include <catch2/catch.hpp>
 

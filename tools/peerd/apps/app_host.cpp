@@ -1,7 +1,8 @@
 #include <peerd/apps/app_host.hpp>
 
 #include <peerd/apps/secrets.hpp>
-#include <peerd/jobs/record_changes.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/records/record_changes.hpp>
 #include <peerd/remote/workspace.hpp>
 
 #include <covey/call/expose.hpp>
@@ -50,9 +51,10 @@ program app_program(const app_build& build, const std::vector<std::string>& secr
     return what;
 }
 
-covey::task<void> deliver_app_secrets(std::vector<std::string> names, std::promise<std::vector<std::string>> result) {
+covey::task<void> deliver_app_secrets(const secret_store& store, std::vector<std::string> names,
+                                      std::promise<std::vector<std::string>> result) {
     try {
-        std::vector<std::string> variables = co_await reveal_secrets(names);
+        std::vector<std::string> variables = co_await store.reveal(names);
         result.set_value(std::move(variables));
     } catch (const std::exception& e) {
         result.set_exception(std::make_exception_ptr(std::runtime_error(e.what())));
@@ -62,12 +64,12 @@ covey::task<void> deliver_app_secrets(std::vector<std::string> names, std::promi
 }
 
 /// The workspace is made once for each build, so that a start after idleness costs only the exec.
-covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
-    job_service& service = job_service::here();
+covey::task<app_launch> prepare_app_launch(job_files& files, const secret_store& store, covey::scope& tasks, std::string name,
+                                           app_build build) {
     const std::vector<std::string> hashes = files_of_builds({build});
-    co_await service.fetch(hashes);
-    co_await reveal_secrets(build.secrets);  // to fail early; each start reads them again
-    const auto open = [&] { return std::make_shared<const workspace>(service.host().programs(), build.program); };
+    co_await files.fetch(hashes);
+    co_await store.reveal(build.secrets);  // to fail early; each start reads them again
+    const auto open = [&] { return std::make_shared<const workspace>(files.store(), build.program); };
     const std::shared_ptr<const workspace> folder = co_await covey::blocking(open);
     app_launch launch;
     launch.make_program = [build, folder](std::uint16_t port, const std::vector<std::string>& secrets) {
@@ -76,10 +78,10 @@ covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
         return what;
     };
     if (!build.secrets.empty()) {
-        launch.read_secrets = [names = build.secrets] {
+        launch.read_secrets = [&store, &tasks, names = build.secrets] {
             std::promise<std::vector<std::string>> result;
             std::future<std::vector<std::string>> secrets = result.get_future();
-            job_service::here().spawn(deliver_app_secrets(names, std::move(result)));
+            tasks.spawn(deliver_app_secrets(store, names, std::move(result)));
             return secrets;
         };
     }
@@ -90,27 +92,31 @@ covey::task<app_launch> prepare_app_launch(std::string name, app_build build) {
 }
 
 /// Replaces the record of that version. A write whose outcome is unknown, as after a change of leader, is read back and repeated.
-covey::task<void> store_app(std::string key, std::uint64_t version, app_record app) {
+covey::task<void> store_app(record_store& records, std::string key, std::uint64_t version, app_record app) {
     constexpr int max_attempts = 10;
     const std::string value = encode_app(app);
     const std::string pins = pinned_files_prefix + key;
     for (int i = 0; i < max_attempts; ++i) {
-        const record pinned = co_await record_store::here().get(pins);
+        const record pinned = co_await records.get(pins);
         record_request request;
         request.writes.push_back({key, version, value});
         request.writes.push_back({pins, pinned.version, pin_list(files_of_builds(app.builds))});
-        const record_result result = co_await record_store::here().execute(request);
+        const record_result result = co_await records.execute(request);
         if (result.status == record_status::done) co_return;
-        const record stored = co_await record_store::here().get(key);
+        const record stored = co_await records.get(key);
         if (stored.value == value) co_return;
         if (stored.version != version) throw std::runtime_error("the app was changed on another machine meanwhile; see peerd app list");
     }
     throw std::runtime_error("the record store did not confirm the change; see peerd app list");
 }
 
+}  // namespace
+
 /// The records are authoritative. Thread-safe.
 class app_host {
 public:
+    app_host(job_files& files, const secret_store& secrets, covey::scope& tasks) : m_files(files), m_secrets(secrets), m_tasks(tasks) {}
+
     covey::task<void> run() {
         try {
             for (unsigned tick = 0;; ++tick) {
@@ -133,11 +139,11 @@ public:
         const covey::async_mutex::guard turn = co_await m_changing.lock();
         m_is_stale = true;  // in case this fails halfway
         const std::string key = app_key(name);
-        const record stored = co_await record_store::here().get(key);
+        const record stored = co_await m_files.records().get(key);
         app_record app = next_record(stored, std::move(listen), std::move(build), allow_unauthenticated);
         const std::vector<std::string> new_files = files_of_builds({app.builds.front()});
-        const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
-        co_await job_service::here().replicate(new_files);
+        const app_launch launch = co_await prepare_app_launch(m_files, m_secrets, m_tasks, name, app.builds.front());
+        co_await m_files.replicate(new_files);
 
         const std::shared_ptr<app_server> server = open(name, app.listen);
         app.listen = server->address();
@@ -151,7 +157,7 @@ public:
         if (failure && stored.version == 0) co_await close(name);
         if (failure) std::rethrow_exception(failure);
 
-        co_await store_app(key, stored.version, app);
+        co_await store_app(m_files.records(), key, stored.version, app);
         server->promote();
         set_build(name, app.builds.front().number);
         co_return app;
@@ -163,7 +169,7 @@ public:
         record_changes changes;
         changes[app_key(name)] = std::nullopt;
         changes[pinned_files_prefix + app_key(name)] = std::nullopt;
-        const bool has_existed = co_await overwrite_records(changes);
+        const bool has_existed = co_await overwrite_records(m_files.records(), changes);
         co_await close(name);
         co_return has_existed;
     }
@@ -182,8 +188,8 @@ private:
         std::uint64_t build = 0;
     };
 
-    static app_record next_record(const record& stored, std::string listen, std::optional<app_build> build, bool allow_unauthenticated) {
-        const record_store& store = record_store::here();
+    app_record next_record(const record& stored, std::string listen, std::optional<app_build> build, bool allow_unauthenticated) const {
+        const record_store& store = m_files.records();
         app_record app;
         if (stored.version != 0) app = decode_app(stored.value);
         if (stored.version != 0 && (app.daemon != store.id() || (!listen.empty() && listen != app.listen)))
@@ -216,7 +222,7 @@ private:
         const std::string prefix(apps_prefix);
         record_map records;
         try {
-            records = co_await record_store::here().list(prefix);
+            records = co_await m_files.records().list(prefix);
         } catch (const std::exception&) {
             m_is_stale = true;  // running apps need no quorum
             co_return;
@@ -242,12 +248,12 @@ private:
     covey::task<void> restore(std::string name, std::string value) {
         const app_record app = decode_app(value);
         const served_app served = all()[name];
-        const bool is_here = app.daemon == record_store::here().id();
+        const bool is_here = app.daemon == m_files.records().id();
         if (served.server && (!is_here || served.server->address() != app.listen)) co_await close(name);
         if (!is_here || all()[name].build == app.builds.front().number) co_return;
         const std::shared_ptr<app_server> server = open(name, app.listen);  // clients queue up meanwhile
         try {
-            const app_launch launch = co_await prepare_app_launch(name, app.builds.front());
+            const app_launch launch = co_await prepare_app_launch(m_files, m_secrets, m_tasks, name, app.builds.front());
             server->restore(launch);
         } catch (const std::exception& e) {
             server->refuse(e.what());
@@ -285,6 +291,9 @@ private:
         return m_apps;
     }
 
+    job_files& m_files;
+    const secret_store& m_secrets;
+    covey::scope& m_tasks;
     covey::async_mutex m_changing;
     std::atomic<bool> m_is_stale{true};
     mutable std::mutex m_mutex;  // guards what follows
@@ -293,32 +302,25 @@ private:
     bool m_is_closed = false;
 };
 
-app_host apps_here;
-
-app_host& apps_for(const covey::context& ctx) {
-    job_service::for_deployer(ctx);
-    return apps_here;
+std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& secrets, covey::scope& tasks) {
+    return std::make_shared<app_host>(files, secrets, tasks);
 }
 
-}  // namespace
-
-void install_apps(job_service& service) {
-    service.add_background_task([] { return apps_here.run(); });
-}
+covey::task<void> serve_apps(app_host& apps) { return apps.run(); }
 
 covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated) {
-    return apps_for(ctx).roll(std::move(name), std::move(listen), std::move(build), allow_unauthenticated);
+    return for_deployer<app_host>(ctx).roll(std::move(name), std::move(listen), std::move(build), allow_unauthenticated);
 }
 
 covey::task<app_record> roll_back_app(covey::context& ctx, std::string name) {
-    return apps_for(ctx).roll(std::move(name), "", std::nullopt, false);
+    return for_deployer<app_host>(ctx).roll(std::move(name), "", std::nullopt, false);
 }
 
-covey::task<bool> remove_app(covey::context& ctx, std::string name) { return apps_for(ctx).remove(std::move(name)); }
+covey::task<bool> remove_app(covey::context& ctx, std::string name) { return for_deployer<app_host>(ctx).remove(std::move(name)); }
 
 covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx) {
     const std::string prefix(apps_prefix);
-    const record_map records = co_await job_service::for_deployer(ctx).records().list(prefix);
+    const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
     std::map<std::string, app_record> apps;
     for (const auto& each : records) {
         app_record& app = apps[each.first.substr(prefix.size())] = decode_app(each.second.value);
@@ -330,9 +332,9 @@ covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx) {
     co_return apps;
 }
 
-app_status tell_app_status(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->status(); }
+app_status tell_app_status(covey::context& ctx, const std::string& name) { return for_deployer<app_host>(ctx).find(name)->status(); }
 
-std::string tell_app_log(covey::context& ctx, const std::string& name) { return apps_for(ctx).find(name)->log(); }
+std::string tell_app_log(covey::context& ctx, const std::string& name) { return for_deployer<app_host>(ctx).find(name)->log(); }
 
 }  // namespace peerd
 

@@ -5,6 +5,7 @@
 #include <peerd/apps/stored_formats.hpp>
 
 #include <covey/call/context.hpp>
+#include <covey/task/scope.hpp>
 #include <covey/task/task.hpp>
 
 #include <map>
@@ -12,10 +13,13 @@
 
 namespace peerd {
 
-class job_service;
+class app_host;
+class job_files;
+class secret_store;
 
-/// Serves this daemon's apps from `job_service::start` until `job_service::close`.
-void install_apps(job_service& service);
+std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& secrets, covey::scope& tasks);
+/// Serves this daemon's apps until it is asked to stop. Run it in those `tasks`.
+covey::task<void> serve_apps(app_host& apps);
 
 // ---- Remote functions. They need the deploy role, and are called on the app's daemon unless stated otherwise.
 

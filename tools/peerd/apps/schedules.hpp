@@ -1,12 +1,28 @@
-// `peerd schedule`, and the loop in which the record store's leader submits scheduled jobs.
+// Schedules: their records, and the loop in which the record store's leader submits their jobs.
 #pragma once
+
+#include <peerd/apps/cron.hpp>
+#include <peerd/jobs/job_service.hpp>
 
 namespace peerd {
 
-struct command_line;
-class job_service;
+/// What `peerd schedule list` shows.
+struct schedule_summary {
+    std::string name;
+    schedule_rule rule;
+    schedule_progress progress;
+    std::string program;
+    std::int64_t next = 0;
+};
 
-void add_schedules(command_line& line);
-void install_schedules(job_service& service);
+/// Runs on every daemon until it is asked to stop.
+covey::task<void> run_schedules(job_service& service);
+
+// ---- Remote functions. They need the deploy role.
+
+/// Returns the next firing. A schedule that is replaced keeps its progress, so that no firing runs twice or overlaps unnoticed.
+covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec);
+covey::task<bool> remove_schedule(covey::context& ctx, std::string name);
+covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx);
 
 }  // namespace peerd

@@ -1,30 +1,40 @@
-// `peerd secret`: values that are stored encrypted, and become environment variables of the jobs and apps that name them.
+// Values that are stored encrypted, and become environment variables of the jobs and apps that name them.
 #pragma once
 
-#include <peerd/cli/cli_fwd.hpp>
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/records/record_store.hpp>
+#include <peerd/remote/job_host.hpp>
 
-#include <covey/task/task.hpp>
-
-#include <string>
-#include <vector>
+#include <covey/net/key.hpp>
 
 namespace peerd {
 
-struct command_line;
-struct job_spec;
-class job_service;
-
-void add_secrets(command_line& line);
-/// Adds --secrets-key to `peerd up`.
-void add_secrets_key_option(CLI::App& up);
-/// Adds --secret.
-void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 void name_secrets(job_spec& spec, const std::vector<std::string>& names);
 std::vector<std::string> secrets_of(const job_spec& spec);
 
-/// Loads the key, and gives jobs their secrets from now on. Throws std::runtime_error for an unusable key file.
-void install_secrets(job_service& service);
-/// Runs on a daemon. Returns "NAME=value" for each name. Throws std::runtime_error.
-covey::task<std::vector<std::string>> reveal_secrets(std::vector<std::string> names);
+/// Thread-safe. All members throw std::runtime_error.
+class secret_store {
+public:
+    /// `key_file` may be empty.
+    secret_store(record_store& records, const std::string& key_file);
+
+    const std::vector<covey::net::cluster_key>& keys() const;
+    /// Returns "NAME=value" for each name.
+    covey::task<std::vector<std::string>> reveal(std::vector<std::string> names) const;
+    /// A launch step that gives a job its secrets.
+    covey::task<void> add_to_job(const job_spec& spec, launch_options& launch) const;
+
+private:
+    record_store& m_records;
+    std::vector<covey::net::cluster_key> m_keys;
+};
+
+// ---- Remote functions. They need the deploy role, and none returns a secret's value.
+
+covey::task<std::vector<std::string>> list_secrets(covey::context& ctx);
+covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value);
+/// Returns texts such as "app NAME".
+covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name);
+covey::task<bool> remove_secret(covey::context& ctx, std::string name);
 
 }  // namespace peerd

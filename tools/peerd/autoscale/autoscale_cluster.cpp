@@ -1,9 +1,8 @@
 #include <peerd/autoscale/autoscale_cluster.hpp>
 
 #include <peerd/autoscale/autoscale_service.hpp>
-#include <peerd/cli/submit.hpp>
+#include <peerd/jobs/job_client.hpp>
 #include <peerd/remote/demand.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <covey/call/remote.hpp>
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/autoscale/autoscale_loop.hpp>
-#include <peerd/daemon/mesh.hpp>
+#include <peerd/common/options.hpp>
 
 namespace covey {
 class peer;

@@ -1,7 +1,7 @@
 // Packs demand onto the nodes that exist, and chooses cheap new nodes for the rest. It has no state.
 #pragma once
 
-#include <peerd/jobs/autoscale_load.hpp>
+#include <peerd/jobs/cluster_load.hpp>
 
 #include <cstddef>
 

@@ -2,6 +2,9 @@
 
 #include <peerd/autoscale/autoscale_names.hpp>
 
+#include <covey/util/assert.hpp>
+#include <covey/util/backoff.hpp>
+
 #include <algorithm>
 #include <tuple>
 #include <utility>
@@ -12,8 +15,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr scaling_time first_type_backoff = 10s;
-constexpr scaling_time max_type_backoff = 5min;
+constexpr covey::util::backoff type_backoff{10s, 5min};
 constexpr scaling_time failed_stop_backoff = 10s;
 /// A worker that has just joined a job has not taken its part of the demand yet.
 constexpr scaling_time worker_settling_time = 2s;
@@ -87,7 +89,7 @@ void scaling_policy::see_result(const scaling_event& action, const std::string& 
 void scaling_policy::refuse(const std::string& name, const node& failed, const std::string& why, scaling_time now) {
     type_state* const type = find_type(failed.type);
     if (type == nullptr || now < type->retry_at) return;
-    const scaling_time pause = std::min(first_type_backoff * (1 << std::min(type->failures++, 10U)), max_type_backoff);
+    const auto pause = std::chrono::duration_cast<scaling_time>(type_backoff.at(type->failures++));
     type->retry_at = now + pause;
     m_plan.news.push_back({"refused", name, failed.type, why + "; the type is tried again in " + std::to_string(pause / 1s) + " s"});
 }
@@ -143,6 +145,7 @@ void scaling_policy::forget_gone(scaling_time now) {
 }
 
 void scaling_policy::begin_stop(node& stopped, const char* why, scaling_time now) {
+    COVEY_ASSERT(!stopped.is_starting);
     stopped.state = phase::stopping;
     stopped.stop_reason = why;
     stopped.stop_at = now;
@@ -236,6 +239,7 @@ void scaling_policy::start(const type_state& type, const char* why, scaling_time
     node& started = *adopt(name, now);
     started.is_ours = started.is_starting = true;
     ++m_starts_running;
+    COVEY_ASSERT(now >= type.retry_at && count_nodes(started.type, false) <= type.rule.type.max_nodes);
     m_plan.starts.push_back({"start", name, started.type, why});
 }
 
@@ -295,6 +299,13 @@ scaling_plan scaling_policy::step(const cluster_load& load, scaling_time now) {
     m_plan.unmet = std::move(packing.unmet);
     drain_idle(load, now);
     issue_stops(now);
+    std::size_t starts = 0, stops = 0;
+    for (const auto& [name, each] : m_nodes) {
+        COVEY_ASSERT(each.state != phase::draining || !each.is_busy);
+        starts += each.is_starting ? 1 : 0;
+        stops += each.is_stop_running ? 1 : 0;
+    }
+    COVEY_ASSERT(starts == m_starts_running && stops == m_stops_running && std::max(starts, stops) <= m_rules.parallel);
     return std::exchange(m_plan, {});
 }
 

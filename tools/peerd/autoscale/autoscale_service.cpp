@@ -3,6 +3,8 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/autoscale/autoscale_record.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_leader.hpp>
+#include <peerd/jobs/job_service.hpp>
 #include <peerd/remote/demand.hpp>
 
 #include <covey/call/expose.hpp>
@@ -25,57 +27,19 @@ constexpr auto activity_repeat_interval = 1s;
 constexpr const char* extra_worker_idle_time = "10s";
 
 job_service& service_for_autoscaler(const covey::context& ctx) {
-    if (ctx.caller_role() != covey::net::link_role::peer) return job_service::for_deployer(ctx);
-    job_service::here().records().require_daemon(ctx);
-    return job_service::here();
+    return ctx.caller_role() == covey::net::link_role::peer ? for_daemon<job_service>(ctx) : for_deployer<job_service>(ctx);
 }
 
-host_activity activity_here(job_service& service) {
+host_activity activity_here(const record_store& records, const job_host& host) {
     host_activity activity;
-    activity.daemon = service.records().id();
-    for (const std::shared_ptr<hosted_job>& job : service.host().jobs()) {
+    activity.daemon = records.id();
+    for (const std::shared_ptr<hosted_job>& job : host.jobs()) {
         if (job->describe().here.empty()) continue;
         activity.has_processes = true;
         std::optional<covey::job_demand> demand = demand_of(job->id());
         if (demand && !demand->waiting.empty()) activity.demand[job->id()] = std::move(*demand);
     }
     return activity;
-}
-
-/// Only autoscaled nodes need to report their processes, so other daemons are silent without demand.
-covey::task<void> report_activity() {
-    job_service& service = job_service::here();
-    const bool is_node = service.records().self().members().front().label(autoscaled_label).has_value();
-    bool had_processes = false;
-    bool had_demand = false;
-    for (std::chrono::milliseconds sent{};;) {
-        co_await covey::schedule_after(had_processes ? activity_interval : 2 * activity_interval);
-        host_activity activity = activity_here(service);
-        const bool has_changed = std::exchange(had_processes, activity.has_processes) != activity.has_processes;
-        const bool is_due = is_node && (has_changed || (had_processes && steady_ms() - sent >= activity_repeat_interval));
-        const bool tells_demand = std::exchange(had_demand, !activity.demand.empty()) || had_demand;
-        const covey::peer_id leader = service.records().status().leader;
-        if (!leader || !(is_due || tells_demand)) continue;
-        sent = steady_ms();
-        try {
-            co_await covey::remote(covey::on(leader, {.deadline = 2s}), report_host_activity, covey::moved(activity));
-        } catch (const std::exception&) {
-            // A report is repeated, and the last one expires.
-        }
-    }
-}
-
-covey::task<void> prepare_growing_job(const job_spec& spec, job_order& order, launch_options&) {
-    if (!may_grow(spec)) co_return;
-    order.environment.push_back(node_types_variable(growth_types_of(spec)));
-    if (order.first < spec.peers) co_return;
-    const std::vector<covey::member> members = record_store::here().self().members();
-    const label_map own = labels_for_jobs({members.front().labels().begin(), members.front().labels().end()});
-    std::string labels = "COVEY_LABELS=";
-    for (const auto& [name, value] : own) labels.append(name).append("=").append(value).append(",");
-    if (!own.empty()) labels.pop_back();
-    // In front, so that the job's own --env wins.
-    order.environment.insert(order.environment.begin(), {labels, std::string(leave_when_idle_variable) + "=" + extra_worker_idle_time});
 }
 
 /// An app stays on its daemon, also while it has no process.
@@ -88,9 +52,39 @@ void mark_app_hosts(cluster_load& load, const record_store& records) {
 
 }  // namespace
 
-void install_autoscaling(job_service& service) {
-    service.add_launch_step(prepare_growing_job);
-    service.add_background_task(report_activity);
+/// Only autoscaled nodes need to report their processes, so other daemons are silent without demand.
+covey::task<void> report_activity(const record_store& records, const job_host& host) {
+    const bool is_node = records.self().members().front().label(autoscaled_label).has_value();
+    bool had_processes = false;
+    bool had_demand = false;
+    for (std::chrono::milliseconds sent{};;) {
+        co_await covey::schedule_after(had_processes ? activity_interval : 2 * activity_interval);
+        host_activity activity = activity_here(records, host);
+        const bool has_changed = std::exchange(had_processes, activity.has_processes) != activity.has_processes;
+        const bool is_due = is_node && (has_changed || (had_processes && steady_ms() - sent >= activity_repeat_interval));
+        const bool tells_demand = std::exchange(had_demand, !activity.demand.empty()) || had_demand;
+        const covey::peer_id leader = records.status().leader;
+        if (!leader || !(is_due || tells_demand)) continue;
+        sent = steady_ms();
+        try {
+            co_await covey::remote(covey::on(leader, {.deadline = 2s}), report_host_activity, covey::moved(activity));
+        } catch (const std::exception&) {
+            // A report is repeated, and the last one expires.
+        }
+    }
+}
+
+covey::task<void> prepare_growing_job(const covey::peer& self, const job_spec& spec, job_order& order) {
+    if (!may_grow(spec)) co_return;
+    order.environment.push_back(node_types_variable(growth_types_of(spec)));
+    if (order.first < spec.peers) co_return;
+    const std::vector<covey::member> members = self.members();
+    const label_map own = labels_for_jobs({members.front().labels().begin(), members.front().labels().end()});
+    std::string labels = "COVEY_LABELS=";
+    for (const auto& [name, value] : own) labels.append(name).append("=").append(value).append(",");
+    if (!own.empty()) labels.pop_back();
+    // In front, so that the job's own --env wins.
+    order.environment.insert(order.environment.begin(), {labels, std::string(leave_when_idle_variable) + "=" + extra_worker_idle_time});
 }
 
 void show_autoscaler(job_scheduler& scheduler, const record_store& records) {
@@ -108,19 +102,12 @@ void show_autoscaler(job_scheduler& scheduler, const record_store& records) {
     scheduler.see_autoscaler(stored.version, read, steady_ms());
 }
 
-void pass_on_node_types(const std::vector<job_assignment>& assigned) {
-    for (const job_assignment& each : assigned) {
-        if (each.share.first == 0 && may_grow(each.spec)) set_node_types(each.spec.id, growth_types_of(each.spec));
-    }
-}
-
 covey::task<void> report_host_activity(covey::context& ctx, host_activity activity) {
-    job_service& service = job_service::here();
-    service.records().require_daemon(ctx);
+    auto& leader = for_daemon<job_leader>(ctx);
     const std::function<void(job_scheduler&)> hear = [&activity](job_scheduler& scheduler) {
         scheduler.hear(std::move(activity), steady_ms());
     };
-    co_await service.with_scheduler(hear);
+    co_await leader.with_scheduler(hear);
 }
 
 covey::task<record> read_autoscale_record(covey::context& ctx) {
@@ -148,11 +135,11 @@ covey::task<std::optional<cluster_load>> tell_cluster_load(covey::context& ctx, 
             load = scheduler.load(records.local_copy(active_jobs_prefix), types, steady_ms());
             if (load) mark_app_hosts(*load, records);
         };
-        co_await service.with_scheduler(read);
+        co_await state_service<job_leader>().with_scheduler(read);
     } else if (status.leader && forwards) {
         load = co_await covey::remote(covey::on(status.leader, {.deadline = 4s}), tell_cluster_load, types, false);
     } else if (status.may_create) {
-        load.emplace().storage = service.storage();  // nothing has been submitted yet
+        load.emplace().storage = given_storage(service.options());  // nothing has been submitted yet
     }
     co_return load;
 }

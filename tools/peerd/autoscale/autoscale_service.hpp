@@ -2,15 +2,17 @@
 #pragma once
 
 #include <peerd/jobs/job_scheduler.hpp>
-#include <peerd/jobs/job_service.hpp>
+#include <peerd/records/record_store.hpp>
+#include <peerd/remote/job_host.hpp>
 
 namespace peerd {
 
-void install_autoscaling(job_service& service);
+/// Tells the leader of this daemon's processes and their demand, until it is asked to stop.
+covey::task<void> report_activity(const record_store& records, const job_host& host);
+/// A launch step for jobs with --max-peers.
+covey::task<void> prepare_growing_job(const covey::peer& self, const job_spec& spec, job_order& order);
 /// Shows the scheduler the autoscaler's record. It blocks.
 void show_autoscaler(job_scheduler& scheduler, const record_store& records);
-/// Tells the jobs whose main peer runs here where they could grow.
-void pass_on_node_types(const std::vector<job_assignment>& assigned);
 
 // ---- Remote functions for autoscalers, on any daemon. The caller needs the deploy role, or is a trusted daemon.
 

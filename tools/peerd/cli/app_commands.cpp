@@ -1,13 +1,11 @@
-#include <peerd/cli/app_commands.hpp>
-
+// `peerd deploy` and `peerd app`.
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/jobs/record_changes.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/launch/process.hpp>
+#include <peerd/records/record_changes.hpp>
 
 #include <covey/call/remote.hpp>
 

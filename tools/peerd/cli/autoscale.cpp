@@ -1,18 +1,14 @@
-#include <peerd/cli/autoscale.hpp>
-
-#include <peerd/autoscale/autoscale_cluster.hpp>
+// `peerd autoscale`.
 #include <peerd/autoscale/autoscale_names.hpp>
+#include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/jobs/job_service.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <csignal>
 #include <cstdio>
-#include <cstdlib>
 #include <deque>
 #include <thread>
 
@@ -28,17 +24,6 @@ struct autoscale_options {
     bool is_dry_run = false;
     bool stops_all = false;
 };
-
-void print_scaling_event(const scaling_event& event, bool json) {
-    if (json) {
-        print_json({{"event", event.what}, {"node", event.node}, {"type", event.type}, {"reason", event.why}, {"at_ms", wall_ms()}}, -1);
-    } else if (event.what == "error") {
-        std::fprintf(stderr, "peerd: autoscale: %s\n", printable(event.why).c_str());
-    } else {
-        const std::string line = event.what + (event.node.empty() ? "" : " " + event.node) + (event.why.empty() ? "" : ": " + event.why);
-        std::printf("autoscale: %s\n", printable(line).c_str());
-    }
-}
 
 cluster_load wait_for_load(scaled_cluster& cluster, const std::vector<covey::node_type>& types, const autoscale_record& stored) {
     for (int attempt = 0; attempt < 100; ++attempt) {
@@ -143,41 +128,7 @@ int run_autoscale(const autoscale_options& options) {
     return worked;
 }
 
-void check_price(const std::string& text) {
-    char* end = nullptr;
-    const double price = std::strtod(text.c_str(), &end);
-    if (text.empty() || *end != '\0' || !(price >= 0 && price <= 1e6)) throw std::runtime_error("expected a number from 0 to 1000000");
-}
-
 }  // namespace
-
-struct autoscaler::state {
-    mesh_options mesh;
-    autoscale_config config;
-    std::unique_ptr<provider> nodes;
-    std::unique_ptr<scaled_cluster> cluster;
-    std::optional<autoscale_loop> loop;
-    std::thread thread;
-};
-
-autoscaler::autoscaler(const std::string& config_file, mesh_options mesh) : m_state(std::make_unique<state>()) {
-    m_state->mesh = std::move(mesh);
-    m_state->config = read_autoscale_config(config_file);
-    m_state->nodes = make_provider(m_state->config);
-}
-
-autoscaler::~autoscaler() {
-    if (!m_state->thread.joinable()) return;
-    m_state->loop->request_stop();
-    m_state->thread.join();
-}
-
-void autoscaler::start(covey::peer* own) {
-    state& s = *m_state;
-    s.cluster = connect_to_cluster(s.mesh, own);
-    const auto report = [json = s.mesh.json](const scaling_event& event) { print_scaling_event(event, json); };
-    s.thread = std::thread(&autoscale_loop::run, &s.loop.emplace(s.config, *s.nodes, *s.cluster, report));
-}
 
 void add_autoscale(command_line& line) {
     auto [command, options] =
@@ -189,37 +140,6 @@ void add_autoscale(command_line& line) {
     command.add_flag("--stop-all", options.stops_all, "Stop all nodes, busy or not, and return when they are gone");
     add_json_option(command, options.mesh.json, "one object per line, or the plan");
     add_mesh_options(command, options.mesh);
-}
-
-void add_scaling_options(CLI::App& up, scaling_options& options) {
-    up.add_flag("--worker", options.is_worker, "Run jobs, but never keep the records; listens toward --join unless --bind is given")
-        ->needs("--state-dir", "--join")
-        ->excludes("--create-store", "--recover");
-    up.add_option("--price", options.price, "What this machine costs per hour, for the cost of jobs")
-        ->type_name("NUMBER")
-        ->needs("--state-dir")
-        ->check(check_by(check_price));
-    up.add_option("--autoscale", options.config_file, "Also run `peerd autoscale` with this configuration")
-        ->type_name("FILE")
-        ->needs("--state-dir")
-        ->excludes("--worker");
-}
-
-up_options with_scaling_defaults(up_options options, bool has_bind) {
-    const scaling_options& scaling = options.scaling;
-    if (scaling.is_worker && !options.labels.empty())
-        setenv("COVEY_LABELS", CLI::detail::join(options.labels, ",").c_str(), 1);  // for jobs
-    if (scaling.is_worker) options.labels.push_back(std::string(worker_label) + "=yes");
-    if (!scaling.price.empty()) options.labels.push_back(price_label + ("=" + scaling.price));
-    for (std::size_t i = 0; scaling.is_worker && !has_bind && i < options.join.size(); ++i) {
-        try {
-            options.mesh.address = address_toward(options.join[i]);
-            break;
-        } catch (const covey::error&) {
-            if (i + 1 == options.join.size()) throw;
-        }
-    }
-    return options;
 }
 
 }  // namespace peerd

@@ -1,9 +1,7 @@
-#include <peerd/cli/calls.hpp>
-
+// `peerd calls`, `peerd why` and `peerd trace`: what became of a member's calls, what those of all wait for, and a picture of them.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/observe/job_sources.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <covey/call/chrome_trace.hpp>
 #include <covey/covey.hpp>
@@ -19,51 +17,6 @@ namespace peerd {
 
 using covey::call_counts;
 using covey::errc;
-
-const char* name_of(errc code) {
-    switch (code) {
-        case errc::timed_out: return "timed_out";
-        case errc::peer_lost: return "peer_lost";
-        case errc::link_lost: return "link_lost";
-        case errc::unreachable: return "unreachable";
-        case errc::unknown_peer: return "unknown_peer";
-        case errc::unknown_function: return "unknown_function";
-        case errc::build_mismatch: return "build_mismatch";
-        case errc::bad_message: return "bad_message";
-        case errc::message_too_large: return "message_too_large";
-        case errc::protocol_error: return "protocol_error";
-        case errc::auth_failed: return "auth_failed";
-        case errc::wrong_cluster: return "wrong_cluster";
-        case errc::insecure_bind: return "insecure_bind";
-        case errc::address_in_use: return "address_in_use";
-        case errc::bad_address: return "bad_address";
-        case errc::overloaded: return "overloaded";
-        case errc::no_such_resources: return "no_such_resources";
-        case errc::shut_down: return "shut_down";
-        case errc::no_peer: return "no_peer";
-        case errc::bad_argument: return "bad_argument";
-        case errc::no_gpu: return "no_gpu";
-        case errc::gpu_failed: return "gpu_failed";
-        case errc::gpu_context_lost: return "gpu_context_lost";
-        case errc::group_broken: return "group_broken";
-        case errc::out_of_memory: return "out_of_memory";
-        case errc::object_lost: return "object_lost";
-        case errc::actor_lost: return "actor_lost";
-        case errc::deadlock_suspected: return "deadlock_suspected";
-        case errc::name_taken: return "name_taken";
-    }
-    return "unknown";
-}
-
-std::vector<error_count> errors_of(const call_counts& counts) {
-    std::vector<error_count> all;
-    if (counts.exceptions() != 0) all.push_back({"exception", counts.exceptions()});
-    if (counts.stops() != 0) all.push_back({"stopped", counts.stops()});
-    for (std::size_t i = 1; i < call_counts::exception; ++i) {
-        if (counts.ends[i] != 0) all.push_back({name_of(static_cast<errc>(i)), counts.ends[i]});
-    }
-    return all;
-}
 
 namespace {
 

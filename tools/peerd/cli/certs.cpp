@@ -1,5 +1,4 @@
-#include <peerd/cli/certs.hpp>
-
+// `peerd certs`: makes an authority for a cluster, and certificates for its peers.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 
@@ -16,6 +15,15 @@
 #include <memory>
 
 namespace peerd {
+
+struct certs_options {
+    std::string directory;  ///< of the authority: authority.crt and authority.key
+    std::string name;       ///< issue: of a machine or a service
+    std::string role = "peer";
+    std::string out;  ///< issue: where NAME.crt and NAME.key go; empty: to the authority's directory
+    int days = 0;     ///< until it expires; 0: a year, of an authority ten
+    bool json = false;
+};
 
 namespace {
 
@@ -42,12 +50,7 @@ std::string hash_of(const std::string& pem) {
     unsigned char digest[EVP_MAX_MD_SIZE];
     unsigned size = 0;
     if (certificate == nullptr || X509_digest(certificate.get(), EVP_sha256(), digest, &size) != 1) return {};
-    std::string hex;
-    for (unsigned i = 0; i < size; ++i) {
-        hex += "0123456789abcdef"[digest[i] >> 4];
-        hex += "0123456789abcdef"[digest[i] & 15];
-    }
-    return hex;
+    return to_hex(std::as_bytes(std::span(digest, size)));
 }
 
 nlohmann::json json_of(const authority::texts& made, const std::string& stem) {

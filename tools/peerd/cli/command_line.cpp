@@ -1,5 +1,7 @@
 #include <peerd/cli/command_line.hpp>
 
+#include <peerd/observe/job_sources.hpp>
+
 #include <covey/core/detail/setting_numbers.hpp>
 
 #include <algorithm>
@@ -78,6 +80,12 @@ void add_mesh_options(CLI::App& command, mesh_options& options) {
         ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, options);
+}
+
+void add_view_options(CLI::App& command, view_options& options) {
+    command.add_option("--job", options.job, "Only this job")->type_name("ID");
+    add_mesh_options(command, options.mesh);
+    command.get_option("--address")->each([&options](const std::string&) { options.has_address = true; });
 }
 
 }  // namespace peerd

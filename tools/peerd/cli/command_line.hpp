@@ -1,7 +1,7 @@
 // How peerd's commands are declared, each next to its code, with options that mean the same everywhere; and how peerd ends.
 #pragma once
 
-#include <peerd/daemon/mesh.hpp>
+#include <peerd/common/options.hpp>
 
 #include <covey/core/detail/setting_text.hpp>
 
@@ -13,6 +13,8 @@
 #include <utility>
 
 namespace peerd {
+
+struct view_options;
 
 /// Of all commands. `run` gives that of the program instead, and 126, 127 or 128 + a signal as shells do.
 enum exit_code : int {
@@ -55,6 +57,8 @@ void add_certificate_options(CLI::App& command, mesh_options& options);
 void add_trust_options(CLI::App& command, mesh_options& options);
 /// The same, and the member to ask.
 void add_mesh_options(CLI::App& command, mesh_options& options);
+/// The same, and --job.
+void add_view_options(CLI::App& command, view_options& options);
 
 /// For CLI::Option::transform: accepts HOST:PORT or HOST.
 CLI::Validator as_address(std::uint16_t port = covey::detail::default_port);
@@ -73,5 +77,21 @@ std::function<std::string(const std::string&)> check_by(F f) {
         return {};
     };
 }
+
+/// Each adds a command, or a few that belong together.
+using command_adder = void(command_line& line);
+command_adder add_run, add_submit, add_ps, add_jobs;
+command_adder add_apps, add_schedules, add_secrets;
+command_adder add_up, add_autoscale, add_drain, add_members, add_state;
+command_adder add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace;
+command_adder add_keys, add_certs;
+command_adder add_fabric, add_settings, add_doctor, add_completion;
+
+/// Whether a shell asks, by `peerd __complete WORD...`.
+bool is_asked_for_words(int argc, const char* const* argv) noexcept;
+/// What the last of `words`, those of a command line behind `peerd`, may become. A line is a word, or word, tab and help, or one of
+///   :files   :directories   :programs   any of these
+///   :command N                          it is the command line of another program, that begins with words[N]
+int print_words(const CLI::App& app, const std::vector<std::string>& words);
 
 }  // namespace peerd

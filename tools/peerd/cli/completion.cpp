@@ -1,7 +1,6 @@
-#include <peerd/cli/completion.hpp>
-
+// What the Tab key completes: peerd itself tells the shell, from its own description of commands and options.
 #include <peerd/cli/command_line.hpp>
-#include <peerd/cli/completion_scripts.hpp>
+#include <peerd/cli/embedded_files.hpp>
 
 #include <algorithm>
 #include <cstdio>

@@ -1,6 +1,6 @@
-#include <peerd/cli/dashboard.hpp>
-
+// `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/embedded_files.hpp>
 #include <peerd/observe/watch.hpp>
 
 #include <covey/core/endpoint.hpp>

@@ -1,5 +1,4 @@
-#include <peerd/cli/doctor.hpp>
-
+// `peerd doctor`: what on this machine is in the way of a mesh, and what to do about it.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 
@@ -33,16 +32,16 @@ namespace peerd {
 namespace {
 
 struct finding {
-    enum class kind { good, note, bad };
+    enum class verdict { good, note, bad };
 
     const char* about;
-    kind is;
+    verdict is;
     std::string found;
     std::string advice = {};  ///< what to do, unless it is good
 };
-using kind = finding::kind;
+using verdict = finding::verdict;
 
-const char* name_of(kind k) { return k == kind::good ? "good" : k == kind::note ? "note" : "bad"; }
+const char* name_of(verdict k) { return k == verdict::good ? "good" : k == verdict::note ? "note" : "bad"; }
 
 /// 0, or why that kind of socket cannot be there.
 int try_to_bind(const addrinfo& at, int type) {
@@ -65,18 +64,18 @@ finding look_at_port(const mesh_options& mesh) {
     hints.ai_socktype = SOCK_STREAM;
     addrinfo* found = nullptr;
     if (const int error = getaddrinfo(host.c_str(), mesh.address.c_str() + colon + 1, &hints, &found); error != 0)
-        return {"port", kind::bad, mesh.address + ": " + gai_strerror(error), "give --bind a numeric address, such as 10.0.0.1:7400"};
+        return {"port", verdict::bad, mesh.address + ": " + gai_strerror(error), "give --bind a numeric address, such as 10.0.0.1:7400"};
     const int tcp = try_to_bind(*found, SOCK_STREAM), udp = try_to_bind(*found, SOCK_DGRAM);
     freeaddrinfo(found);
     const int why = tcp != 0 ? tcp : udp;
-    if (why == 0) return {"port", kind::good, mesh.address + " is free, for TCP and UDP"};
+    if (why == 0) return {"port", verdict::good, mesh.address + " is free, for TCP and UDP"};
     const std::string what = mesh.address + (tcp != 0 ? ", TCP: " : ", UDP: ") + std::strerror(why);
     if (why == EADDRINUSE) {
-        return {"port", kind::note, what,
+        return {"port", verdict::note, what,
                 "unless one of your members uses it (peerd members --address " + mesh.address + "), choose another port"};
     }
-    if (why == EADDRNOTAVAIL) return {"port", kind::bad, what, "use an address of this machine; `ip address` lists them"};
-    return {"port", kind::bad, what, why == EACCES ? "choose a port above 1023" : "choose another address"};
+    if (why == EADDRNOTAVAIL) return {"port", verdict::bad, what, "use an address of this machine; `ip address` lists them"};
+    return {"port", verdict::bad, what, why == EACCES ? "choose a port above 1023" : "choose another address"};
 }
 
 finding look_at_key(const mesh_options& mesh) {
@@ -87,17 +86,17 @@ finding look_at_key(const mesh_options& mesh) {
         } catch (const covey::error&) {
             // It is a name.
         }
-        if (is_local) return {"key", kind::good, "none; not needed on loopback"};
+        if (is_local) return {"key", verdict::good, "none; not needed on loopback"};
         if (!mesh.certificates.empty())
-            return {"key", kind::bad, "none", "members need a key as well as certificates: peerd keygen cluster.key"};
-        return {"key", kind::bad, "none, but " + mesh.address + " can be reached by others",
+            return {"key", verdict::bad, "none", "members need a key as well as certificates: peerd keygen cluster.key"};
+        return {"key", verdict::bad, "none, but " + mesh.address + " can be reached by others",
                 "peerd keygen cluster.key, copy it to every machine, and give it by --key-file or COVEY_KEY_FILE"};
     }
     try {
-        return {"key", kind::good,
+        return {"key", verdict::good,
                 mesh.key_file + " has key " + covey::net::to_string(covey::net::cluster_key::load(mesh.key_file).fingerprint())};
     } catch (const covey::error& e) {
-        return {"key", kind::bad, e.what(), "chmod 600 the file, if that is it, or make a new one: peerd keygen"};
+        return {"key", verdict::bad, e.what(), "chmod 600 the file, if that is it, or make a new one: peerd keygen"};
     }
 }
 
@@ -106,19 +105,20 @@ finding look_at_certificate(const mesh_options& mesh) {
         const auto certificate = covey::net::certificate::load(mesh.certificates);
         const std::string name = covey::net::to_string(certificate->name());
         const std::string anew = "make a new one in its place: peerd certs issue";
-        if (const std::string fault = certificate->fault(); !fault.empty()) return {"certificate", kind::bad, name + ": " + fault, anew};
+        if (const std::string fault = certificate->fault(); !fault.empty()) return {"certificate", verdict::bad, name + ": " + fault, anew};
         const auto days = std::chrono::duration_cast<std::chrono::hours>(certificate->time_left()).count() / 24;
-        return {"certificate", days < 14 ? kind::note : kind::good, name + " expires in " + std::to_string(days) + " days", anew};
+        return {"certificate", days < 14 ? verdict::note : verdict::good, name + " expires in " + std::to_string(days) + " days", anew};
     } catch (const covey::error& e) {
-        return {"certificate", kind::bad, e.what(), "give all of --certificate, --private-key and --authority (peerd certs)"};
+        return {"certificate", verdict::bad, e.what(), "give all of --certificate, --private-key and --authority (peerd certs)"};
     }
 }
 
 finding look_at_clock() {
     timex clock{};
     const int state = adjtimex(&clock);
-    if (state >= 0 && state != TIME_ERROR) return {"clock", kind::good, "synchronized with a time server"};
-    return {"clock", kind::note, "not synchronized", "certificates and multi-host traces need accurate clocks: timedatectl set-ntp true"};
+    if (state >= 0 && state != TIME_ERROR) return {"clock", verdict::good, "synchronized with a time server"};
+    return {"clock", verdict::note, "not synchronized",
+            "certificates and multi-host traces need accurate clocks: timedatectl set-ntp true"};
 }
 
 finding look_at_files() {
@@ -126,19 +126,19 @@ finding look_at_files() {
     getrlimit(RLIMIT_NOFILE, &limit);
     const std::string found = std::to_string(limit.rlim_cur) + " open files for each process";
     // A link to each member, and what the program itself opens.
-    if (limit.rlim_cur >= 1024) return {"files", kind::good, found};
-    return {"files", kind::note, found, "each link needs a descriptor: ulimit -n 65536, or LimitNOFILE= in systemd"};
+    if (limit.rlim_cur >= 1024) return {"files", verdict::good, found};
+    return {"files", verdict::note, found, "each link needs a descriptor: ulimit -n 65536, or LimitNOFILE= in systemd"};
 }
 
 finding look_at_shared_memory() {
     struct statvfs shm{};
     if (statvfs("/dev/shm", &shm) != 0)
-        return {"shared memory", kind::note, std::string("/dev/shm: ") + std::strerror(errno),
+        return {"shared memory", verdict::note, std::string("/dev/shm: ") + std::strerror(errno),
                 "NCCL needs it: mount -t tmpfs tmpfs /dev/shm"};
     const std::uint64_t mib = (std::uint64_t{shm.f_bavail} * shm.f_frsize) >> 20;
     const std::string found = std::to_string(mib) + " MiB free in /dev/shm";
-    if (mib >= 256) return {"shared memory", kind::good, found};
-    return {"shared memory", kind::note, found,
+    if (mib >= 256) return {"shared memory", verdict::good, found};
+    return {"shared memory", verdict::note, found,
             "covey itself uses none of it, but NCCL does: remove old files there, or mount -o remount,size=4G /dev/shm (docker run "
             "--shm-size=4g)"};
 }
@@ -151,12 +151,12 @@ finding look_at_fabric() {
             if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
         }
     } catch (const std::exception& e) {
-        return {"RDMA", kind::note, e.what(), "objects go through TCP; install libfabric to use RDMA"};
+        return {"RDMA", verdict::note, e.what(), "objects go through TCP; install libfabric to use RDMA"};
     }
-    if (!taken.empty()) return {"RDMA", kind::good, taken};
-    return {"RDMA", kind::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
+    if (!taken.empty()) return {"RDMA", verdict::good, taken};
+    return {"RDMA", verdict::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
 #else
-    return {"RDMA", kind::note, "this peerd was built without libfabric",
+    return {"RDMA", verdict::note, "this peerd was built without libfabric",
             "objects go through TCP; apt install libfabric-dev, and build again"};
 #endif
 }
@@ -169,8 +169,8 @@ int run_doctor(const mesh_options& mesh) {
     std::vector<std::vector<std::string>> rows;
     nlohmann::json list = nlohmann::json::array();
     for (finding& f : all) {
-        if (f.is == kind::bad) code = failed;
-        if (f.is == kind::good) f.advice.clear();
+        if (f.is == verdict::bad) code = failed;
+        if (f.is == verdict::good) f.advice.clear();
         rows.push_back({name_of(f.is), f.about, f.found});
         if (!f.advice.empty()) rows.push_back({"", "", "-> " + f.advice});
         list.push_back({{"about", f.about}, {"is", name_of(f.is)}, {"found", f.found}, {"advice", f.advice}});

@@ -1,5 +1,4 @@
-#include <peerd/cli/fabric.hpp>
-
+// `peerd fabric`: which RDMA providers this machine has, which one covey takes, and why not the others.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 

@@ -1,14 +1,11 @@
-#include <peerd/cli/jobs.hpp>
-
+// `peerd run`, `stop` and `logs`.
 #include <peerd/apps/app_monitor.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/jobs/cost.hpp>
-#include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job.hpp>
-#include <peerd/launch/job_report.hpp>
 #include <peerd/launch/supervisor.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/machines.hpp>
@@ -26,8 +23,6 @@
 #include <cstdio>
 #include <exception>
 #include <functional>
-#include <map>
-#include <numeric>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -39,62 +34,6 @@ namespace peerd {
 namespace {
 
 using namespace std::chrono_literals;
-
-/// A job, as all machines know it together.
-struct known_job {
-    job_part first;
-    std::vector<std::pair<std::string, std::vector<std::uint32_t>>> machines;
-    std::optional<job_record> submitted;
-
-    bool is_running() const {
-        if (submitted) return submitted->phase == job_phase::running;
-        return std::any_of(machines.begin(), machines.end(), [](const auto& m) { return !m.second.empty(); });
-    }
-};
-
-/// The machines that take programs.
-std::vector<covey::member> machines_of(observer& looking) {
-    std::vector<covey::member> all;
-    for (const covey::member& m : looking.view().members) {
-        if (!m.label(deploy_label)) continue;
-        all.push_back(m);
-    }
-    std::sort(all.begin(), all.end(), [](const covey::member& a, const covey::member& b) { return a.name() < b.name(); });
-    return all;
-}
-
-/// Asks each machine. One that cannot answer is told of, and passed over.
-void for_each_machine(observer& looking, const std::function<void(const covey::member&)>& ask) {
-    for (const covey::member& m : machines_of(looking)) {
-        try {
-            ask(m);
-        } catch (const std::exception& e) {
-            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), words_of(e).c_str());
-        }
-    }
-}
-
-/// Only the record of a submitted job says when it has ended.
-std::string duration_of_job(const known_job& job) {
-    if (!job.submitted && !job.is_running()) return "-";
-    const std::int64_t now = std::chrono::duration_cast<std::chrono::seconds>(std::chrono::system_clock::now().time_since_epoch()).count();
-    const std::int64_t until = job.submitted && job.submitted->has_ended() ? job.submitted->ended_ms / 1000 : now;
-    const std::int64_t s = std::max<std::int64_t>(until - job.first.since, 0);
-    if (s < 60) return std::to_string(s) + " s";
-    if (s < 3600) return std::to_string(s / 60) + " min";
-    if (s < 86400) return std::to_string(s / 3600) + " h " + std::to_string(s / 60 % 60) + " min";
-    return std::to_string(s / 86400) + " d " + std::to_string(s / 3600 % 24) + " h";
-}
-
-std::string text_of(const known_job& job) {
-    std::string text;
-    for (const auto& [name, peers] : job.machines) {
-        text += (text.empty() ? "" : ", ") + name + ":";
-        for (const std::uint32_t number : peers) text += " " + std::to_string(number);
-        if (peers.empty()) text += " ended";
-    }
-    return text;
-}
 
 /// On the one thread of an observer, as all that print together. Gives whether the machine knew of that job.
 covey::task<bool> print_log(covey::member from, std::string job, bool follows, log_printer& to) {
@@ -133,77 +72,9 @@ covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string
 
 struct jobs_options {
     mesh_options mesh;
-    std::string job;         ///< stop, logs: its id
-    bool shows_all = false;  ///< ps: also those that have ended
-    bool follows = false;    ///< logs: until the job has ended
+    std::string job;       ///< stop, logs: its id
+    bool follows = false;  ///< logs: until the job has ended
 };
-
-/// Workers come and go, so the last shares of a job that grows say little about it.
-void show_whole_growth(known_job& job, const job_record& ended) {
-    job.first.peers = peak_peers_of(ended.spec);
-    for (const auto& used : daemons_used_by(ended)) {
-        const auto is_it = [&used](const auto& machine) { return machine.first == used.second; };
-        if (std::none_of(job.machines.begin(), job.machines.end(), is_it))
-            job.machines.emplace_back(used.second, std::vector<std::uint32_t>());
-    }
-}
-
-/// The record of a submitted job replaces what the machines remember of its starts. Returns false if the records cannot be read.
-bool add_submitted(observer& looking, std::map<std::string, known_job>& all, bool with_ended) {
-    try {
-        for (job_record& record : list_submitted(looking, with_ended)) {
-            known_job& job = all[record.spec.id] = {};
-            job.first = {record.spec.id, record.spec.argv.at(0), record.spec.by, record.submitted_ms / 1000, record.spec.peers, {}};
-            for (const job_share& share : record.shares) {
-                std::vector<std::uint32_t> peers(record.phase == job_phase::running ? share.count : 0);
-                std::iota(peers.begin(), peers.end(), share.first);
-                if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
-                if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
-            }
-            if (record.has_ended() && may_grow(record.spec)) show_whole_growth(job, record);
-            job.submitted = std::move(record);
-        }
-        return true;
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "peerd: cannot list submitted jobs: %s\n", words_of(e).c_str());
-        return false;
-    }
-}
-
-nlohmann::json details_of(const job_record& job) {
-    nlohmann::json gpus = nlohmann::json::object();
-    for (const job_share& share : job.shares) {
-        if (job.phase == job_phase::running && !share.gpus.empty()) gpus[share.name] = share.gpus;
-    }
-    const job_usage used = usage_of(job, wall_clock_ms()).value_or(job_usage());
-    return {{"state", phase_name(job.phase)},
-            {"reason", job.reason},
-            {"exit_code", job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json()},
-            {"priority", job.spec.priority},
-            {"restarts", job.restarts},
-            {"requeues", job.requeues},
-            {"token", job.token},
-            {"node_seconds", used.node_seconds},
-            {"cost", used.cost},
-            {"gpus", std::move(gpus)}};
-}
-
-/// Returns the cells NODE-SECONDS and COST.
-std::vector<std::string> usage_cells(const known_job& job) {
-    const std::optional<job_usage> used = job.submitted ? usage_of(*job.submitted, wall_clock_ms()) : std::nullopt;
-    if (!used) return {"-", "-"};
-    char seconds[32], cost[32];
-    std::snprintf(seconds, sizeof seconds, "%.0f", used->node_seconds);
-    std::snprintf(cost, sizeof cost, "%.*f", used->cost < 1 ? 4 : 2, used->cost);
-    return {seconds, used->cost <= 0 ? "-" : used->cost < 0.0001 ? "<0.0001" : cost};
-}
-
-std::string state_text(const known_job& job) {
-    if (!job.submitted) return job.is_running() ? "running" : "ended";
-    const std::string& reason = job.submitted->reason;
-    if (job.submitted->phase == job_phase::stopped) return printable(reason);
-    return phase_name(job.submitted->phase) + (reason.empty() ? "" : ": " + printable(reason));
-}
 
 /// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
 std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
@@ -215,50 +86,36 @@ std::optional<int> try_submitted(const std::string& id, const std::function<std:
     }
 }
 
-int run_ps(const jobs_options& options) {
-    observer looking(options.mesh, "peerd-ps");
-    std::map<std::string, known_job> all;
-    for_each_machine(looking, [&](const covey::member& m) {
-        for (const job_part& part : looking.self().run(looking.self().remote(covey::on(m.id(), {.deadline = 5s}), tell_jobs))) {
-            known_job& job = all[part.job];
-            if (job.machines.empty() || part.since < job.first.since) job.first = part;
-            job.machines.emplace_back(m.name(), part.here);
-        }
-    });
-    if (!options.shows_all) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
-    const int code = add_submitted(looking, all, options.shows_all) ? worked : failed;
-    if (options.mesh.json) {
-        nlohmann::json list = nlohmann::json::array();
-        for (const auto& [id, job] : all) {
-            nlohmann::json machines = nlohmann::json::object();
-            for (const auto& [name, peers] : job.machines) machines[name] = peers;
-            list.push_back({{"job", id},
-                            {"program", job.first.program},
-                            {"by", job.first.by},
-                            {"since", job.first.since},
-                            {"peers", job.first.peers},
-                            {"running", job.is_running()},
-                            {"machines", std::move(machines)}});
-            if (job.submitted) list.back().update(details_of(*job.submitted));
-        }
-        print_json(list);
-        return code;
+/// This and the next return the exit code, or nothing if no job with that id was submitted.
+std::optional<int> stop_submitted(observer& looking, const mesh_options& mesh, const std::string& id) {
+    const std::optional<job_record> found = find_submitted(looking, id);
+    if (!found) return std::nullopt;
+    const std::optional<job_record> job = ask_daemon(looking, find_state_daemon(looking), records_deadline, stop_job, id, own_name());
+    if (!job) {
+        std::fprintf(stderr, "peerd: job %s has already ended\n", id.c_str());
+        return failed;
     }
-    if (all.empty()) {
-        if (code == worked) std::puts("no jobs are running");
-        return code;
+    std::vector<std::string> machines;
+    for (const job_share& share : job->shares) {
+        if (job->phase == job_phase::running) machines.push_back(share.name);
     }
-    std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
-    const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
-    if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
-    for (const auto& [id, job] : all) {
-        rows.push_back({id, job.first.program, job.first.by, duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
-        if (!has_states) continue;
-        rows.back().push_back(state_text(job));
-        for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
+    if (mesh.json) {
+        print_json({{"job", id}, {"machines", machines}});
+    } else {
+        std::printf("stopping job %s\n", id.c_str());
     }
-    print_columns(rows);
-    return code;
+    return worked;
+}
+
+std::optional<int> print_submitted_log(observer& looking, const mesh_options& mesh, const std::string& id, bool follows) {
+    const std::optional<job_record> job = find_submitted(looking, id);
+    if (!job) return std::nullopt;
+    if (follows) {
+        wait_for_job(looking, mesh, id, true);
+    } else {
+        print_job_log(looking, *job, mesh.json);
+    }
+    return worked;
 }
 
 /// `peerd top` shows apps among the jobs.
@@ -380,14 +237,6 @@ void add_run(command_line& line) {
 }
 
 void add_jobs(command_line& line) {
-    auto [ps, listed] = line.add<jobs_options>("ps", "List the jobs of a mesh (peerd submit, peerd run --address)", run_ps);
-    ps.footer(
-        "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
-        "and not listed.");
-    ps.add_flag("--all", listed.shows_all, "Include recently finished jobs");
-    add_json_option(ps, listed.mesh.json, "a JSON array");
-    add_mesh_options(ps, listed.mesh);
-
     const char* const which = "Job id, as shown by `peerd ps`";
     auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
     ends.add_option("JOB", ended.job, which)->required();
@@ -402,18 +251,6 @@ void add_jobs(command_line& line) {
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
     add_json_option(logs, shown.mesh.json, "one object per line");
     add_mesh_options(logs, shown.mesh);
-}
-
-void add_deploy_options(CLI::App& up, deploy_options& options) {
-    up.add_flag(
-        "--deploy", options.takes_programs,
-        "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
-    up.add_option("--programs", options.directory, "Program cache directory (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
-    up.add_option("--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted")
-        ->transform(as_mib())
-        ->check(CLI::Range(1u, 1u << 30))
-        ->type_name("N")
-        ->capture_default_str();
 }
 
 }  // namespace peerd

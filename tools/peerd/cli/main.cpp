@@ -1,23 +1,5 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
-#include <peerd/apps/schedules.hpp>
-#include <peerd/apps/secrets.hpp>
-#include <peerd/cli/app_commands.hpp>
-#include <peerd/cli/autoscale.hpp>
-#include <peerd/cli/calls.hpp>
-#include <peerd/cli/certs.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/cli/completion.hpp>
-#include <peerd/cli/dashboard.hpp>
-#include <peerd/cli/doctor.hpp>
-#include <peerd/cli/fabric.hpp>
-#include <peerd/cli/jobs.hpp>
-#include <peerd/cli/keys.hpp>
-#include <peerd/cli/names.hpp>
-#include <peerd/cli/stack.hpp>
-#include <peerd/cli/submit.hpp>
-#include <peerd/cli/top.hpp>
-#include <peerd/daemon/mesh.hpp>
-#include <peerd/remote/drain.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>
@@ -97,35 +79,27 @@ void accept_separator(CLI::App& group) {
     }
 }
 
+/// Adds commands that --help lists under one heading.
+void add_group(peerd::command_line& line, const char* heading, std::initializer_list<peerd::command_adder*> adders) {
+    const auto commands = [&line] { return line.app.get_subcommands([](CLI::App*) { return true; }); };
+    std::size_t next = commands().size();
+    for (peerd::command_adder* const add : adders) add(line);
+    for (const std::vector<CLI::App*> all = commands(); next < all.size(); ++next) all[next]->group(heading);
+}
+
 int run(int argc, char** argv) {
     peerd::command_line line;
     line.app.footer(footer);
     line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
     line.app.require_subcommand(1);
     line.app.failure_message(say_misuse);
-    peerd::add_run(line);
-    peerd::add_submit(line);
-    peerd::add_jobs(line);
-    peerd::add_apps(line);
-    peerd::add_schedules(line);
-    peerd::add_secrets(line);
-    peerd::add_up(line);
-    peerd::add_autoscale(line);
-    peerd::add_drain(line);
-    peerd::add_members(line);
-    peerd::add_top(line);
-    peerd::add_calls(line);
-    peerd::add_why(line);
-    peerd::add_stack(line);
-    peerd::add_names(line);
-    peerd::add_dashboard(line);
-    peerd::add_trace(line);
-    peerd::add_keys(line);  // and keygen
-    peerd::add_certs(line);
-    peerd::add_fabric(line);
-    peerd::add_settings(line);
-    peerd::add_doctor(line);
-    peerd::add_completion(line);
+    using namespace peerd;
+    add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs});
+    add_group(line, "Services", {add_apps, add_schedules, add_secrets});
+    add_group(line, "Cluster", {add_up, add_autoscale, add_drain, add_members, add_state});
+    add_group(line, "Monitoring", {add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace});
+    add_group(line, "Security", {add_keys, add_certs});
+    add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
 
     if (peerd::is_asked_for_words(argc, argv)) return peerd::print_words(line.app, {argv + 2, argv + argc});
     if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);

@@ -1,5 +1,4 @@
-#include <peerd/cli/names.hpp>
-
+// `peerd names`: the actors with names, and where they are.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
@@ -13,12 +12,6 @@
 #include <vector>
 
 namespace peerd {
-
-void add_names(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("names", "List named actors and their peers", run_names);
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "an array");
-}
 
 int run_names(const mesh_options& options) {
     observer looking(options, "peerd-names");
@@ -54,6 +47,12 @@ int run_names(const mesh_options& options) {
         print_columns(rows);
     }
     return 0;
+}
+
+void add_names(command_line& line) {
+    auto [command, mesh] = line.add<mesh_options>("names", "List named actors and their peers", run_names);
+    add_mesh_options(command, mesh);
+    add_json_option(command, mesh.json, "an array");
 }
 
 }  // namespace peerd

@@ -1,5 +1,4 @@
-#include <peerd/cli/stack.hpp>
-
+// `peerd stack`: what every worker is running, and for how long.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>

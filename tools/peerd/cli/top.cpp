@@ -1,5 +1,4 @@
-#include <peerd/cli/top.hpp>
-
+// `peerd top`: a mesh and its jobs, live in a terminal or once as text.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/observe/screen.hpp>

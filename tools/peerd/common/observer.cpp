@@ -35,6 +35,11 @@ struct resolved {
 
 }  // namespace
 
+std::string words_of(const std::exception& e) {
+    const auto* const thrown = dynamic_cast<const covey::remote_error*>(&e);
+    return thrown != nullptr ? thrown->message() : e.what();
+}
+
 std::string address_toward(const std::string& host_and_port) {
     const std::size_t colon = host_and_port.rfind(':');
     if (colon == std::string::npos) {

@@ -1,7 +1,7 @@
 // A peer that only looks: how peerd's commands talk to a mesh.
 #pragma once
 
-#include <peerd/daemon/mesh.hpp>
+#include <peerd/common/options.hpp>
 
 #include <covey/peer.hpp>
 
@@ -16,6 +16,9 @@ void set_trust(covey::peer_config& config, const mesh_options& options);
 
 /// Returns "ADDRESS:0" with the address of this machine that packets to "host:port" come from. Sends nothing. Throws covey::error.
 std::string address_toward(const std::string& host_and_port);
+
+/// What another peer's function threw, or went wrong on the way to it, without the names of types.
+std::string words_of(const std::exception& e);
 
 /// The `settings` of an observer that must reach members which join after it. It hears of them only by comparing tables.
 inline std::vector<std::string> following_members() { return {"push_pull_interval=500ms"}; }

@@ -1,8 +1,8 @@
 #include <peerd/jobs/job_files.hpp>
 
+#include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
-#include <peerd/remote/deploy.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -13,16 +13,16 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <sstream>
 
 namespace peerd {
 
 /// Returns nothing if this daemon lacks the file.
 covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, std::string hash) {
-    job_service& jobs = job_service::here();
-    jobs.records().require_daemon(ctx);
+    program_store& store = for_daemon<job_files>(ctx).store();
     const auto look = [&]() -> std::optional<std::uint64_t> {
-        const std::optional<std::string> path = jobs.host().programs().find(hash);
+        const std::optional<std::string> path = store.find(hash);
         if (!path) return std::nullopt;
         return std::filesystem::file_size(*path);
     };
@@ -30,9 +30,8 @@ covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, 
 }
 
 covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) {
-    job_service& jobs = job_service::here();
-    jobs.records().require_daemon(ctx);
-    std::ifstream file(jobs.host().programs().peek(hash).value_or(""), std::ios::binary);
+    program_store& store = for_daemon<job_files>(ctx).store();
+    std::ifstream file(store.peek(hash).value_or(""), std::ios::binary);
     while (file) {
         std::string piece(std::size_t{64} << 10, '\0');
         file.read(piece.data(), static_cast<std::streamsize>(piece.size()));
@@ -42,9 +41,7 @@ covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) 
 }
 
 covey::task<void> keep_job_files(covey::context& ctx, std::vector<std::string> hashes) {
-    job_service& jobs = job_service::here();
-    jobs.records().require_daemon(ctx);
-    co_await jobs.fetch(std::move(hashes));
+    co_await for_daemon<job_files>(ctx).fetch(std::move(hashes));
 }
 
 namespace {
@@ -106,43 +103,7 @@ covey::task<std::string> copy_to_majority(record_store& records, const std::vect
     co_return failure;
 }
 
-}  // namespace
-
-std::vector<std::string> files_of(const job_spec& spec) {
-    std::vector<std::string> hashes = spec.blobs;
-    hashes.push_back(spec.program);
-    return hashes;
-}
-
-covey::task<void> fetch_files(record_store& records, program_store& store, std::vector<std::string> hashes) {
-    const auto drop_present = [&] { std::erase_if(hashes, [&](const std::string& hash) { return store.find(hash).has_value(); }); };
-    co_await covey::blocking(drop_present);
-    std::vector<covey::member> sources = records.daemons();
-    std::erase_if(sources, [&](const covey::member& m) { return daemon_id_of(m) == records.id(); });
-    std::partition(sources.begin(), sources.end(), [](const covey::member& m) { return m.state() == covey::member_state::alive; });
-    for (const std::string& hash : hashes) {
-        bool is_here = false;
-        for (std::size_t i = 0; i < sources.size() && !is_here; ++i) {
-            is_here = co_await copy_job_file(store, sources[i].id(), hash);
-            if (is_here) std::swap(sources[0], sources[i]);
-        }
-        if (!is_here) throw covey::error(covey::errc::unreachable, "no daemon in reach has the job's file " + hash);
-    }
-}
-
-covey::task<void> replicate_files(record_store& records, std::vector<std::string> hashes) {
-    co_await records.create_if_first();
-    std::string failure;
-    for (int attempt = 0; attempt < 3; ++attempt) {
-        record_request nothing;  // it waits for a leader, and so for the current voters
-        co_await records.execute(std::move(nothing));
-        failure = co_await copy_to_majority(records, hashes);
-        if (failure.empty()) co_return;
-        co_await covey::schedule_after(500ms);
-    }
-    throw std::runtime_error("cannot copy the program to a majority of the daemons that keep the records: " + failure);
-}
-
+/// Returns the files that this daemon's copy of the records refers to. Blocks.
 std::set<std::string> pinned_files(const record_store& records) {
     std::set<std::string> hashes;
     for (const job_record& job : decode_jobs(records.local_copy(active_jobs_prefix))) {
@@ -153,6 +114,79 @@ std::set<std::string> pinned_files(const record_store& records) {
         for (std::string hash; words >> hash;) hashes.insert(hash);
     }
     return hashes;
+}
+
+}  // namespace
+
+std::vector<std::string> files_of(const job_spec& spec) {
+    std::vector<std::string> hashes = spec.blobs;
+    hashes.push_back(spec.program);
+    return hashes;
+}
+
+job_files::job_files(record_store& records, program_store& store) : m_records(records), m_store(store) { store.pin(pinned_files(records)); }
+
+covey::task<void> job_files::fetch(std::vector<std::string> hashes) {
+    const auto drop_present = [&] { std::erase_if(hashes, [&](const std::string& hash) { return m_store.find(hash).has_value(); }); };
+    co_await covey::blocking(drop_present);
+    std::vector<covey::member> sources = m_records.daemons();
+    std::erase_if(sources, [&](const covey::member& m) { return daemon_id_of(m) == m_records.id(); });
+    std::partition(sources.begin(), sources.end(), [](const covey::member& m) { return m.state() == covey::member_state::alive; });
+    for (const std::string& hash : hashes) {
+        bool is_here = false;
+        for (std::size_t i = 0; i < sources.size() && !is_here; ++i) {
+            is_here = co_await copy_job_file(m_store, sources[i].id(), hash);
+            if (is_here) std::swap(sources[0], sources[i]);
+        }
+        if (!is_here) throw covey::error(covey::errc::unreachable, "no daemon in reach has the job's file " + hash);
+    }
+}
+
+covey::task<void> job_files::replicate(std::vector<std::string> hashes) {
+    co_await m_records.create_if_first();
+    std::string failure;
+    for (int attempt = 0; attempt < 3; ++attempt) {
+        record_request nothing;  // it waits for a leader, and so for the current voters
+        co_await m_records.execute(std::move(nothing));
+        failure = co_await copy_to_majority(m_records, hashes);
+        if (failure.empty()) co_return;
+        co_await covey::schedule_after(500ms);
+    }
+    throw std::runtime_error("cannot copy the program to a majority of the daemons that keep the records: " + failure);
+}
+
+covey::task<void> job_files::keep() {
+    std::vector<std::string> missing;
+    const auto look = [&] {
+        const std::vector<daemon_id> voters = m_records.status().voters;
+        std::set<std::string> hashes;
+        if (std::count(voters.begin(), voters.end(), m_records.id()) != 0) hashes = pinned_files(m_records);
+        for (const std::string& hash : hashes) {
+            if (is_hash(hash) && !std::filesystem::exists(std::filesystem::path(m_store.directory()) / hash)) missing.push_back(hash);
+        }
+        m_store.pin(std::move(hashes));
+    };
+    co_await covey::blocking(look);
+    for (const std::string& hash : missing) {
+        try {
+            std::vector<std::string> one(1, hash);
+            co_await fetch(std::move(one));
+        } catch (const covey::error&) {
+            // The daemons that have it may return.
+        }
+    }
+}
+
+covey::task<void> job_files::fetch_for_launch(std::vector<std::string> hashes) {
+    for (int attempts_left = 30;; --attempts_left) {
+        try {
+            co_await fetch(hashes);
+            co_return;
+        } catch (const covey::error&) {
+            if (attempts_left == 0) throw;
+        }
+        co_await covey::schedule_after(1s);
+    }
 }
 
 }  // namespace peerd

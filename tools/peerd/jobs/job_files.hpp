@@ -1,18 +1,45 @@
 // The files of submitted jobs: copied between daemons, and kept by the voters of the record store.
 #pragma once
 
-#include <peerd/jobs/job_service.hpp>
-
-#include <set>
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/records/record_store.hpp>
+#include <peerd/remote/program_store.hpp>
 
 namespace peerd {
 
+/// Each record below this prefix holds hashes, separated by spaces, that the voters keep and pin as they do the files of active jobs.
+inline constexpr const char* pinned_files_prefix = "pin/";
+
+/// Returns the value of a record below `pinned_files_prefix`.
+inline std::string pin_list(const std::vector<std::string>& hashes) {
+    std::string list;
+    for (const std::string& each : hashes) list.append(list.empty() ? "" : " ").append(each);
+    return list;
+}
+
 std::vector<std::string> files_of(const job_spec& spec);
-/// See job_service::fetch. Throws covey::errc::unreachable if no daemon has one of them.
-covey::task<void> fetch_files(record_store& records, program_store& store, std::vector<std::string> hashes);
-/// See job_service::replicate.
-covey::task<void> replicate_files(record_store& records, std::vector<std::string> hashes);
-/// Returns the files that this daemon's copy of the records refers to. Blocks.
-std::set<std::string> pinned_files(const record_store& records);
+
+/// Thread-safe.
+class job_files {
+public:
+    /// Pins the files that the records refer to.
+    job_files(record_store& records, program_store& store);
+
+    record_store& records() const noexcept { return m_records; }
+    program_store& store() const noexcept { return m_store; }
+
+    /// Returns when a majority of the voters has these files on disk. Some daemon must have them.
+    covey::task<void> replicate(std::vector<std::string> hashes);
+    /// Copies those that this daemon lacks from other daemons. Throws covey::errc::unreachable if no daemon has one of them.
+    covey::task<void> fetch(std::vector<std::string> hashes);
+    /// The same, but it tries for half a minute.
+    covey::task<void> fetch_for_launch(std::vector<std::string> hashes);
+    /// On a voter, pins the files that the records refer to, and fetches those that it lacks. Call it periodically.
+    covey::task<void> keep();
+
+private:
+    record_store& m_records;
+    program_store& m_store;
+};
 
 }  // namespace peerd

@@ -2,6 +2,7 @@
 
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_log.hpp>
+#include <peerd/records/record_store.hpp>
 
 #include <covey/net/hello.hpp>
 #include <covey/net/key.hpp>
@@ -174,7 +175,8 @@ job_order job_runner::order_of(const attempt& each) const {
 covey::task<void> job_runner::add_to_log(const attempt& each, std::string line) {
     const auto append = [&] {
         check_job_id(each.report.id);
-        job_log_writer(m_setup.log_directory, each.report.id).append({wall_ms(), each.assignment.share.first, true, own_log_line(line)});
+        job_log_writer(m_setup.log_directory, each.report.id)
+            .append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
     };
     try {
         co_await covey::blocking(append);
@@ -231,11 +233,11 @@ covey::task<void> job_runner::follow(attempt& each) {
         for (std::optional<happening> next = processes.next(); next; next = processes.next()) {
             m_host.has_read();
             const bool is_output = next->kind == happening::what::output || next->kind == happening::what::error_output;
-            if (is_output) log->append({wall_ms(), next->peer, next->kind == happening::what::error_output, std::move(next->text)});
+            if (is_output) log->append({wall_clock_ms(), next->peer, next->kind == happening::what::error_output, std::move(next->text)});
             if (next->kind == happening::what::crashed && next->peer != 0)
-                log->append({wall_ms(), next->peer, true, crash_line(next->text)});
+                log->append({wall_clock_ms(), next->peer, true, crash_line(next->text)});
             if (next->kind == happening::what::failed)
-                log->append({wall_ms(), next->peer, true, own_log_line("cannot start: " + next->text)});
+                log->append({wall_clock_ms(), next->peer, true, own_log_line("cannot start: " + next->text)});
             if (!is_output) note(each, *next);
         }
     };

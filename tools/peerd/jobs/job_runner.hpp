@@ -2,13 +2,17 @@
 #pragma once
 
 #include <peerd/jobs/job_scheduler.hpp>
-#include <peerd/jobs/job_service.hpp>
+#include <peerd/remote/job_host.hpp>
 
 #include <covey/task/scope.hpp>
 
 #include <mutex>
 
 namespace peerd {
+
+/// Runs on a daemon before it starts its share of a job, when the program and blobs are in its program_store. An exception fails the
+/// job with its message.
+using launch_step = std::function<covey::task<void>(const job_spec& spec, job_order& order, launch_options& launch)>;
 
 /// Thread-safe.
 class job_runner {

@@ -2,6 +2,9 @@
 
 #include <peerd/jobs/job_growth.hpp>
 
+#include <covey/util/assert.hpp>
+#include <covey/util/backoff.hpp>
+
 #include <algorithm>
 #include <csignal>
 #include <exception>
@@ -11,6 +14,8 @@
 namespace peerd {
 
 namespace {
+
+constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
 
 /// What a daemon has left to give.
 struct host_capacity {
@@ -158,6 +163,23 @@ std::string describe_wait(const job_spec& spec, const std::string& node_types) {
     return (node_types.empty() ? "waits for capacity" : "waits for a node of type " + node_types) + " for " + describe_needs(spec);
 }
 
+/// A job starts with all its peers, numbered without gaps, and with GPUs that no running job has.
+void assert_valid_start(const job_record& job, const std::vector<job_share>& shares, const std::vector<job_record>& jobs) {
+    COVEY_ASSERT(job.phase == job_phase::queued && job.stopped_by.empty());
+    std::uint32_t peers = 0;
+    for (const job_share& share : shares) {
+        COVEY_ASSERT(share.first == peers && share.gpus.size() == std::size_t{share.count} * job.spec.needs.gpus);
+        peers += share.count;
+        const auto overlaps = [&share](const job_share& other) {
+            return other.daemon == share.daemon &&
+                   std::find_first_of(other.gpus.begin(), other.gpus.end(), share.gpus.begin(), share.gpus.end()) != other.gpus.end();
+        };
+        for (const job_record& other : jobs)
+            COVEY_ASSERT(other.phase != job_phase::running || std::none_of(other.shares.begin(), other.shares.end(), overlaps));
+    }
+    COVEY_ASSERT(peers == job.spec.peers);
+}
+
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
     job.phase = phase;
     job.exit_code = exit_code;
@@ -176,7 +198,7 @@ void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall
     if (job.restarts >= job.spec.max_restarts) return finish_job(job, job_phase::failed, main.exit_code, main.reason, wall_ms);
     job.phase = job_phase::queued;
     job.reason = "restarting after " + main.reason;
-    job.not_before_ms = wall_ms + (std::int64_t{250} << std::min(job.restarts++, 7u));
+    job.not_before_ms = wall_ms + restart_backoff.at(job.restarts++) / std::chrono::milliseconds(1);
 }
 
 }  // namespace
@@ -270,6 +292,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     }
     const auto home = m_hosts.find(job.shares[0].daemon);
     if (main == nullptr && home != m_hosts.end() && home->second.report.is_closing && home->second.report.boot == job.shares[0].boot) {
+        if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
         job.phase = job_phase::queued;  // it has not started there and never will, so this is no requeue
         return;
     }
@@ -284,7 +307,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
 
 /// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
 void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
-    constexpr std::int64_t longest_backoff_ms = 250 << 7;
+    constexpr std::int64_t longest_backoff_ms = restart_backoff.max / time(1);
     std::vector<host_capacity> empty;
     for (const auto& [id, each] : m_hosts) {
         if (takes_jobs(each, now)) empty.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
@@ -314,6 +337,8 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
             job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(*job));
         } else {
+            assert_valid_start(*job, shares, jobs);
+            for (const job_share& share : shares) COVEY_ASSERT(takes_jobs(m_hosts.at(share.daemon), now));
             job->phase = job_phase::running;
             note_job_history(*job, m_hosts.at(shares[0].daemon).report);
             job->shares = std::move(shares);

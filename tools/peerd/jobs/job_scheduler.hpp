@@ -4,7 +4,7 @@
 // It kills them when the lease expires. The scheduler waits a quarter longer, from when it last heard the daemon or became the leader.
 #pragma once
 
-#include <peerd/jobs/autoscale_load.hpp>
+#include <peerd/jobs/cluster_load.hpp>
 #include <peerd/jobs/job_record.hpp>
 
 #include <chrono>

@@ -1,64 +1,36 @@
-// Jobs that the daemons own: the operations on them, and the loops that schedule and run them.
+// Jobs that the daemons own: the operations on their records, and the remote functions for clients.
 #pragma once
 
+#include <peerd/common/options.hpp>
+#include <peerd/common/services.hpp>
+#include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
-#include <peerd/records/record_store.hpp>
-#include <peerd/remote/job_host.hpp>
+#include <peerd/remote/deploy.hpp>
 
 #include <functional>
-#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace peerd {
 
-class job_scheduler;
-struct up_options;
-
-/// Runs on a daemon before it starts its share of a job, when the program and blobs are in its program_store. An exception fails the
-/// job with its message.
-using launch_step = std::function<covey::task<void>(const job_spec& spec, job_order& order, launch_options& launch)>;
-
 struct submission {
     job_record job;
     bool is_new = false;  ///< false: a job with that id existed, and is unchanged
 };
 
-/// Thread-safe, and one for each process. The operations work on any daemon, and throw as record_store::execute does.
+/// Thread-safe. The operations work on any daemon, and throw as record_store::execute does.
 class job_service {
 public:
-    /// Call it before the peer exists.
-    job_service(const up_options& options, job_host& host, covey::peer_config& config);
-    ~job_service();
-    /// Returns the service of this process. Throws covey::errc::unreachable without --state-dir.
-    static job_service& here();
-    /// The same for a remote function whose caller needs the deploy role.
-    static job_service& for_deployer(const covey::context& ctx);
+    /// `on_change` is called after a job's record was written.
+    job_service(state_options options, job_files& files, std::function<void()> on_change)
+        : m_options(std::move(options)), m_files(files), m_on_change(std::move(on_change)) {}
 
-    /// Both are called before `start`. A background task runs on the daemon's peer until it is asked to stop.
-    void add_launch_step(launch_step step);
-    void add_background_task(std::function<covey::task<void>()> make);
-    void start(covey::peer& self);
-    /// Starts a task that throws nothing. Call it only while a background task runs.
-    void spawn(covey::task<void> work);
-    /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
-    void close();
+    record_store& records() const noexcept { return m_files.records(); }
+    job_files& files() const noexcept { return m_files; }
+    const state_options& options() const noexcept { return m_options; }
 
-    record_store& records() noexcept;
-    job_host& host() noexcept;
-    /// Returns --storage; empty for the default.
-    std::string storage() const;
-    std::string state_directory() const;
-    std::string log_directory() const;
-    /// Calls `use`, which may block, between two plans if this daemon leads.
-    covey::task<void> with_scheduler(const std::function<void(job_scheduler&)>& use);
-
-    /// Returns when a majority of the voters has these files of the program_store on disk. Some daemon must have them.
-    covey::task<void> replicate(std::vector<std::string> hashes);
-    /// Copies those that this daemon lacks from other daemons.
-    covey::task<void> fetch(std::vector<std::string> hashes);
     /// Returns when the job and its files are durable. `resume` queues a job again that has ended without success.
     covey::task<submission> submit(job_spec spec, bool resume = false);
     covey::task<std::optional<job_record>> find(std::string id);
@@ -66,20 +38,39 @@ public:
     /// Asks the job to stop. Returns nothing if there is no such job, or it has ended.
     covey::task<std::optional<job_record>> stop(std::string id, std::string by);
 
-    struct state;
-
 private:
-    /// Wakes the loops after a job's record was written.
-    void announce_change();
-
-    std::unique_ptr<state> m_state;
+    const state_options m_options;
+    job_files& m_files;
+    const std::function<void()> m_on_change;
 };
 
-/// Each record below this prefix holds hashes, separated by spaces, that the voters keep and pin as they do the files of active jobs.
-inline constexpr const char* pinned_files_prefix = "pin/";
+/// Returns where jobs keep durable data, in a form that daemons can compare.
+std::string storage_of(const state_options& options);
+/// The same, but empty for the default.
+inline std::string given_storage(const state_options& options) { return options.storage.empty() ? "" : storage_of(options); }
+inline std::string log_directory(const state_options& options) { return options.directory + "/logs"; }
 
-/// Returns the milliseconds since 1970.
-std::int64_t wall_ms();
+/// For remote functions: returns a service that only daemons with --state-dir have. Throws covey::errc::unreachable on others.
+template <class Service>
+Service& state_service() {
+    auto* const service = find_service<Service>();
+    if (service == nullptr) throw covey::error(covey::errc::unreachable, "this daemon keeps no jobs; start `peerd up` with --state-dir");
+    return *service;
+}
+
+/// The same, if the caller has the deploy role.
+template <class Service>
+Service& for_deployer(const covey::context& ctx) {
+    require_deploy_role(ctx);
+    return state_service<Service>();
+}
+
+/// The same, if the caller is a trusted daemon.
+template <class Service>
+Service& for_daemon(const covey::context& ctx) {
+    state_service<record_store>().require_daemon(ctx);
+    return state_service<Service>();
+}
 
 // ---- Remote functions. They need the deploy role.
 

@@ -1,11 +1,11 @@
 #include <peerd/jobs/kept_logs.hpp>
 
-#include <peerd/jobs/autoscale_load.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -38,27 +38,34 @@ timed_paths newest_entries(const std::filesystem::path& folder) {
     return entries;
 }
 
-std::filesystem::path kept_logs_root() { return job_service::here().state_directory() + "/kept-logs"; }
+std::filesystem::path kept_logs_root(const job_service& service) { return service.options().directory + "/kept-logs"; }
 
-void remove_oldest_kept_logs() {
+/// Of a peer.
+struct kept_log_writer {
+    std::mutex one_at_a_time;
+    std::chrono::milliseconds next_pruning{};
+
+    void store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes);
+};
+
+void remove_oldest_kept_logs(const std::filesystem::path& root) {
     std::uintmax_t bytes = 0;
     std::size_t jobs = 0;
-    for (const auto& [time, job] : newest_entries(kept_logs_root())) {
+    for (const auto& [time, job] : newest_entries(root)) {
         for (const auto& each : std::filesystem::recursive_directory_iterator(job)) bytes += each.is_regular_file() ? each.file_size() : 0;
         if (++jobs > kept_log_jobs_max || bytes > kept_log_bytes_max) std::filesystem::remove_all(job);
     }
 }
 
-void store_kept_segment(const std::filesystem::path& folder, std::uint64_t segment, const std::string& bytes) {
-    static std::mutex one_at_a_time;
-    static std::chrono::milliseconds next_pruning{};
+void kept_log_writer::store(const std::filesystem::path& root, const std::filesystem::path& folder, std::uint64_t segment,
+                            const std::string& bytes) {
     const std::lock_guard lock(one_at_a_time);
     if (steady_ms() >= next_pruning) {
-        remove_oldest_kept_logs();
+        remove_oldest_kept_logs(root);
         next_pruning = steady_ms() + 10s;
     }
     std::filesystem::create_directories(folder);
-    const std::filesystem::path arriving = kept_logs_root().concat(".part");
+    const std::filesystem::path arriving = root.string() + ".part";
     std::ofstream file(arriving, std::ios::binary);
     if (!(file << bytes).flush()) throw std::runtime_error("cannot write " + arriving.string());
     std::filesystem::rename(arriving, folder / std::to_string(segment));
@@ -76,7 +83,7 @@ covey::peer_id keeper_of_logs(const record_store& records) {
 
 covey::task<void> send_log_segments(job_service& service) {
     const std::chrono::milliseconds give_up = steady_ms() + 10s;
-    const timed_paths jobs = newest_entries(service.log_directory());
+    const timed_paths jobs = newest_entries(log_directory(service.options()));
     for (const auto& job : jobs) {
         const std::string id = job.second.filename();
         const timed_paths segments = newest_entries(job.second);
@@ -96,28 +103,29 @@ covey::task<void> send_log_segments(job_service& service) {
 
 }  // namespace
 
-covey::task<void> hand_over_logs() {
+covey::task<void> hand_over_logs(job_service& service) {
     try {
-        co_await send_log_segments(job_service::here());
+        co_await send_log_segments(service);
     } catch (const std::exception& e) {
         std::fprintf(stderr, "peerd: the logs of some jobs stay on this worker only: %s\n", e.what());
     }
 }
 
 covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_id source, std::uint64_t segment, std::string bytes) {
-    job_service::here().records().require_daemon(ctx);
+    const std::filesystem::path root = kept_logs_root(for_daemon<job_service>(ctx));
+    kept_log_writer& writer = *peer_services().get<kept_log_writer>();
     check_job_id(id);
-    const auto store = [&] { store_kept_segment(kept_logs_root() / id / hex_of_id(source), segment, bytes); };
+    const auto store = [&] { writer.store(root, root / id / covey::util::to_hex(source), segment, bytes); };
     co_await covey::blocking(store);
 }
 
 covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, std::string id, std::map<daemon_id, log_cursor> from) {
-    job_service::for_deployer(ctx);
+    const std::filesystem::path root = kept_logs_root(for_deployer<job_service>(ctx));
     check_job_id(id);
     std::map<daemon_id, log_page> pages;
     const auto read = [&] {
         std::size_t bytes = 0;
-        for (const auto& [time, folder] : newest_entries(kept_logs_root() / id)) {
+        for (const auto& [time, folder] : newest_entries(root / id)) {
             const daemon_id source = std::strtoull(folder.filename().c_str(), nullptr, 16);
             const bool is_new_to_reader = !from.contains(source);
             log_page page = read_job_log(folder.parent_path(), folder.filename(), from[source]);

@@ -1,7 +1,7 @@
 // Lets peerd's commands find the jobs that this user has started on this machine.
 #pragma once
 
-#include <peerd/daemon/mesh.hpp>
+#include <peerd/common/options.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 

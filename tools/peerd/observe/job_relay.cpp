@@ -1,16 +1,12 @@
 #include <peerd/observe/job_relay.hpp>
 
+#include <peerd/common/services.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/process_table.hpp>
-#include <peerd/observe/job_inspection.hpp>
 
 #include <covey/call/expose.hpp>
-#include <covey/call/remote.hpp>
-#include <covey/net/certificate.hpp>
 #include <covey/sched/blocking.hpp>
-#include <covey/task/event.hpp>
-#include <covey/task/schedule.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -44,15 +40,8 @@ struct inspection {
     std::atomic<std::chrono::steady_clock::time_point> last_used{std::chrono::steady_clock::now()};
 };
 
-struct launcher_offer {
-    job_report report;
-    covey::event was_read;
-};
-
-std::atomic<job_relay::state*> relay_of_process{nullptr};
-
 job_relay::state& relay_here() {
-    job_relay::state* const here = relay_of_process;
+    auto* const here = find_service<job_relay::state>();
     if (here == nullptr) throw std::runtime_error("this member is not a daemon; ask one that runs `peerd up`");
     return *here;
 }
@@ -61,9 +50,9 @@ job_relay::state& relay_here() {
 
 class job_relay::state {
 public:
-    explicit state(bool wants_certificate) : m_wants_certificate(wants_certificate) {}
+    explicit state(launcher_reports& offers) : m_offers(offers) {}
 
-    bool may_deploy(const covey::context& ctx) const { return !m_wants_certificate || ctx.caller_role() == covey::net::link_role::deploy; }
+    launcher_reports& offers() const { return m_offers; }
 
     daemon_report describe(bool with_logs) {
         const process_table processes;
@@ -72,7 +61,7 @@ public:
         for (const auto& monitor : job_monitor::hosted()) {
             job_report report = monitor->report(processes);
             if (report.ended_ms != 0 && report.ended_ms < oldest_end) continue;
-            if (std::optional<job_report> offered = read_offer(report)) host.jobs.push_back(std::move(*offered));
+            if (std::optional<job_report> offered = m_offers.read(report)) host.jobs.push_back(std::move(*offered));
             host.jobs.push_back(std::move(report));
         }
         if (!with_logs) std::for_each(host.jobs.begin(), host.jobs.end(), withhold_log);
@@ -90,27 +79,10 @@ public:
         return result;
     }
 
-    /// Returns null after `close`.
-    std::shared_ptr<launcher_offer> take_offer(job_report report) {
-        const auto hosted = job_monitor::hosted();
-        const std::lock_guard lock(m_mutex);
-        if (m_is_closed) return nullptr;
-        std::erase_if(m_offers, [&hosted](const auto& offer) {
-            const auto is_its_job = [&offer](const auto& monitor) { return monitor->job() == offer.first; };
-            return offer.second.use_count() == 1 && std::none_of(hosted.begin(), hosted.end(), is_its_job);
-        });
-        std::shared_ptr<launcher_offer>& offer = m_offers[report.job];
-        if (offer != nullptr) offer->was_read.set();
-        offer = std::make_shared<launcher_offer>();
-        offer->report = std::move(report);
-        return offer;
-    }
-
     void close() {
         {
             const std::lock_guard lock(m_mutex);
             m_is_closed = true;
-            for (const auto& [job, offer] : m_offers) offer->was_read.set();
             for (const auto& [monitor, each] : m_inspections) each->reader.stop();
         }
         m_changed.notify_all();
@@ -118,17 +90,6 @@ public:
     }
 
 private:
-    std::optional<job_report> read_offer(const job_report& hosted) {
-        const std::lock_guard lock(m_mutex);
-        const auto at = m_offers.find(hosted.job);
-        if (at == m_offers.end()) return std::nullopt;
-        job_report report = at->second->report;
-        at->second->was_read.set();
-        report.ended_ms = hosted.ended_ms;
-        if (report.ended_ms != 0) report.peers.clear();
-        return report;
-    }
-
     std::shared_ptr<inspection> inspection_of(const std::string& job) {
         const auto hosted = job_monitor::hosted();
         for (auto monitor = hosted.rbegin(); monitor != hosted.rend(); ++monitor) {
@@ -165,61 +126,36 @@ private:
         }
     }
 
-    const bool m_wants_certificate;
+    launcher_reports& m_offers;
     std::mutex m_mutex;
     std::condition_variable m_changed;
     bool m_is_closed = false;
     std::map<std::shared_ptr<job_monitor>, std::shared_ptr<inspection>> m_inspections;
-    std::map<std::string, std::shared_ptr<launcher_offer>> m_offers;
     std::thread m_reaper;
 };
 
-job_relay::job_relay(bool wants_certificate) : m_state(std::make_unique<state>(wants_certificate)) { relay_of_process = m_state.get(); }
-
-job_relay::~job_relay() {
-    close();
-    relay_of_process = nullptr;
-}
-
+job_relay::job_relay(launcher_reports& offers) : m_state(std::make_unique<state>(offers)) {}
+job_relay::~job_relay() { close(); }
+void job_relay::serve(covey::service_host& services) { provide(services, *m_state); }
 void job_relay::close() { m_state->close(); }
 
 covey::task<daemon_report> describe_host(covey::context& ctx) {
-    const bool with_logs = relay_here().may_deploy(ctx);
-    const auto describe = [with_logs] { return relay_here().describe(with_logs); };
+    job_relay::state& relay = relay_here();
+    const bool with_logs = relay.offers().may_deploy(ctx);
+    const auto describe = [&relay, with_logs] { return relay.describe(with_logs); };
     co_return co_await covey::blocking(describe);
 }
 
 covey::task<mesh_sample> inspect_job(covey::context&, std::string job) {
-    const auto read = [&job] { return relay_here().inspect(job, [](mesh_reader& reader) { return reader.sample(); }); };
+    const auto read = [&job, &relay = relay_here()] { return relay.inspect(job, [](mesh_reader& reader) { return reader.sample(); }); };
     co_return co_await covey::blocking(read);
 }
 
 covey::task<covey::span_list> spans_of_job(covey::context&, std::string job, covey::peer_id member) {
-    const auto read = [&job, member] {
-        return relay_here().inspect(job, [member](mesh_reader& reader) { return reader.spans_of(member); });
+    const auto read = [&job, member, &relay = relay_here()] {
+        return relay.inspect(job, [member](mesh_reader& reader) { return reader.spans_of(member); });
     };
     co_return co_await covey::blocking(read);
-}
-
-covey::task<bool> offer_report(covey::context& ctx, job_report report) {
-    if (!relay_here().may_deploy(ctx)) throw std::runtime_error("reporting on a job needs a certificate for the role deploy");
-    const std::shared_ptr<launcher_offer> offer = relay_here().take_offer(std::move(report));
-    if (offer == nullptr) co_return false;
-    co_await offer->was_read.wait();
-    co_return true;
-}
-
-covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_monitor> monitor) {
-    const auto measure = [&monitor] { return monitor->report(process_table()); };
-    try {
-        for (bool is_wanted = true; is_wanted;) {
-            job_report report = co_await covey::blocking(measure);
-            is_wanted = co_await covey::remote(covey::on(daemon), offer_report, covey::moved(report));
-            co_await covey::schedule_after(400ms);
-        }
-    } catch (const std::exception&) {
-        // The daemon is gone, or too old to take reports.
-    }
 }
 
 }  // namespace peerd
@@ -227,4 +163,3 @@ covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_mo
 template struct covey::expose<peerd::describe_host>;
 template struct covey::expose<peerd::inspect_job>;
 template struct covey::expose<peerd::spans_of_job>;
-template struct covey::expose<peerd::offer_report>;

@@ -1,24 +1,25 @@
 // A daemon's service for observers: it reports on its jobs, and inspects their meshes on demand. Keys stay on the daemon.
 #pragma once
 
-#include <covey/core/id.hpp>
-#include <covey/task/task.hpp>
+#include <peerd/observe/mesh_reader.hpp>
+#include <peerd/remote/launcher_reports.hpp>
+
+#include <covey/call/service_host.hpp>
 
 #include <memory>
 
 namespace peerd {
 
-class job_monitor;
-
-/// While it lives, this process answers the functions in job_inspection.hpp. It must outlive the daemon's peer.
+/// It must outlive the daemon's peer.
 class job_relay {
 public:
-    /// `wants_certificate`: logs need the role deploy; otherwise the cluster key is enough.
-    explicit job_relay(bool wants_certificate);
+    explicit job_relay(launcher_reports& offers);
     ~job_relay();
     job_relay(const job_relay&) = delete;
     job_relay& operator=(const job_relay&) = delete;
 
+    /// Lets that peer answer the functions below.
+    void serve(covey::service_host& services);
     /// Ends the calls that wait here. Call it before the peer leaves.
     void close();
 
@@ -28,8 +29,12 @@ private:
     std::unique_ptr<state> m_state;
 };
 
-/// For a launcher: sends reports on its own processes to a daemon, whenever somebody watches there. Ends when it is stopped or the
-/// daemon fails, and throws nothing else.
-covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_monitor> monitor);
+// ---- Remote functions. They throw std::runtime_error.
+
+/// Open to every role, but logs are included only for callers that may deploy.
+covey::task<daemon_report> describe_host(covey::context& ctx);
+/// Both make the daemon join the job's mesh as an observer, until nobody has asked for some seconds.
+covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job);
+covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job, covey::peer_id member);
 
 }  // namespace peerd

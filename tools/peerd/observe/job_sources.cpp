@@ -1,11 +1,9 @@
 #include <peerd/observe/job_sources.hpp>
 
-#include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/local_jobs.hpp>
-#include <peerd/observe/job_inspection.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/observe/job_relay.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>
@@ -124,12 +122,6 @@ void add_local_jobs(job_census& census, const view_options& options, const covey
 }
 
 }  // namespace
-
-void add_view_options(CLI::App& command, view_options& options) {
-    command.add_option("--job", options.job, "Only this job")->type_name("ID");
-    add_mesh_options(command, options.mesh);
-    command.get_option("--address")->each([&options](const std::string&) { options.has_address = true; });
-}
 
 bool needs_mesh(const view_options& options, bool has_local_jobs) {
     return options.has_address || !has_local_jobs || accepts_connections(covey::endpoint::parse(options.mesh.address));

@@ -1,7 +1,6 @@
 // Finds the jobs on a mesh's daemons and on this host, and reads their meshes.
 #pragma once
 
-#include <peerd/cli/cli_fwd.hpp>
 #include <peerd/observe/job_picture.hpp>
 #include <peerd/observe/mesh_reader.hpp>
 
@@ -22,8 +21,6 @@ struct view_options {
     std::string job;           ///< empty: all
 };
 
-/// Adds the mesh's options and --job.
-void add_view_options(CLI::App& command, view_options& options);
 /// Returns false if no address was given, there are local jobs, and nothing listens at the default address.
 bool needs_mesh(const view_options& options, bool has_local_jobs);
 

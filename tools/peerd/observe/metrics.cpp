@@ -1,5 +1,4 @@
 // What a picture of a mesh says to Prometheus. Names and units follow its conventions; gauges of members are left out while nobody answers.
-#include <peerd/cli/calls.hpp>
 #include <peerd/observe/job_picture.hpp>
 
 #include <covey/core/detail/metric_rules.hpp>

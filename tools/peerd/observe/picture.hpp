@@ -30,6 +30,15 @@ namespace peerd {
 
 /// As the source has it: "thread".
 const char* name_of(covey::waiting_calls::reason why);
+/// As the source has it: "timed_out".
+const char* name_of(covey::errc code);
+
+/// How often calls ended otherwise than with a value, and how: an errc's name, "exception" or "stopped".
+struct error_count {
+    const char* what;
+    std::uint64_t n;
+};
+std::vector<error_count> errors_of(const covey::call_counts& counts);
 
 /// What a member said of itself.
 struct member_news {

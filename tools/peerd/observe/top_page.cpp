@@ -357,7 +357,7 @@ std::vector<std::string> draw_top(const json& state, const top_layout& layout) {
         if (shares[i] == 0) continue;
         page.push_back({});
         const std::size_t shown = std::min(parts[i].rows.size(), shares[i] - 1);
-        const std::vector<std::string> texts = align(parts[i].rows);
+        const std::vector<std::string> texts = covey::util::align_columns(parts[i].rows);
         page.push_back({texts[0], colour::heading});
         if (const std::size_t more = parts[i].rows.size() - shown; more != 0) {
             const std::string words = "  (" + std::to_string(more) + " more)";

@@ -1,7 +1,6 @@
 #include <peerd/observe/watch.hpp>
 
 #include <peerd/launch/local_jobs.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <nlohmann/json.hpp>
 

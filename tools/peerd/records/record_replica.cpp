@@ -1,5 +1,7 @@
 #include <peerd/records/record_replica.hpp>
 
+#include <covey/util/assert.hpp>
+
 #include <algorithm>
 
 namespace peerd {
@@ -30,6 +32,9 @@ record_replica::record_replica(daemon_id self, replica_header header, record_map
 bool record_replica::is_voter(daemon_id id) const { return std::count(m_header.voters.begin(), m_header.voters.end(), id) != 0; }
 
 bool record_replica::save(replica_header header, const std::vector<record_change>& changes, bool replaces_all) {
+    COVEY_ASSERT(header.term >= m_header.term && header.last >= m_header.last);
+    COVEY_ASSERT(header.term > m_header.term || m_header.voted_for == 0 || header.voted_for == m_header.voted_for);
+    COVEY_ASSERT(!is_leader() || (header.term == m_header.term && !replaces_all));
     if (!m_disk.save(header, changes, replaces_all)) return false;
     m_header = std::move(header);
     if (replaces_all) m_records.clear();
@@ -138,6 +143,7 @@ void record_replica::receive(const replica_message& message, replica_time now) {
 // ---- elections
 
 void record_replica::campaign(role stage) {
+    COVEY_ASSERT(!is_leader() && is_voter(m_self) && m_pending.empty());
     restart_election_timer();
     m_role = role::follower;
     if (stage == role::candidate) {
@@ -216,6 +222,7 @@ void record_replica::on_append(const replica_message& message) {
 // ---- leading
 
 void record_replica::lead() {
+    COVEY_ASSERT(m_role == role::candidate && m_header.voted_for == m_self && 2 * m_votes.size() > m_header.voters.size());
     m_role = role::leader;
     for (const daemon_id voter : m_header.voters) {
         if (voter != m_self) m_followers[voter].up_to_date = m_now;
@@ -227,6 +234,10 @@ void record_replica::lead() {
 }
 
 bool record_replica::append(std::vector<record_change> changes, std::vector<daemon_id> voters) {
+    const auto kept = static_cast<std::size_t>(std::count_if(voters.begin(), voters.end(), [this](daemon_id id) { return is_voter(id); }));
+    const std::size_t changed_voters = voters.size() + m_header.voters.size() - 2 * kept;
+    COVEY_ASSERT(is_leader() && std::count(voters.begin(), voters.end(), m_self) == 1);
+    COVEY_ASSERT(changed_voters == 0 || (changed_voters == 1 && has_majority(m_voters_index, 0)));
     const log_position before = m_header.last;
     replica_header header = m_header;
     header.last = {m_header.term, before.index + 1};
@@ -323,6 +334,7 @@ bool record_replica::has_majority(std::uint64_t index, std::uint64_t round) cons
 
 void record_replica::release_results() {
     while (!m_pending.empty() && has_majority(m_pending.front().index, m_pending.front().round)) {
+        COVEY_ASSERT(is_leader() && m_header.last.term == m_header.term && m_pending.front().index <= m_header.last.index);
         m_output.results.emplace_back(m_pending.front().ticket, std::move(m_pending.front().result));
         m_pending.pop_front();
     }

@@ -1,8 +1,5 @@
 // One daemon's part in the record store, as a state machine: time, messages and the disk come from outside.
-//
-// The protocol is Raft (Ongaro 2014) with pre-votes and single-voter membership changes. The log is always compacted: a replica applies
-// an entry when it appends it, and a replica that has diverged or fallen far behind receives all records. Results are held back until a
-// majority has the state that they came from.
+// README.md describes the protocol and its invariants.
 #pragma once
 
 #include <peerd/records/records.hpp>

@@ -1,7 +1,7 @@
 #include <peerd/records/record_store.hpp>
 
-#include <peerd/daemon/mesh.hpp>
-#include <peerd/jobs/autoscale_load.hpp>
+#include <peerd/common/options.hpp>
+#include <peerd/common/services.hpp>
 #include <peerd/records/record_database.hpp>
 
 #include <covey/call/expose.hpp>
@@ -12,6 +12,7 @@
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/scope.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -39,9 +40,6 @@ constexpr auto leader_timeout = 10s;
 constexpr unsigned replica_sends_max = 32;  // in flight to one peer
 constexpr std::size_t remembered_seeds_max = 8;
 
-std::atomic<record_store*> store_here{nullptr};
-std::atomic<record_store::state*> store_state_here{nullptr};
-
 replica_timing timing_of(const state_options& options) {
     replica_timing timing;
     timing.election = std::clamp<replica_time>(replica_time(std::chrono::seconds(options.lease_s)) / 10, 500ms, 2s);
@@ -61,12 +59,6 @@ void make_state_directory(const std::string& directory) {
     if (!S_ISDIR(info.st_mode)) throw std::runtime_error("--state-dir " + directory + " is not a directory");
     if (info.st_uid != geteuid() || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0)
         throw std::runtime_error("other users have access to the state directory " + directory + "; make it your own, with chmod 700");
-}
-
-std::string hex_of_id(std::uint64_t id) {
-    char text[17];
-    std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(id));
-    return text;
 }
 
 std::uint64_t random_id() {
@@ -120,6 +112,11 @@ struct record_store::state {
             publish();
         };
         co_await covey::blocking(work);
+    }
+
+    store_status current_status() const {
+        const std::lock_guard lock(status_mutex);
+        return status;
     }
 
     void publish();
@@ -227,7 +224,7 @@ covey::task<void> record_store::state::tick() {
 /// Only a daemon without --join creates a store, and only after all daemons in sight have denied knowing one.
 covey::task<void> record_store::state::create_store_if_first() {
     const auto one_at_a_time = co_await creation.lock();
-    if (!store_here.load()->status().may_create) co_return;
+    if (!current_status().may_create) co_return;
     for (const covey::member& m : daemons()) {
         if (m.id() == self.load()->id()) continue;
         try {
@@ -261,20 +258,16 @@ record_store::record_store(const state_options& options, covey::peer_config& con
         throw std::runtime_error("--recover needs the state directory of a voter; " + options.directory + " has no records");
     if (options.recovers && !s.replica.create_store(random_id(), steady_ms()))
         throw std::runtime_error("cannot write to " + options.directory + ": " + s.database.last_error());
-    config.add_label(std::string(state_label) + "=" + hex_of_id(id()));
+    config.add_label(std::string(state_label) + "=" + covey::util::to_hex(id()));
     for (const std::string& seed : s.seeds) {
         if (config.join.size() < 64 && std::count(config.join.begin(), config.join.end(), seed) == 0) config.join.push_back(seed);
     }
-    store_state_here = &s;
 }
 
-record_store::~record_store() {
-    store_here = nullptr;
-    store_state_here = nullptr;
-}
+record_store::~record_store() = default;
 
-record_store& record_store::here() {
-    record_store* const store = store_here;
+record_store& record_store::of_peer() {
+    auto* const store = find_service<record_store>();
     if (store == nullptr) throw covey::error(covey::errc::unreachable, "this daemon keeps no records; start `peerd up` with --state-dir");
     return *store;
 }
@@ -283,7 +276,6 @@ void record_store::attach(covey::peer& self) {
     m_state->self = &self;
     m_state->sends.emplace(self.root_context());
     m_state->publish();
-    store_here = this;
 }
 
 covey::peer& record_store::self() const { return *m_state->self; }
@@ -291,10 +283,7 @@ daemon_id record_store::id() const noexcept { return m_state->database.id(); }
 std::uint64_t record_store::boot() const noexcept { return m_state->database.boot(); }
 std::vector<covey::member> record_store::daemons() const { return m_state->daemons(); }
 
-store_status record_store::status() const {
-    const std::lock_guard lock(m_state->status_mutex);
-    return m_state->status;
-}
+store_status record_store::status() const { return m_state->current_status(); }
 
 record_map record_store::local_copy(const std::string& prefix) const {
     record_map records;
@@ -386,16 +375,17 @@ covey::task<bool> record_store::put(std::string key, std::uint64_t expected_vers
     co_return result.status == record_status::done;
 }
 
-store_status tell_store(covey::context&) { return record_store::here().status(); }
+store_status tell_store(covey::context&) { return record_store::of_peer().status(); }
 
 covey::task<void> deliver_to_replica(covey::context& ctx, replica_message message) {
-    record_store::here().require_daemon(ctx);
-    record_store::state& s = *store_state_here;
+    const record_store& store = record_store::of_peer();
+    store.require_daemon(ctx);
+    record_store::state& s = *store.m_state;
     const auto receive = [&] {
         const std::uint64_t own = s.replica.header().store;
         if (own != 0 && message.store != own && std::exchange(s.logged_foreign_store, message.store) != message.store)
             std::fprintf(stderr, "peerd: daemon %s keeps other records than this one; see `peerd state`\n",
-                         hex_of_id(message.from).c_str());
+                         covey::util::to_hex(message.from).c_str());
         s.replica.receive(message, steady_ms());
         if (message.from == s.replica.leader().id) s.leader_peer = ctx.caller();
     };
@@ -403,7 +393,7 @@ covey::task<void> deliver_to_replica(covey::context& ctx, replica_message messag
 }
 
 covey::task<record_result> execute_records(covey::context& ctx, record_request request) {
-    record_store& store = record_store::here();
+    record_store& store = record_store::of_peer();
     store.require_daemon(ctx);
     co_return co_await store.execute_here(std::move(request));
 }

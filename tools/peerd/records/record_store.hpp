@@ -20,6 +20,7 @@ struct peer_config;
 
 namespace peerd {
 
+struct replica_message;
 struct state_options;
 
 /// The label of a daemon with a state directory. Its value is the daemon_id in hex.
@@ -35,14 +36,14 @@ struct store_status {
     std::vector<daemon_id> voters;
 };
 
-/// Thread-safe, and one for each process. Its coroutines run on the daemon's peer. All operations are linearizable, on any daemon.
+/// Thread-safe. Its coroutines run on the daemon's peer. All operations are linearizable, on any daemon.
 class record_store {
 public:
     /// Opens the state directory, and adds the label and the remembered seeds to `config`. Throws std::runtime_error.
     record_store(const state_options& options, covey::peer_config& config);
     ~record_store();
-    /// Returns the store of this process, for remote functions. Throws covey::errc::unreachable without --state-dir.
-    static record_store& here();
+    /// Returns the store of this peer, for remote functions. Throws covey::errc::unreachable without --state-dir.
+    static record_store& of_peer();
 
     /// Call `attach` first, then `tick` at its interval, and `close` last.
     void attach(covey::peer& self);
@@ -75,9 +76,9 @@ public:
     /// Throws std::runtime_error unless the caller is a trusted daemon.
     void require_daemon(const covey::context& ctx) const;
 
-    struct state;
-
 private:
+    friend covey::task<void> deliver_to_replica(covey::context& ctx, replica_message message);
+    struct state;
     std::unique_ptr<state> m_state;
 };
 
@@ -86,7 +87,6 @@ void make_state_directory(const std::string& directory);
 /// Returns 0 for a member without a state directory.
 daemon_id daemon_id_of(const covey::member& member);
 store_status tell_store(covey::context& ctx);
-std::string hex_of_id(std::uint64_t id);
 /// Never returns 0.
 std::uint64_t random_id();
 std::chrono::milliseconds steady_ms();

@@ -13,6 +13,9 @@ namespace peerd {
 /// Names a state directory, and so a daemon across its restarts. Never 0.
 using daemon_id = std::uint64_t;
 
+/// The label of `peerd up --worker`, which never becomes a voter.
+inline constexpr const char* worker_label = "covey.worker";
+
 struct record {
     std::uint64_t version = 0;  ///< grows with each write, also across a removal; 0: there is no such record
     std::string value;

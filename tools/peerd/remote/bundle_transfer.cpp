@@ -1,14 +1,12 @@
 #include <peerd/remote/bundle_transfer.hpp>
 
-#include <peerd/jobs/job_service.hpp>
 #include <peerd/remote/deploy.hpp>
+#include <peerd/remote/job_host.hpp>
 #include <peerd/remote/workspace.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
-
-#include <CLI/CLI.hpp>
 
 #include <fstream>
 #include <stdexcept>
@@ -47,22 +45,6 @@ covey::task<bool> opens_bundles(covey::peer_id daemon) {
 
 }  // namespace
 
-void add_bundle_options(CLI::App& command, bundle_options& options) {
-    command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
-        ->type_name("PATH[=NAME]")
-        ->allow_extra_args(false);
-    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
-        ->type_name("DIRECTORY")
-        ->check(CLI::ExistingDirectory);
-    CLI::Option* const library =
-        command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
-            ->type_name("FILE")
-            ->allow_extra_args(false);
-    command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
-    command.add_option("--image", options.image, "OCI image layout, root file system or its tar archive to run in, with bubblewrap")
-        ->type_name("PATH");
-}
-
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     const bool is_whole = co_await opens_bundles(to);
     if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
@@ -83,12 +65,6 @@ covey::task<void> add_workspace(program_store& store, std::string hash, launch_o
     const auto open = [&] { return std::make_shared<const workspace>(store, hash); };
     const std::shared_ptr<const workspace> folder = co_await covey::blocking(open);
     launch.adjustments.emplace_back([folder](program& what, std::uint32_t) { folder->apply(what); });
-}
-
-void install_workspaces(job_service& service) {
-    service.add_launch_step([&service](const job_spec& spec, job_order&, launch_options& launch) {
-        return add_workspace(service.host().programs(), spec.program, launch);
-    });
 }
 
 }  // namespace peerd

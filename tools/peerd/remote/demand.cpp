@@ -1,6 +1,6 @@
 #include <peerd/remote/demand.hpp>
 
-#include <peerd/cli/command_line.hpp>
+#include <peerd/common/services.hpp>
 #include <peerd/remote/deploy.hpp>
 #include <peerd/remote/job_scaling.hpp>
 
@@ -37,11 +37,6 @@ struct demand_exchange {
     }
 };
 
-demand_exchange& demand_exchange_here() {
-    static demand_exchange here;
-    return here;
-}
-
 }  // namespace
 
 std::string node_types_variable(const std::vector<covey::node_type>& types) {
@@ -70,7 +65,7 @@ std::vector<covey::peer_id> demand_collectors(const covey::mesh::view& view) {
 
 std::vector<launcher_demand> exchange_demand(covey::context& ctx, std::vector<covey::node_type> types) {
     if (ctx.caller_role() != covey::net::link_role::peer) require_deploy_role(ctx);  // a daemon may run the autoscaler
-    demand_exchange& here = demand_exchange_here();
+    demand_exchange& here = *peer_services().get<demand_exchange>();
     const auto now = demand_exchange::clock::now();
     const std::lock_guard lock(here.mutex);
     here.forget_old(now);
@@ -84,7 +79,7 @@ std::vector<launcher_demand> exchange_demand(covey::context& ctx, std::vector<co
 
 std::vector<covey::node_type> report_demand(covey::context& ctx, launcher_demand report) {
     require_deploy_role(ctx);
-    demand_exchange& here = demand_exchange_here();
+    demand_exchange& here = *peer_services().get<demand_exchange>();
     const auto now = demand_exchange::clock::now();
     const std::lock_guard lock(here.mutex);
     here.forget_old(now);
@@ -94,12 +89,8 @@ std::vector<covey::node_type> report_demand(covey::context& ctx, launcher_demand
     return here.types;
 }
 
-void add_node_types_option(CLI::App& up) {
-    const auto set = [](const std::string& text) { demand_exchange_here().configured = covey::detail::parse_node_types(text); };
-    up.add_option_function<std::string>("--node-types", set, "Machines that an external autoscaler can add, e.g. gpu:cpus=8,gpus=1")
-        ->type_name("TYPES")
-        ->envname(covey::detail::node_types_variable)
-        ->check(check_by([](const std::string& text) { covey::detail::parse_node_types(text); }));
+void set_default_node_types(covey::service_host& services, std::vector<covey::node_type> types) {
+    services.get<demand_exchange>()->configured = std::move(types);
 }
 
 }  // namespace peerd

@@ -1,10 +1,9 @@
 // Carries demand from jobs to the autoscaler, and node types back.
 #pragma once
 
-#include <peerd/cli/cli_fwd.hpp>
-
 #include <covey/call/context.hpp>
 #include <covey/call/demand.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/mesh/view.hpp>
 
 #include <optional>
@@ -42,7 +41,7 @@ std::vector<covey::peer_id> demand_collectors(const covey::mesh::view& view);
 std::vector<launcher_demand> exchange_demand(covey::context& ctx, std::vector<covey::node_type> types);
 /// A remote function for launchers, which need the deploy role. The report holds for some seconds. Returns the node types.
 std::vector<covey::node_type> report_demand(covey::context& ctx, launcher_demand report);
-/// Adds --node-types to `peerd up`: the types that hold while no autoscaler has announced any.
-void add_node_types_option(CLI::App& up);
+/// Sets the types that hold while no autoscaler has announced any. Call it before the peer joins.
+void set_default_node_types(covey::service_host& services, std::vector<covey::node_type> types);
 
 }  // namespace peerd

@@ -1,5 +1,6 @@
 #include <peerd/remote/deploy.hpp>
 
+#include <peerd/common/services.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/job_host.hpp>
 
@@ -11,7 +12,6 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 
-#include <atomic>
 #include <chrono>
 #include <cstdio>
 #include <optional>
@@ -22,11 +22,8 @@ namespace peerd {
 
 namespace {
 
-/// Of this process; null: it takes no programs.
-std::atomic<job_host*> host_here{nullptr};
-
 job_host& host() {
-    job_host* const here = host_here;
+    auto* const here = find_service<job_host>();
     if (here == nullptr) throw std::runtime_error("this machine does not accept jobs; start its `peerd up` with --deploy");
     return *here;
 }
@@ -159,7 +156,7 @@ std::vector<job_part> tell_jobs(covey::context&) {
     return all;
 }
 
-std::unique_ptr<deployment> deployment::begin(const deploy_options& options, covey::peer_config& config) {
+std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::peer_config& config) {
     if (!options.takes_programs) return nullptr;
     const bool has_certificate = !config.certificate_files().empty();
     if (config.key_file.empty() && !has_certificate) {
@@ -171,18 +168,8 @@ std::unique_ptr<deployment> deployment::begin(const deploy_options& options, cov
     config.add_label(std::string(deploy_label) + "=yes");
     const std::string directory = options.directory.empty() ? program_store::usual_directory() : options.directory;
     const std::string bound_host = config.advertise.empty() ? "" : config.bind.substr(0, config.bind.rfind(':'));
-    return std::unique_ptr<deployment>(
-        new deployment(std::make_unique<job_host>(directory, std::uint64_t{options.directory_mib} << 20, has_certificate, bound_host)));
+    return std::make_unique<job_host>(directory, std::uint64_t{options.directory_mib} << 20, has_certificate, bound_host);
 }
-
-deployment::deployment(std::unique_ptr<job_host> host) : m_host(std::move(host)) { host_here = m_host.get(); }
-
-deployment::~deployment() {
-    close();
-    host_here = nullptr;
-}
-
-void deployment::close() { m_host->close(); }
 
 }  // namespace peerd
 

@@ -1,7 +1,7 @@
 // What a machine does for jobs that were started elsewhere (`peerd up --deploy`), and how it is asked to.
 #pragma once
 
-#include <peerd/daemon/mesh.hpp>
+#include <peerd/common/options.hpp>
 #include <peerd/remote/program_store.hpp>
 
 #include <covey/call/context.hpp>
@@ -96,22 +96,7 @@ void require_deploy_role(const covey::context& ctx);
 /// Adds all pieces to the file, and keeps it.
 covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces);
 
-/// While it lives, this process does what is asked above.
-class deployment {
-public:
-    /// Null unless `--deploy` was given. Call it before there are threads. Adds the label. Throws std::runtime_error without a key or a certificate.
-    static std::unique_ptr<deployment> begin(const deploy_options& options, covey::peer_config& config);
-    ~deployment();
-    deployment(const deployment&) = delete;
-    deployment& operator=(const deployment&) = delete;
-
-    /// Ends all that runs here, which takes some seconds at most, and takes no more. Before the peer leaves, for that waits for what it serves.
-    void close();
-    job_host& host() noexcept { return *m_host; }
-
-private:
-    explicit deployment(std::unique_ptr<job_host> host);
-    std::unique_ptr<job_host> m_host;
-};
+/// Null unless `--deploy` was given. Call it before there are threads. Adds the label. Throws std::runtime_error without a key or a certificate.
+std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::peer_config& config);
 
 }  // namespace peerd

@@ -1,17 +1,20 @@
 // Draining a daemon: on SIGTERM or `peerd drain`, its workers get time to move their work before it leaves.
 #pragma once
 
-#include <peerd/cli/cli_fwd.hpp>
+#include <covey/call/context.hpp>
+#include <covey/task/stream.hpp>
 
 #include <chrono>
 #include <cstddef>
 
 namespace peerd {
 
-struct command_line;
+inline constexpr unsigned default_drain_timeout_s = 25;  // most preemptions leave 30 s
+inline constexpr unsigned max_drain_timeout_s = 24 * 3600;
 
 // ---- the state of this daemon; thread-safe
 
+void set_drain_timeout(unsigned seconds);
 /// Call it before the daemon ends its jobs. Without it, workers have only the usual grace period.
 void begin_drain();
 /// Call it when no process of a job is left. Waits briefly until `peerd drain` has its answer.
@@ -23,8 +26,8 @@ std::chrono::milliseconds worker_drain_limit();
 /// These processes are killed because their time is up.
 void count_killed(std::size_t processes);
 
-/// Adds --drain-timeout to `peerd up`.
-void add_drain_timeout_option(CLI::App& up);
-void add_drain(command_line& line);
+/// A remote function that needs the deploy role. `timeout_s`: 0 for the daemon's own. Yields how many processes had to be killed, and
+/// keeps the daemon in the mesh until the caller has read that.
+covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s);
 
 }  // namespace peerd

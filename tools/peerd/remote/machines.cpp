@@ -1,8 +1,8 @@
 #include <peerd/remote/machines.hpp>
 
 #include <peerd/launch/supervisor.hpp>
-#include <peerd/observe/job_relay.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/launcher_reports.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/core/endpoint.hpp>
@@ -86,11 +86,6 @@ std::string own_name() {
     gethostname(host, sizeof host - 1);
     const passwd* const user = getpwuid(geteuid());
     return (user != nullptr ? std::string(user->pw_name) : std::to_string(geteuid())) + "@" + host;
-}
-
-std::string words_of(const std::exception& e) {
-    const auto* const thrown = dynamic_cast<const covey::remote_error*>(&e);
-    return thrown != nullptr ? thrown->message() : e.what();
 }
 
 machines::machines(const across_options& options, bool spreads)

@@ -151,7 +151,5 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given);
 
 /// "ann@laptop", for people who look who does what.
 std::string own_name();
-/// What another peer's function threw, or went wrong on the way to it, without the names of types.
-std::string words_of(const std::exception& e);
 
 }  // namespace peerd

@@ -1,5 +1,7 @@
 #include <peerd/remote/program_store.hpp>
 
+#include <covey/util/hex.hpp>
+
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
@@ -85,12 +87,7 @@ void hasher::add(std::string_view bytes) {
 std::string hasher::finish() {
     unsigned char digest[32];
     if (EVP_DigestFinal_ex(m_state->context, digest, nullptr) != 1) throw std::runtime_error("OpenSSL cannot hash");
-    std::string text;
-    for (const unsigned char byte : digest) {
-        text += "0123456789abcdef"[byte >> 4];
-        text += "0123456789abcdef"[byte & 15];
-    }
-    return text;
+    return covey::util::to_hex(std::as_bytes(std::span(digest)));
 }
 
 std::string hash_of_file(const std::string& path) {
@@ -235,51 +232,24 @@ void program_store::make_room(std::uint64_t bytes) {
 }
 
 program_store::arrival::arrival(const program_store& store, std::string hash, std::uint64_t bytes)
-    : m_path(store.m_directory + "/" + hash), m_hash(std::move(hash)), m_left(bytes) {
-    // Several machines may share the folder.
-    m_partial = m_path + ".XXXXXX" + std::string(partial_end);
-    m_file = descriptor(mkostemps(m_partial.data(), static_cast<int>(partial_end.size()), O_CLOEXEC));
-    if (!m_file || fchmod(m_file.get(), S_IRWXU) != 0) throw std::runtime_error(m_partial + ": " + text_of(errno));
+    : m_hash(std::move(hash)), m_left(bytes), m_file(store.m_directory + "/" + m_hash, {.mode = S_IRWXU}) {
     // Now rather than halfway: who sends it hears at once that there is no room.
     const int error = bytes == 0 ? 0 : posix_fallocate(m_file.get(), 0, static_cast<off_t>(bytes));
     if (error == ENOSPC || error == EFBIG || error == EDQUOT) {
-        unlink(m_partial.c_str());
         throw std::runtime_error("no space for a program of " + in_mib(bytes) + " in " + store.m_directory + ": " + text_of(error));
     }
-}
-
-program_store::arrival::arrival(arrival&& other) noexcept
-    : m_path(std::move(other.m_path)),
-      m_partial(std::exchange(other.m_partial, {})),
-      m_hash(std::move(other.m_hash)),
-      m_left(other.m_left),
-      m_seen(std::move(other.m_seen)),
-      m_file(std::move(other.m_file)) {}
-
-program_store::arrival::~arrival() {
-    if (!m_partial.empty()) unlink(m_partial.c_str());
 }
 
 void program_store::arrival::add(std::string_view bytes) {
     if (bytes.size() > m_left) throw std::runtime_error("the program is longer than was announced: it has changed while it was sent");
     m_left -= bytes.size();
     m_seen.add(bytes);
-    while (!bytes.empty()) {
-        const ssize_t n = write(m_file.get(), bytes.data(), bytes.size());
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) throw std::runtime_error("the program cannot be written to " + m_partial + ": " + text_of(errno));
-        bytes.remove_prefix(static_cast<std::size_t>(n));
-    }
+    m_file.write(bytes);
 }
 
 void program_store::arrival::keep() {
     if (m_left != 0 || m_seen.finish() != m_hash) throw std::runtime_error("SHA-256 mismatch: the program has changed while it was sent");
-    if (fsync(m_file.get()) != 0) throw std::runtime_error(m_partial + ": " + text_of(errno));
-    m_file = descriptor();
-    if (rename(m_partial.c_str(), m_path.c_str()) != 0) throw std::runtime_error(m_path + ": " + text_of(errno));
-    m_partial.clear();
-    const descriptor directory(open(fs::path(m_path).parent_path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    if (!directory || (fsync(directory.get()) != 0 && errno != EINVAL)) throw std::runtime_error(m_path + ": " + text_of(errno));
+    m_file.commit();
 }
 
 }  // namespace peerd

@@ -1,7 +1,7 @@
 // Programs that others have sent to this machine, each under the SHA-256 of its bytes.
 #pragma once
 
-#include <covey/core/detail/descriptor.hpp>
+#include <covey/util/files.hpp>
 
 #include <cstdint>
 #include <map>
@@ -84,10 +84,6 @@ public:
     /// A program that is being received. What was not kept leaves nothing behind.
     class arrival {
     public:
-        arrival(arrival&& other) noexcept;
-        arrival& operator=(arrival&&) = delete;
-        ~arrival();
-
         /// Throws std::runtime_error when the disk is full, or for more bytes than were announced.
         void add(std::string_view bytes);
         /// Throws std::runtime_error unless all has come, and has that hash. Blocks until the file is on disk.
@@ -97,12 +93,10 @@ public:
         friend class program_store;
         arrival(const program_store& store, std::string hash, std::uint64_t bytes);
 
-        std::string m_path;  // for good; it has `m_partial` until then
-        std::string m_partial;
         std::string m_hash;
         std::uint64_t m_left;
         hasher m_seen;
-        covey::detail::descriptor m_file;
+        covey::util::replacement m_file;
     };
     /// Makes room for it. Throws std::runtime_error for what is no hash, is larger than all programs may be, or has no room on the disk.
     arrival receive(const std::string& hash, std::uint64_t bytes);

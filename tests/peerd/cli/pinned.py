@@ -1,0 +1,109 @@
+"""peerd still has the commands, flags, remote functions and JSON keys of the last release. Usage: pinned.py CASE [--record]
+
+The files in samples/ were recorded from the program of commit b5e6f32. Never edit them: a later release gets files of its own.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+
+# These hold the names of functions, errors and the like, which depend on what has happened.
+OPEN_OBJECTS = {"errors", "refused"}
+
+
+def commands(*path):
+    """Yields each command, and each of its options and positional arguments, with the default and the environment variable."""
+    name = " ".join(("peerd", *path))
+    yield name
+    text = peerd(*path, "--help")
+    for heading, body in re.findall(r"^([A-Z]\w+):\n((?:  .*\n)+)", text, re.MULTILINE):
+        for line, help_follows in re.findall(r"^  (\S.*)\n(   )?", body, re.MULTILINE):
+            syntax = line if help_follows else line[:28]
+            first = syntax.split()[0]
+            if heading not in ("Options", "Positionals"):
+                yield from commands(*path, first)
+                continue
+            for each in first.split(","):
+                yield f"{name} {each}"
+            for detail in re.findall(r"=[a-z0-9][\w.:]*|=UTC|Env:\w+|REQUIRED", syntax):
+                yield f"{name} {first.split(',')[-1]} {detail}"
+
+
+def functions():
+    """Builds match remote functions by name. A function is registered by a static initializer, which a linker can drop."""
+    symbols = subprocess.run(["nm", "--demangle", PEERD], capture_output=True, text=True, check=True).stdout
+    if not symbols:
+        skip("peerd is stripped")
+    return re.findall(r"covey::expose<&\(?(peerd::\w+).*>::registration$", symbols, re.MULTILINE)
+
+
+def keys_of(value, path):
+    if isinstance(value, list):
+        for each in value:
+            yield from keys_of(each, path + "[]")
+    elif isinstance(value, dict):
+        for key, each in value.items():
+            yield f"{path}.{key}"
+            if key not in OPEN_OBJECTS:
+                yield from keys_of(each, f"{path}.{key}")
+
+
+def keys_in(command, text):
+    decoder = json.JSONDecoder()
+    while text := text.lstrip():
+        value, end = decoder.raw_decode(text)
+        yield from keys_of(value, command + " ")
+        text = text[end:]
+
+
+def json_keys():
+    need_state_directories()
+    found = []
+
+    def note(command, *arguments):
+        found.extend(keys_in(command, peerd(*command.split(), "--json", *arguments)))
+
+    note("keygen", "key")
+    note("certs authority", "ca")
+    note("certs issue", "ca", "ann")
+    note("settings")
+    doctor = subprocess.run([PEERD, "doctor", "--json", "--bind", "127.0.0.1:0"], capture_output=True, text=True, check=False)
+    found.extend(keys_in("doctor", doctor.stdout))  # its exit code depends on the machine
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--name", "d", "--state-dir", "state", "--secrets-key", "key",
+                     "--job-lease", "300")
+    os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]
+    note("submit", "--id", "short", "echo", "text")
+    note("submit", "--detach", "--id", "long", "sleep", "600")
+    peerd("submit", "--detach", "--id", "queued", "--where", "zone=nowhere", "true")
+    until(lambda: peerd("ps"), lambda text: "running" in text and "cannot run" in text)
+    peerd("schedule", "add", "--name", "yearly", "--cron", "0 0 1 1 *", "true")
+    server = f"exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT"
+    note("deploy", "--name", "web", "sh", "-c", server)
+    for command in ("ps --all", "members", "state", "calls", "why", "keys list", "schedule list", "app list"):
+        note(command)
+    note("wait", "short")
+    note("logs", "short")
+    note("stop", "long")
+    assert daemon.stop() == 0
+    found.extend(keys_in("up", "\n".join(line for line in daemon.output().split("\n") if line.startswith("{"))))
+    return found
+
+
+def main():
+    case = sys.argv[1]
+    found = set({"commands": commands, "functions": functions, "json": json_keys}[case]())
+    if sys.argv[2:] == ["--record"]:
+        print(*sorted(found), sep="\n")
+        return
+    pinned = set((Path(__file__).parent / "samples" / f"{case}-b5e6f32.txt").read_text().splitlines())
+    assert pinned, "the sample is empty"
+    assert pinned <= found, sorted(pinned - found)
+
+
+run_case(main)

@@ -1,0 +1,77 @@
+"""Daemons and commands of an older release and of this build share one cluster. Usage: upgrade.py OLD_PEERD"""
+
+import json
+import os
+import sys
+
+from harness import PEERD, Process, peerd, run_case, until
+
+OLD = os.path.abspath(sys.argv[1])
+
+
+def start(program, name, *options):
+    daemon = Process(program, "up", "--json", "--bind", "127.0.0.1:0", "--name", name, "--label", f"name={name}", "--state-dir", name,
+                     "--storage", os.path.abspath("storage"), "--secrets-key", "key", *options)
+    daemon.address = daemon.wait_for("up")["address"]
+    return daemon
+
+
+def wait_for_voters(program):
+    def are_three(daemons):
+        return sorted(each["role"] for each in daemons) == ["leader", "voter", "voter"] and all(len(d["voters"]) == 3 for d in daemons)
+
+    until(lambda: json.loads(peerd("state", "--json", program=program)), are_three)
+
+
+def use_everything(program, daemon, target):
+    """`program` asks `daemon`, and the work runs on the daemon named `target`."""
+    os.environ["COVEY_ADDRESS"] = daemon.address
+
+    def run(*arguments, stdin=""):
+        return peerd(*arguments, program=program, stdin=stdin)
+
+    wait_for_voters(program)
+    run("secret", "set", "TOKEN", stdin=daemon.address)
+    assert daemon.address in run("submit", "--where", f"name={target}", "--secret", "TOKEN", "sh", "-c", "echo $TOKEN")
+    job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 600").strip()
+    until(lambda: run("logs", job), lambda text: "started" in text)
+    assert job in run("top")
+    run("stop", job)
+    until(lambda: {each["job"]: each.get("state") for each in json.loads(run("ps", "--all", "--json"))}, lambda jobs: jobs[job] == "stopped")
+    run("schedule", "add", "--name", "yearly", "--cron", "0 0 1 1 *", "true")
+    assert "yearly" in run("schedule", "list")
+    run("deploy", "--name", "web", "--on", target, "sh", "-c", f"exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT")
+    assert [app["machine"] for app in json.loads(run("app", "list", "--json"))] == [target]
+    run("app", "remove", "web")
+
+
+def upgrade():
+    peerd("keygen", "key")
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    first = start(OLD, "a")
+    new = start(PEERD, "b", "--join", first.address)
+    old = start(OLD, "c", "--join", first.address)
+    use_everything(OLD, new, "b")
+    use_everything(PEERD, old, "b")
+
+    # The old leader is drained and upgraded in place. The other old daemon is drained too, once a new one leads.
+    peerd("drain", "a")
+    assert first.child.wait(240) == 0
+    upgraded = start(PEERD, "a", "--join", new.address)
+    for _ in range(20):
+        wait_for_voters(PEERD)
+        if {each["name"]: each["role"] for each in json.loads(peerd("state", "--json"))}["c"] != "leader":
+            break
+        peerd("drain", "c", program=OLD)
+        assert old.child.wait(240) == 0
+        os.environ["COVEY_ADDRESS"] = new.address
+        until(lambda: peerd("state"), lambda text: " leader " in text)
+        old = start(OLD, "c", "--join", new.address)
+    else:
+        raise AssertionError("no new daemon became the leader")
+    use_everything(OLD, old, "c")
+    use_everything(PEERD, upgraded, "c")
+    assert len(json.loads(peerd("ps", "--all", "--json"))) == 8
+
+
+run_case(upgrade)

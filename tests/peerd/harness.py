@@ -1,0 +1,110 @@
+"""The fixture of the Python tests: it starts peerd's commands and waits for conditions. The environment comes from peerd.cmake."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+PEERD = os.environ["COVEY_TEST_PEERD"]
+NO_ANSWER = 3  # peerd's exit code
+PATIENT_MESH = "suspicion_floor=10min"  # nobody is declared dead when a busy machine pauses a process
+cleanup = contextlib.ExitStack()
+
+
+def skip(reason):
+    print("SKIPPED:", reason)
+    sys.exit(77)
+
+
+def need_state_directories():
+    if os.environ["COVEY_TEST_HAS_SQLITE"] != "1":
+        skip("peerd has no --state-dir without SQLite")
+
+
+def until(read, holds=bool, pause=0.2):
+    """Returns read() once it satisfies the condition. A part that is still missing does not satisfy it."""
+    deadline = time.monotonic() + 240
+    while True:
+        value = read()
+        with contextlib.suppress(LookupError, TypeError):
+            if holds(value):
+                return value
+        assert time.monotonic() < deadline, value
+        time.sleep(pause)
+
+
+def peerd(*arguments, code=0, program=PEERD, stdin=""):
+    """Returns a command's output, or its errors if it is expected to fail. A paused daemon may make it try again."""
+    def run():
+        return subprocess.run([program, *arguments], input=stdin, capture_output=True, text=True, errors="replace", timeout=240,
+                              check=False)
+
+    result = until(run, lambda result: result.returncode != NO_ANSWER)
+    assert result.returncode == code, result
+    return result.stdout if code == 0 else result.stderr
+
+
+class Process:
+    """A command that keeps running. It is killed when the case ends, and its output is shown if the case fails."""
+
+    address = ""  # of a daemon
+
+    def __init__(self, *argv):
+        with tempfile.NamedTemporaryFile(dir=".", delete=False) as output:
+            self.path = Path(output.name)
+            self.child = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        cleanup.push(self.close)
+
+    def output(self):
+        return self.path.read_text(errors="replace")
+
+    def expect(self, pattern):
+        """Returns the first group of the pattern once the output has it."""
+        until(self.output, lambda text: re.search(pattern, text) or self.child.poll() is not None)
+        match = re.search(pattern, self.output())
+        assert match, f"it has ended without printing {pattern}"
+        return match[1]
+
+    def events(self, kind):
+        lines = self.output().split("\n")[:-1]
+        return [event for event in (json.loads(line) for line in lines if line.startswith("{")) if event["event"] == kind]
+
+    def wait_for(self, kind, count=1):
+        until(lambda: len(self.events(kind)) >= count or self.child.poll() is not None, pause=0.02)
+        return self.events(kind)[count - 1]
+
+    def kill(self):
+        self.child.kill()
+        self.child.wait()
+
+    def stop(self):
+        self.child.terminate()
+        return self.child.wait(240)
+
+    def close(self, failure, *_):
+        self.kill()
+        if failure not in (None, SystemExit):
+            print("output of", self.child.args, ascii(self.output()[-3000:]))
+
+
+def hide_local_jobs():
+    """Later commands must ask the daemons, as on another host."""
+    os.environ["XDG_RUNTIME_DIR"] = tempfile.mkdtemp(dir=os.getcwd())
+
+
+def run_case(case):
+    """Runs a function in a temporary directory, with membership timing that tolerates long pauses."""
+    for name in [name for name in os.environ if name.startswith("COVEY_") and not name.startswith("COVEY_TEST_")]:
+        del os.environ[name]
+    os.environ["COVEY_MEMBERSHIP"] = PATIENT_MESH
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with cleanup:
+        os.chdir(cleanup.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
+        hide_local_jobs()
+        case()

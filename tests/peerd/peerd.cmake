@@ -1,0 +1,146 @@
+# The tests of tools/peerd, in the same folders. They link its objects. fixture.hpp and harness.py start real daemons.
+# The other cases in launch/, remote/, observe/ and cli/ use the agents of tests/cluster, and so are part of test_cluster.
+if(NOT TARGET peerd)
+  return()
+endif()
+get_target_property(has_sqlite covey_deps::sqlite INTERFACE_COMPILE_DEFINITIONS)
+get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)
+find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
+set(here ${CMAKE_CURRENT_LIST_DIR})
+
+# covey_add_peerd_test(name label SOURCES glob... [FOLDERS folder_of_peerd...])
+function(covey_add_peerd_test name label)
+  cmake_parse_arguments(PARSE_ARGV 2 arg "" "" "SOURCES;FOLDERS")
+  list(TRANSFORM arg_SOURCES PREPEND ${here}/)
+  list(TRANSFORM arg_FOLDERS PREPEND peerd_)
+  file(GLOB sources CONFIGURE_DEPENDS ${arg_SOURCES})
+  covey_add_test(${name} ${label} ${sources})
+  target_link_libraries(${name} PRIVATE covey_test_process ${arg_FOLDERS})
+  target_compile_definitions(${name} PRIVATE COVEY_TESTS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")
+  if(NOT label STREQUAL "sim")
+    add_dependencies(${name} peerd)
+  endif()
+endfunction()
+
+function(covey_add_peerd_program name source user)
+  add_executable(${name} ${here}/${source})
+  target_link_libraries(${name} PRIVATE covey::compiled)
+  covey_test_code(${name})
+  add_dependencies(${user} ${name} peerd)
+endfunction()
+
+function(covey_skip_peerd_test name needs)
+  add_test(NAME ${name} COMMAND sh -c "echo 'SKIPPED: it needs ${needs}'; exit 77")
+  set_tests_properties(${name} PROPERTIES LABELS "cluster;${name}" SKIP_RETURN_CODE 77)
+endfunction()
+
+# ---- Bundles, schedules, secrets and apps
+
+set(job_folders launch common remote records jobs)
+covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp remote/bundles.cpp remote/program_store.cpp FOLDERS ${job_folders} apps)
+target_link_libraries(test_apps PRIVATE httplib::httplib)
+
+# apps_probe finds its library in "private libs" next to itself, through DT_RPATH with an absolute entry, as conda's programs do.
+add_library(apps_answer SHARED peerd/apps/probe/answer.cpp)
+set_target_properties(apps_answer PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/private libs")
+add_executable(apps_probe peerd/apps/probe/main.cpp)
+set_target_properties(apps_probe PROPERTIES BUILD_WITH_INSTALL_RPATH ON INSTALL_RPATH "$ORIGIN/private libs;/nonexistent/lib")
+target_link_options(apps_probe PRIVATE LINKER:--disable-new-dtags)
+target_link_libraries(apps_probe PRIVATE covey::compiled apps_answer)
+covey_test_code(apps_probe)
+add_dependencies(test_apps apps_probe peerd)
+
+foreach(example serve_echo serve_onnx)
+  if(TARGET ${example})
+    add_dependencies(test_apps ${example})
+  endif()
+endforeach()
+if(TARGET serve_onnx)
+  target_compile_definitions(test_apps PRIVATE $<TARGET_PROPERTY:covey_deps::onnx,INTERFACE_COMPILE_DEFINITIONS>)
+endif()
+
+# ---- Submitted jobs. test_records and test_scheduler simulate; the others run real daemons.
+
+if(has_sqlite)
+  covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
+  covey_add_peerd_test(test_scheduler sim SOURCES jobs/formats.cpp jobs/scheduler.cpp jobs/simulation.cpp FOLDERS ${job_folders})
+  covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
+  covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
+  if(TARGET nightly)
+    covey_add_peerd_test(test_job_hosts hosts SOURCES jobs/hosts.cpp)
+    target_sources(test_job_hosts PRIVATE hosts/network.cpp)
+    add_dependencies(test_job_hosts nightly)
+    set_source_files_properties(hosts/network.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)  # it has its own operator+
+  endif()
+else()
+  covey_skip_peerd_test(test_jobs SQLite)
+endif()
+
+if(NOT Python3_FOUND)
+  foreach(name test_observe test_pinned test_autoscale)
+    covey_skip_peerd_test(${name} "Python 3.10")
+  endforeach()
+  return()
+endif()
+set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
+
+# ---- test_pinned: the commands, flags, JSON keys and remote functions of the last release are still there.
+
+add_custom_target(test_pinned)
+add_dependencies(test_pinned peerd)
+add_dependencies(covey_tests test_pinned)
+foreach(case commands functions json)
+  add_test(NAME pinned.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/cli/pinned.py ${case})
+  set_tests_properties(pinned.${case} PROPERTIES LABELS "cluster;test_pinned" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
+endforeach()
+
+# ---- test_observe: real jobs as `peerd top`, `why`, `trace`, /metrics and the dashboard in Chromium show them, and peerd's footprint.
+
+add_custom_target(test_observe)
+covey_add_peerd_program(observe_job observe/programs/job.cpp test_observe)
+add_dependencies(covey_tests test_observe)
+set(service "")
+if(TARGET serve_echo)
+  set(service $<TARGET_FILE:serve_echo>)
+  add_dependencies(test_observe serve_echo)
+endif()
+
+# A script stands in for a Catch2 program, so that the cases are registered like all others.
+set(program $<TARGET_FILE_DIR:observe_job>/test_observe)
+file(GENERATE OUTPUT ${program} CONTENT "#!/bin/sh
+export COVEY_TEST_PEERD='$<TARGET_FILE:peerd>' COVEY_TEST_JOB='$<TARGET_FILE:observe_job>' COVEY_TEST_SERVICE='${service}'
+export PYTHONPATH='${here}' COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>
+export COVEY_TEST_IS_RELEASE=$<AND:$<CONFIG:Release>,$<STREQUAL:${COVEY_SANITIZE},none>>
+exec '${Python3_EXECUTABLE}' -B '${here}/observe/main.py' \"$@\"\n"
+  FILE_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE)
+set(script ${CMAKE_CURRENT_BINARY_DIR}/test_observe_cases)
+file(GENERATE OUTPUT ${script}$<CONFIG>.cmake CONTENT "include(\"${PROJECT_SOURCE_DIR}/tests/support/register_cases.cmake\")
+covey_register_cases(test_observe \"${program}\" cluster 1 ${covey_time_factor} \"\")\n")
+set(config ${CMAKE_BUILD_TYPE})
+if(CMAKE_CONFIGURATION_TYPES)
+  set(config "\${CTEST_CONFIGURATION_TYPE}")
+endif()
+set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${script}${config}.cmake)
+
+# ---- test_autoscale simulates the scheduler and the scaling policy. The tests autoscale.* run real daemons and nodes.
+
+if(NOT has_toml OR NOT has_sqlite)
+  covey_skip_peerd_test(test_autoscale "toml++ and SQLite")
+  return()
+endif()
+covey_add_peerd_test(test_autoscale sim SOURCES autoscale/*.cpp FOLDERS ${job_folders} apps autoscale)
+covey_add_peerd_program(autoscale_burst autoscale/programs/burst.cpp test_autoscale)
+set(cases local queued daemons drained launcher kubernetes misuse)
+if(COVEY_SANITIZE STREQUAL "none")
+  list(APPEND cases slurm)
+endif()
+foreach(case IN LISTS cases)
+  add_test(NAME autoscale.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/autoscale/processes.py ${case} $<TARGET_FILE:autoscale_burst>)
+  set_tests_properties(autoscale.${case} PROPERTIES LABELS "cluster;test_autoscale" SKIP_RETURN_CODE 77 TIMEOUT 900 ENVIRONMENT "${python_environment}")
+endforeach()
+
+if(COVEY_SANITIZE STREQUAL "none")
+  set_tests_properties(autoscale.slurm PROPERTIES LABELS "hosts;full")
+  add_test(NAME autoscale.day_with_1000_nodes COMMAND test_autoscale "a day of jobs*")
+  set_tests_properties(autoscale.day_with_1000_nodes PROPERTIES LABELS "sim;full" ENVIRONMENT COVEY_AUTOSCALE_NODES=1000 TIMEOUT 3600)
+endif()

@@ -1,0 +1,132 @@
+// `peerd members` and `peerd settings`.
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
+
+#include <covey/mesh/settings.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+
+namespace peerd {
+
+namespace {
+
+std::string state_of(const covey::member& m) {
+    return std::string(to_string(m.state())) + (m.is_flaky() ? ",flaky" : "") + (m.is_unreachable() ? ",unreachable" : "");
+}
+
+std::string load_of(const covey::member& m) {
+    const covey::mesh::load l = m.load();
+    return std::to_string(l.cores) + "/" + std::to_string(l.queue) + "/" + std::to_string(l.memory) + "/" + std::to_string(l.gpus);
+}
+
+std::string resources_of(const covey::member& m) {
+    std::string text = "threads=" + std::to_string(m.threads());
+    if (m.memory_mib() != 0) text += ",memory_mib=" + std::to_string(m.memory_mib());
+    if (m.gpus() != 0) text += ",gpus=" + std::to_string(m.gpus());
+    for (const auto& [name, count] : m.resources()) text += "," + name + "=" + std::to_string(count);
+    return text;
+}
+
+std::string labels_of(const covey::member& m) {
+    std::string text;
+    for (const auto& [name, value] : m.labels()) text += (text.empty() ? "" : ",") + name + "=" + value;
+    return text.empty() ? "-" : text;
+}
+
+void print_table(const std::vector<covey::member>& members) {
+    std::vector<std::vector<std::string>> rows{{"ID", "NAME", "ADDRESS", "ROLE", "STATE", "LOAD", "RESOURCES", "LABELS", "BUILD", "TABLE"}};
+    for (const covey::member& m : members) {
+        rows.push_back({covey::to_string(m.id()), m.name(), covey::to_string(m.address()), std::string(to_string(m.role())), state_of(m),
+                        load_of(m), resources_of(m), labels_of(m), to_hex(m.build_hash()).substr(0, 8),
+                        to_hex(m.table_digest()).substr(0, 8)});
+    }
+    print_columns(rows);
+}
+
+nlohmann::json json_of(const std::vector<covey::member>& members) {
+    nlohmann::json all = nlohmann::json::array();
+    for (const covey::member& m : members) {
+        nlohmann::json labels = nlohmann::json::object(), resources = nlohmann::json::object();
+        for (const auto& [name, value] : m.labels()) labels[name] = value;
+        for (const auto& [name, count] : m.resources()) resources[name] = count;
+        const covey::mesh::load load = m.load();
+        all.push_back({{"id", covey::to_string(m.id())},
+                       {"name", m.name()},
+                       {"address", covey::to_string(m.address())},
+                       {"role", to_string(m.role())},
+                       {"state", to_string(m.state())},
+                       {"flaky", m.is_flaky()},
+                       {"unreachable", m.is_unreachable()},
+                       {"threads", m.threads()},
+                       {"memory_mib", m.memory_mib()},
+                       {"gpus", m.gpus()},
+                       {"resources", std::move(resources)},
+                       {"labels", std::move(labels)},
+                       // Of 15.
+                       {"load", {{"cores", load.cores}, {"queue", load.queue}, {"memory", load.memory}, {"gpus", load.gpus}}},
+                       {"build", to_hex(m.build_hash())},
+                       {"table", to_hex(m.table_digest())},
+                       {"epoch", m.epoch()},
+                       {"incarnation", m.incarnation()}});
+    }
+    return all;
+}
+
+int run_members(const mesh_options& options) {
+    observer looking(options, "peerd-members");
+    const covey::mesh::view view = looking.view();
+    std::vector<covey::member> members = view.members;
+    std::sort(members.begin(), members.end(),
+              [](const covey::member& a, const covey::member& b) { return std::pair(a.name(), a.id()) < std::pair(b.name(), b.id()); });
+    if (options.json) {
+        print_json(json_of(members));
+    } else {
+        print_table(members);
+    }
+    if (view.is_split_suspected) {
+        std::fprintf(stderr, "peerd: network partition suspected: %s sees %zu of %zu members\n", view.members.front().name().c_str(),
+                     members.size(), view.members_at_most);
+    }
+    return 0;
+}
+
+int run_settings(bool json) {
+    using covey::mesh::text_of;
+    namespace profile = covey::mesh::profile;
+    std::vector<std::vector<std::string>> rows{{"SETTING", "LOCAL", "LAN", "WAN", "ALLOWED", "MEANING"}};
+    nlohmann::json all = nlohmann::json::array();
+    for (const covey::mesh::setting& s : covey::mesh::settings()) {
+        rows.push_back({std::string(s.name), text_of(s, profile::local()), text_of(s, profile::lan()), text_of(s, profile::wan()),
+                        allowed(s), std::string(s.meaning)});
+        const std::vector<std::string>& row = rows.back();
+        all.push_back({{"setting", row[0]}, {"local", row[1]}, {"lan", row[2]}, {"wan", row[3]}, {"allowed", row[4]}, {"meaning", row[5]}});
+    }
+    if (json) {
+        print_json(all);
+    } else {
+        print_columns(rows);
+    }
+    return 0;
+}
+
+}  // namespace
+
+void add_members(command_line& line) {
+    auto [command, mesh] = line.add<mesh_options>("members", "List the members of a mesh, as one member sees them", run_members);
+    command.footer(
+        "LOAD: workers, queue, memory and GPUs, each from 0 (idle) to 15. STATE: also flaky (fails repeatedly; excluded from\n"
+        "placement) and unreachable (no UDP between it and the queried member).");
+    add_mesh_options(command, mesh);
+    add_json_option(command, mesh.json, "an array");
+}
+
+void add_settings(command_line& line) {
+    auto [command, json] = line.add<bool>("settings", "List the membership settings and profiles", run_settings);
+    add_json_option(command, json, "an array");
+}
+
+}  // namespace peerd

@@ -1,0 +1,187 @@
+// `peerd ps`.
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/launch/job_report.hpp>
+#include <peerd/remote/deploy.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <map>
+#include <numeric>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+struct ps_options {
+    mesh_options mesh;
+    bool shows_all = false;  ///< also those that have ended
+};
+
+/// A job, as all machines know it together.
+struct known_job {
+    job_part first;
+    std::vector<std::pair<std::string, std::vector<std::uint32_t>>> machines;
+    std::optional<job_record> submitted;
+
+    bool is_running() const {
+        if (submitted) return submitted->phase == job_phase::running;
+        return std::any_of(machines.begin(), machines.end(), [](const auto& m) { return !m.second.empty(); });
+    }
+};
+
+/// Only the record of a submitted job says when it has ended.
+std::string duration_of_job(const known_job& job) {
+    if (!job.submitted && !job.is_running()) return "-";
+    const std::int64_t now = std::chrono::duration_cast<std::chrono::seconds>(std::chrono::system_clock::now().time_since_epoch()).count();
+    const std::int64_t until = job.submitted && job.submitted->has_ended() ? job.submitted->ended_ms / 1000 : now;
+    const std::int64_t s = std::max<std::int64_t>(until - job.first.since, 0);
+    if (s < 60) return std::to_string(s) + " s";
+    if (s < 3600) return std::to_string(s / 60) + " min";
+    if (s < 86400) return std::to_string(s / 3600) + " h " + std::to_string(s / 60 % 60) + " min";
+    return std::to_string(s / 86400) + " d " + std::to_string(s / 3600 % 24) + " h";
+}
+
+std::string text_of(const known_job& job) {
+    std::string text;
+    for (const auto& [name, peers] : job.machines) {
+        text += (text.empty() ? "" : ", ") + name + ":";
+        for (const std::uint32_t number : peers) text += " " + std::to_string(number);
+        if (peers.empty()) text += " ended";
+    }
+    return text;
+}
+
+/// Workers come and go, so the last shares of a job that grows say little about it.
+void show_whole_growth(known_job& job, const job_record& ended) {
+    job.first.peers = peak_peers_of(ended.spec);
+    for (const auto& used : daemons_used_by(ended)) {
+        const auto is_it = [&used](const auto& machine) { return machine.first == used.second; };
+        if (std::none_of(job.machines.begin(), job.machines.end(), is_it))
+            job.machines.emplace_back(used.second, std::vector<std::uint32_t>());
+    }
+}
+
+/// The record of a submitted job replaces what the machines remember of its starts. Returns false if the records cannot be read.
+bool add_submitted(observer& looking, std::map<std::string, known_job>& all, bool with_ended) {
+    try {
+        for (job_record& record : list_submitted(looking, with_ended)) {
+            known_job& job = all[record.spec.id] = {};
+            job.first = {record.spec.id, record.spec.argv.at(0), record.spec.by, record.submitted_ms / 1000, record.spec.peers, {}};
+            for (const job_share& share : record.shares) {
+                std::vector<std::uint32_t> peers(record.phase == job_phase::running ? share.count : 0);
+                std::iota(peers.begin(), peers.end(), share.first);
+                if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
+                if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
+            }
+            if (record.has_ended() && may_grow(record.spec)) show_whole_growth(job, record);
+            job.submitted = std::move(record);
+        }
+        return true;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "peerd: cannot list submitted jobs: %s\n", words_of(e).c_str());
+        return false;
+    }
+}
+
+nlohmann::json details_of(const job_record& job) {
+    nlohmann::json gpus = nlohmann::json::object();
+    for (const job_share& share : job.shares) {
+        if (job.phase == job_phase::running && !share.gpus.empty()) gpus[share.name] = share.gpus;
+    }
+    const job_usage used = usage_of(job, wall_clock_ms()).value_or(job_usage());
+    return {{"state", phase_name(job.phase)},
+            {"reason", job.reason},
+            {"exit_code", job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json()},
+            {"priority", job.spec.priority},
+            {"restarts", job.restarts},
+            {"requeues", job.requeues},
+            {"token", job.token},
+            {"node_seconds", used.node_seconds},
+            {"cost", used.cost},
+            {"gpus", std::move(gpus)}};
+}
+
+/// Returns the cells NODE-SECONDS and COST.
+std::vector<std::string> usage_cells(const known_job& job) {
+    const std::optional<job_usage> used = job.submitted ? usage_of(*job.submitted, wall_clock_ms()) : std::nullopt;
+    if (!used) return {"-", "-"};
+    char seconds[32], cost[32];
+    std::snprintf(seconds, sizeof seconds, "%.0f", used->node_seconds);
+    std::snprintf(cost, sizeof cost, "%.*f", used->cost < 1 ? 4 : 2, used->cost);
+    return {seconds, used->cost <= 0 ? "-" : used->cost < 0.0001 ? "<0.0001" : cost};
+}
+
+std::string state_text(const known_job& job) {
+    if (!job.submitted) return job.is_running() ? "running" : "ended";
+    const std::string& reason = job.submitted->reason;
+    if (job.submitted->phase == job_phase::stopped) return printable(reason);
+    return phase_name(job.submitted->phase) + (reason.empty() ? "" : ": " + printable(reason));
+}
+
+int run_ps(const ps_options& options) {
+    observer looking(options.mesh, "peerd-ps");
+    std::map<std::string, known_job> all;
+    for_each_machine(looking, [&](const covey::member& m) {
+        for (const job_part& part : looking.self().run(looking.self().remote(covey::on(m.id(), {.deadline = 5s}), tell_jobs))) {
+            known_job& job = all[part.job];
+            if (job.machines.empty() || part.since < job.first.since) job.first = part;
+            job.machines.emplace_back(m.name(), part.here);
+        }
+    });
+    if (!options.shows_all) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
+    const int code = add_submitted(looking, all, options.shows_all) ? worked : failed;
+    if (options.mesh.json) {
+        nlohmann::json list = nlohmann::json::array();
+        for (const auto& [id, job] : all) {
+            nlohmann::json machines = nlohmann::json::object();
+            for (const auto& [name, peers] : job.machines) machines[name] = peers;
+            list.push_back({{"job", id},
+                            {"program", job.first.program},
+                            {"by", job.first.by},
+                            {"since", job.first.since},
+                            {"peers", job.first.peers},
+                            {"running", job.is_running()},
+                            {"machines", std::move(machines)}});
+            if (job.submitted) list.back().update(details_of(*job.submitted));
+        }
+        print_json(list);
+        return code;
+    }
+    if (all.empty()) {
+        if (code == worked) std::puts("no jobs are running");
+        return code;
+    }
+    std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
+    const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
+    if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
+    for (const auto& [id, job] : all) {
+        rows.push_back({id, job.first.program, job.first.by, duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
+        if (!has_states) continue;
+        rows.back().push_back(state_text(job));
+        for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
+    }
+    print_columns(rows);
+    return code;
+}
+
+}  // namespace
+
+void add_ps(command_line& line) {
+    auto [ps, listed] = line.add<ps_options>("ps", "List the jobs of a mesh (peerd submit, peerd run --address)", run_ps);
+    ps.footer(
+        "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
+        "and not listed.");
+    ps.add_flag("--all", listed.shows_all, "Include recently finished jobs");
+    add_json_option(ps, listed.mesh.json, "a JSON array");
+    add_mesh_options(ps, listed.mesh);
+}
+
+}  // namespace peerd

@@ -1,0 +1,76 @@
+// `peerd secret`.
+#include <peerd/apps/secrets.hpp>
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <cstdio>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+struct secret_options {
+    mesh_options mesh;
+    std::string name;
+};
+
+int run_secret_set(const secret_options& options) {
+    if (isatty(STDIN_FILENO) != 0) throw std::runtime_error("the terminal would show the value; pipe it in, or use < FILE");
+    constexpr std::string_view byte_order_mark = "\xEF\xBB\xBF";
+    std::string value(max_secret_bytes + byte_order_mark.size() + 3, '\0');
+    value.resize(std::fread(value.data(), 1, value.size(), stdin));
+    if (value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
+    if (value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
+    observer looking(options.mesh, "peerd-secret");
+    looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), set_secret, options.name, value));
+    return worked;
+}
+
+int run_secret_list(const secret_options& options) {
+    observer looking(options.mesh, "peerd-secret");
+    const std::vector<std::string> names = looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), list_secrets));
+    if (options.mesh.json) {
+        print_json(nlohmann::json(names));
+    } else {
+        for (const std::string& each : names) std::puts(printable(each).c_str());
+    }
+    return worked;
+}
+
+int run_secret_remove(const secret_options& options) {
+    observer looking(options.mesh, "peerd-secret");
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const std::vector<std::string> users = looking.self().run(looking.self().remote(covey::on(daemon), list_secret_users, options.name));
+    if (!looking.self().run(looking.self().remote(covey::on(daemon), remove_secret, options.name)))
+        throw std::runtime_error("there is no secret " + options.name);
+    for (const std::string& user : users)
+        std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
+                     options.name.c_str());
+    return worked;
+}
+
+}  // namespace
+
+void add_secrets(command_line& line) {
+    CLI::App& group = *line.app.add_subcommand("secret", "Manage the encrypted secrets of jobs and apps");
+    group.require_subcommand(1);
+    for (const auto& [command, options] :
+         {line.add<secret_options>(group, "set", "Store standard input, without a final line end, as a secret", run_secret_set),
+          line.add<secret_options>(group, "remove", "Remove a secret; running processes keep it", run_secret_remove)}) {
+        command.add_option("name", options.name, "Name of the secret and of its environment variable")
+            ->required()
+            ->check(check_by(check_secret_name));
+        add_mesh_options(command, options.mesh);
+    }
+    auto [list, listed] = line.add<secret_options>(group, "list", "List the names of the secrets", run_secret_list);
+    add_json_option(list, listed.mesh.json, "a JSON array");
+    add_mesh_options(list, listed.mesh);
+}
+
+}  // namespace peerd

@@ -1,0 +1,86 @@
+// `peerd state`.
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <set>
+
+namespace peerd {
+
+namespace {
+
+/// What the daemons should agree on.
+struct daemon_census {
+    std::set<std::uint64_t> stores;
+    std::size_t leaders = 0;
+    std::multiset<std::string> storages;  // an empty one is a daemon's default
+
+    void print_warnings() const {
+        const auto warn = [](const char* text) { std::fprintf(stderr, "peerd: warning: %s\n", text); };
+        if (stores.size() > 1 || leaders > 1) {
+            warn(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
+                                   : "there is more than one leader");
+            warn("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
+        }
+        if (storages.size() < 2) return;
+        if (storages.count("") == storages.size()) {
+            warn("each daemon has its own default storage, so a job that moves repeats its durable steps; give all the same --storage");
+        } else if (storages.count(*storages.begin()) != storages.size()) {
+            warn("the daemons differ in --storage, so jobs cannot move or spread freely, or repeat their durable steps; give all the same");
+        }
+    }
+};
+
+int run_state(const mesh_options& options) {
+    observer looking(options, "peerd-state");
+    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE"}};
+    daemon_census census;
+    nlohmann::json all = nlohmann::json::array();
+    for (const covey::member& m : state_daemons(looking)) {
+        std::string role = "unreachable";
+        store_status status;
+        std::optional<std::string> storage;
+        try {
+            status = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_store);
+            const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
+            role = status.is_leader ? "leader" : is_voter ? "voter" : m.label(worker_label) ? "worker" : "spare";
+            storage = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_job_storage);
+            census.storages.insert(*storage);
+        } catch (const std::exception&) {
+            // Its role says so, or the caller may not see the storage.
+        }
+        if (status.store != 0) census.stores.insert(status.store);
+        if (status.is_leader) ++census.leaders;
+        std::vector<std::string> voters(status.voters.size());
+        std::transform(status.voters.begin(), status.voters.end(), voters.begin(), [](daemon_id id) { return to_hex(id); });
+        const std::string id = to_hex(daemon_id_of(m));
+        const std::string store = status.store == 0 ? "-" : to_hex(status.store);
+        rows.push_back({id, m.name(), role, store, std::to_string(status.term), CLI::detail::join(voters, ",")});
+        all.push_back({{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
+        rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
+        all.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
+    }
+    if (options.json) {
+        print_json(all);
+    } else {
+        print_columns(rows);
+    }
+    std::fflush(stdout);
+    census.print_warnings();
+    return worked;
+}
+
+}  // namespace
+
+void add_state(command_line& line) {
+    auto [state, mesh] = line.add<mesh_options>("state", "List the daemons with a state directory, and which keep the records", run_state);
+    add_json_option(state, mesh.json, "an array");
+    add_mesh_options(state, mesh);
+}
+
+}  // namespace peerd

@@ -1,0 +1,158 @@
+// The options of `peerd up`.
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/daemon/daemon.hpp>
+#include <peerd/jobs/cluster_load.hpp>
+
+#include <covey/call/detail/node_types.hpp>
+#include <covey/impl/scaling_file.hpp>
+#include <covey/mesh/settings.hpp>
+
+#include <cstdlib>
+
+namespace peerd {
+
+namespace {
+
+void check_price(const std::string& text) {
+    char* end = nullptr;
+    const double price = std::strtod(text.c_str(), &end);
+    if (text.empty() || *end != '\0' || !(price >= 0 && price <= 1e6)) throw std::runtime_error("expected a number from 0 to 1000000");
+}
+
+void add_deploy_options(CLI::App& up, deploy_options& options) {
+    up.add_flag(
+        "--deploy", options.takes_programs,
+        "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
+    up.add_option("--programs", options.directory, "Program cache directory (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
+    up.add_option("--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted")
+        ->transform(as_mib())
+        ->check(CLI::Range(1u, 1u << 30))
+        ->type_name("N")
+        ->capture_default_str();
+}
+
+void add_state_options(CLI::App& up, state_options& options) {
+    CLI::Option* const directory =
+        up.add_option("--state-dir", options.directory,
+                      "Keep this daemon's identity, records and logs here, and run submitted jobs; implies --deploy")
+            ->type_name("DIRECTORY");
+    const auto add = [&](const char* name, auto& value, const char* help, const char* type) {
+        return up.add_option(name, value, help)->type_name(type)->needs(directory);
+    };
+    add("--storage", options.storage, "Where jobs keep durable data; the same for all daemons (default: in --state-dir)",
+        "DIRECTORY|s3://...");
+    add("--cpus", options.cpus, "CPUs that submitted jobs may reserve (default: all)", "N")->check(CLI::Range(1, 65535));
+    add("--job-lease", options.lease_s, "Seconds without a majority after which this daemon kills its jobs", "S")
+        ->transform(as_seconds())
+        ->check(CLI::Range(2, 86400))
+        ->capture_default_str();
+    add("--replace-after", options.replace_after_s, "Seconds after which a spare daemon replaces a silent voter", "S")
+        ->transform(as_seconds())
+        ->check(CLI::Range(2, 1 << 30))
+        ->capture_default_str();
+    add("--trust-daemon", options.trusted, "With certificates: the name of a daemon that may share records and assign jobs", "NAME")
+        ->delimiter(',');
+    up.add_flag("--create-store", options.creates_store, "Be the first daemon although it has --join; give it to one daemon only")
+        ->needs(directory);
+    up.add_flag("--recover", options.recovers, "Once, after the other voters are lost for good: continue from this daemon's records")
+        ->needs(directory);
+}
+
+void add_scaling_options(CLI::App& up, scaling_options& options) {
+    up.add_flag("--worker", options.is_worker, "Run jobs, but never keep the records; listens toward --join unless --bind is given")
+        ->needs("--state-dir", "--join")
+        ->excludes("--create-store", "--recover");
+    up.add_option("--price", options.price, "What this machine costs per hour, for the cost of jobs")
+        ->type_name("NUMBER")
+        ->needs("--state-dir")
+        ->check(check_by(check_price));
+    up.add_option("--autoscale", options.config_file, "Also run `peerd autoscale` with this configuration")
+        ->type_name("FILE")
+        ->needs("--state-dir")
+        ->excludes("--worker");
+}
+
+/// Returns the options with what follows from --worker and --price. Call it before there are threads.
+up_options with_scaling_defaults(up_options options, bool has_bind) {
+    const scaling_options& scaling = options.scaling;
+    if (scaling.is_worker && !options.labels.empty())
+        setenv("COVEY_LABELS", CLI::detail::join(options.labels, ",").c_str(), 1);  // for jobs
+    if (scaling.is_worker) options.labels.push_back(std::string(worker_label) + "=yes");
+    if (!scaling.price.empty()) options.labels.push_back(price_label + ("=" + scaling.price));
+    for (std::size_t i = 0; scaling.is_worker && !has_bind && i < options.join.size(); ++i) {
+        try {
+            options.mesh.address = address_toward(options.join[i]);
+            break;
+        } catch (const covey::error&) {
+            if (i + 1 == options.join.size()) throw;
+        }
+    }
+    return options;
+}
+
+}  // namespace
+
+void add_up(command_line& line) {
+    const auto run = [&line](const up_options& options) {
+        return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
+    };
+    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
+    command.add_option("--bind", up.mesh.address, "Listen address; port 0 picks a free port")
+        ->envname("COVEY_BIND")
+        ->type_name("ADDRESS:PORT")
+        ->transform(as_address())
+        ->capture_default_str();
+    command
+        .add_option("--advertise", up.advertise, "Address that others are told, behind NAT or port mapping; default: the listen address")
+        ->envname("COVEY_ADVERTISE")
+        ->type_name("ADDRESS[:PORT]");
+    command.add_option("--join", up.join, "Seed address of the mesh to join; may be repeated")
+        ->envname("COVEY_JOIN")
+        ->type_name("HOST:PORT")
+        ->delimiter(',')
+        ->transform(as_address());
+    command.add_option("--name", up.name, "Display name")->type_name("NAME");
+    command.add_option("--label", up.labels, "Placement label; may be repeated")
+        ->type_name("NAME=VALUE")
+        ->delimiter(',')
+        ->envname("COVEY_LABELS")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+    command.add_option("--resource", up.resources, "Custom resource and its count; may be repeated")
+        ->type_name("NAME=COUNT")
+        ->delimiter(',')
+        ->envname("COVEY_RESOURCES")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
+    command.add_option("--gpus", up.gpus, "GPUs to offer")->check(CLI::Range(0, 65535))->type_name("N")->envname("COVEY_GPUS");
+    command.add_option("--memory-mib", up.memory_mib, "Memory to offer")->transform(as_mib())->type_name("N")->envname("COVEY_MEMORY_MIB");
+    command.add_option("--profile", up.profile, "Membership timing (default: local on loopback, else lan)")
+        ->type_name("PROFILE")
+        ->check(CLI::Validator(check_by([](const std::string& text) { covey::mesh::profile::named(text); }), "{local,lan,wan}"))
+        ->envname("COVEY_PROFILE");
+    command.add_option("--set", up.settings, "One membership setting, e.g. probe_interval=200ms; may be repeated; see peerd settings")
+        ->type_name("SETTING=VALUE")
+        ->delimiter(',')
+        ->envname("COVEY_MEMBERSHIP")
+        ->check(check_by([](const std::string& text) {
+            covey::mesh::config numbers;
+            covey::mesh::change(numbers, text);
+        }));
+    add_deploy_options(command, up.deploying);
+    add_state_options(command, up.state);
+    add_scaling_options(command, up.scaling);
+    command.add_option("--secrets-key", up.secrets_key_file, "Key that encrypts secrets, from peerd keygen; the same on all daemons")
+        ->type_name("FILE");
+    command.add_option("--drain-timeout", up.drain_timeout_s, "Time that workers have to move their work after SIGTERM (default 25s)")
+        ->type_name("DURATION")
+        ->envname(covey::detail::drain_timeout_variable)
+        ->transform(as_seconds())
+        ->check(CLI::Range(1U, max_drain_timeout_s));
+    command.add_option("--node-types", up.node_types, "Machines that an external autoscaler can add, e.g. gpu:cpus=8,gpus=1")
+        ->type_name("TYPES")
+        ->envname(covey::detail::node_types_variable)
+        ->check(check_by([](const std::string& text) { covey::detail::parse_node_types(text); }));
+    add_trust_options(command, up.mesh);
+    add_json_option(command, up.mesh.json, "one object per line");
+}
+
+}  // namespace peerd

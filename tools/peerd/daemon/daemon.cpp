@@ -1,0 +1,297 @@
+#include <peerd/daemon/daemon.hpp>
+
+#include <peerd/apps/app_host.hpp>
+#include <peerd/apps/schedules.hpp>
+#include <peerd/apps/secrets.hpp>
+#include <peerd/autoscale/autoscale_service.hpp>
+#include <peerd/autoscale/autoscaler.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/daemon/membership_log.hpp>
+#include <peerd/jobs/job_agent.hpp>
+#include <peerd/jobs/job_leader.hpp>
+#include <peerd/jobs/kept_logs.hpp>
+#include <peerd/observe/job_relay.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/demand.hpp>
+
+#include <covey/call/detail/node_types.hpp>
+#include <covey/sched/machine.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <csignal>
+#include <cstdio>
+#include <thread>
+
+#include <malloc.h>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+using task_maker = std::function<covey::task<void>()>;
+
+covey::task<void> wait_for_event(covey::event& happened) { co_await happened.wait(); }
+
+/// Waits for the event or the time, and resets the event.
+covey::task<void> pause_until(covey::event& happened, covey::duration limit) {
+    try {
+        co_await covey::timeout(wait_for_event(happened), limit);
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::timed_out) throw;
+    }
+    happened.reset();
+}
+
+/// A failure of one task must not stop the others.
+covey::task<void> keep_running(task_maker make) {
+    for (;;) {
+        try {
+            co_await make();
+            co_return;
+        } catch (const covey::stopped&) {
+            co_return;
+        } catch (const std::exception& e) {
+            std::fprintf(stderr, "peerd: %s\n", e.what());
+        }
+        co_await covey::schedule_after(1s);
+    }
+}
+
+/// Runs `step` whenever the event is set, and at least once per `interval`. A step that fails is simply run again.
+covey::task<void> repeat(task_maker step, covey::event& woken, covey::duration interval) {
+    for (;;) {
+        try {
+            co_await step();
+        } catch (const std::exception&) {
+            // A stop request ends the pause below.
+        }
+        co_await pause_until(woken, interval);
+    }
+}
+
+covey::task<void> watch_lease(job_runner& runner) {
+    runner.check_lease();
+    co_return;
+}
+
+/// glibc keeps what a burst of commands or output has freed, which would make an idle daemon large.
+covey::task<void> release_memory() {
+#ifdef __GLIBC__
+    malloc_trim(0);
+#endif
+    co_return;
+}
+
+host_report identity_of(const up_options& options, const record_store& records, const covey::peer& self) {
+    const std::vector<covey::member> members = self.members();
+    const covey::member& own = members.front();
+    host_report report;
+    report.daemon = records.id();
+    report.boot = records.boot();
+    report.name = own.name();
+    if (!options.state.storage.empty()) report.storage = storage_of(options.state);
+    report.lease_ms = options.state.lease_s * 1000;
+    report.capacity.cpus = options.state.cpus != 0 ? options.state.cpus : self.threads();
+    report.capacity.memory_mib = options.memory_mib != 0 ? options.memory_mib : covey::machine_memory_mib();
+    report.capacity.custom.insert(own.resources().begin(), own.resources().end());
+    report.labels.insert(own.labels().begin(), own.labels().end());
+    if (options.gpus != 0) report.gpus = covey::machine_gpus();
+    if (report.gpus.empty()) {
+        for (unsigned i = 0; i < options.gpus; ++i) report.gpus.push_back(std::to_string(i));
+    }
+    report.gpus.resize(std::min<std::size_t>(report.gpus.size(), options.gpus));
+    return report;
+}
+
+/// What a daemon with --state-dir runs. Make it before the peer, which it must outlive.
+class state_services {
+public:
+    state_services(const up_options& options, job_host& host, covey::peer_config& config)
+        : m_options(options),
+          m_host(host),
+          m_records(options.state, config),
+          m_files(m_records, host.programs()),
+          m_secrets(m_records, options.secrets_key_file),
+          m_leader(m_records, given_storage(options.state), [this](job_scheduler& scheduler) { show_autoscaler(scheduler, m_records); }),
+          m_jobs(options.state, m_files, [this] {
+              m_report_now.set();  // a report makes the leader schedule
+              m_files_changed.set();
+          }) {}
+
+    void start(covey::peer& self) {
+        const std::string address = to_string(self.address());
+        const std::chrono::milliseconds lease = std::chrono::seconds(m_options.state.lease_s);
+        m_records.attach(self);
+        covey::scope& tasks = m_tasks.emplace(self.root_context());
+        job_runner& runner = m_runner.emplace(
+            m_host, tasks,
+            job_runner::setup{identity_of(m_options, m_records, self), address.substr(0, address.rfind(':')), storage_of(m_options.state),
+                              log_directory(m_options.state), launch_steps(), [this] { m_report_now.set(); }});
+        job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
+        m_apps = make_app_host(m_files, m_secrets, tasks);
+        provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, agent, *m_apps);
+
+        tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
+        tasks.spawn(repeat([&agent] { return agent.report(); }, m_report_now, std::min<covey::duration>(1s, lease / 10)));
+        tasks.spawn(repeat([&runner] { return watch_lease(runner); }, m_never, lease / 20));
+        tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
+        tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
+        tasks.spawn(repeat(release_memory, m_never, 10s));
+        tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
+        tasks.spawn(keep_running([this] { return serve_apps(*m_apps); }));
+        tasks.spawn(keep_running([this] { return report_activity(m_records, m_host); }));
+    }
+
+    /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
+    void close() {
+        m_runner->begin_closing();
+        m_host.close();
+        m_records.self().run(shut_down());
+    }
+
+private:
+    /// The workspace comes after the secrets, because an image wraps the final command.
+    std::vector<launch_step> launch_steps() {
+        return {
+            [this](const job_spec& spec, job_order&, launch_options&) { return m_files.fetch_for_launch(files_of(spec)); },
+            [this](const job_spec& spec, job_order&, launch_options& launch) { return m_secrets.add_to_job(spec, launch); },
+            [this](const job_spec& spec, job_order&, launch_options& launch) {
+                return add_workspace(m_files.store(), spec.program, launch);
+            },
+            [this](const job_spec& spec, job_order& order, launch_options&) { return prepare_growing_job(m_records.self(), spec, order); }};
+    }
+
+    covey::task<void> shut_down() {
+        co_await m_agent->hand_back();
+        co_await m_leader.close();
+        m_tasks->request_stop();
+        try {
+            co_await m_tasks->join();
+        } catch (...) {
+            // They were asked to stop.
+        }
+        m_tasks.reset();  // it must not outlive the peer
+        co_await m_records.close();
+        if (m_options.scaling.is_worker) co_await hand_over_logs(m_jobs);
+    }
+
+    const up_options& m_options;
+    job_host& m_host;
+    covey::event m_report_now;
+    covey::event m_files_changed;
+    covey::event m_never;
+    record_store m_records;
+    job_files m_files;
+    secret_store m_secrets;
+    job_leader m_leader;
+    job_service m_jobs;
+    std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
+    std::optional<job_runner> m_runner;
+    std::optional<job_agent> m_agent;
+    std::shared_ptr<app_host> m_apps;
+};
+
+covey::peer_config config_of(const up_options& options) {
+    covey::peer_config config;
+    config.bind = options.mesh.address;
+    config.advertise = options.advertise;
+    config.join = options.join;
+    set_trust(config, options.mesh);
+    config.name = options.name;
+    config.role = covey::member_role::serve;
+    config.rdma_device = "none";  // a daemon holds no objects
+    for (const std::string& label : options.labels) config.add_label(label);
+    for (const std::string& resource : options.resources) config.add_resource(resource);
+    config.gpus = static_cast<std::uint16_t>(options.gpus);
+    config.memory_mib = options.memory_mib;
+    config.profile = options.profile;
+    config.settings = options.settings;
+    return config;
+}
+
+deploy_options deploy_options_of(const up_options& options) {
+    deploy_options deploying = options.deploying;
+    if (options.state.directory.empty()) return deploying;
+    deploying.takes_programs = true;
+    deploying.enabled_by = "--state-dir";
+    if (deploying.directory.empty()) deploying.directory = options.state.directory + "/programs";
+    return deploying;
+}
+
+void announce_start(const up_options& options, const covey::peer& self, bool takes_programs) {
+    if (options.mesh.json) {
+        print_json({{"event", "up"},
+                    {"id", covey::to_string(self.id())},
+                    {"address", covey::to_string(self.address())},
+                    {"cluster", options.mesh.cluster},
+                    {"has_key", !options.mesh.key_file.empty()},
+                    {"takes_programs", takes_programs}},
+                   -1);
+    } else {
+        std::printf("up at %s, cluster \"%s\", id %s%s%s\n", covey::to_string(self.address()).c_str(), options.mesh.cluster.c_str(),
+                    covey::to_string(self.id()).c_str(), options.mesh.key_file.empty() ? ", without a key" : "",
+                    takes_programs ? ", accepts jobs" : "");
+    }
+}
+
+}  // namespace
+
+int run_up(const up_options& options) {
+    // Before the peer has threads, which inherit the mask: only the wait below takes these signals.
+    sigset_t heeded;
+    sigemptyset(&heeded);
+    sigaddset(&heeded, SIGINT);
+    sigaddset(&heeded, SIGTERM);
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    std::setvbuf(stdout, nullptr, _IOLBF, 0);
+
+    covey::peer_config config = config_of(options);
+    const std::vector<covey::node_type> node_types = covey::detail::parse_node_types(options.node_types);
+    set_drain_timeout(options.drain_timeout_s);
+    const bool has_state = !options.state.directory.empty();
+    if (has_state) make_state_directory(options.state.directory);
+    const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
+    std::optional<state_services> state;
+    if (has_state) state.emplace(options, *host, config);
+    launcher_reports reports(!config.certificate_files().empty());
+    job_relay relay(reports);
+    covey::peer self(config, [&](covey::peer& joining) {
+        if (host != nullptr) provide(joining.services(), *host);
+        provide(joining.services(), reports);
+        relay.serve(joining.services());
+        set_default_node_types(joining.services(), node_types);
+    });
+    std::optional<autoscaler> scaler;
+    if (!options.scaling.config_file.empty()) scaler.emplace(options.scaling.config_file, options.mesh);
+    if (state) state->start(self);
+    announce_start(options, self, host != nullptr);
+    if (scaler) scaler->start(&self);
+    std::thread teller([&self, json = options.mesh.json] {
+        try {
+            self.run(tell_changes(self, json));
+        } catch (const covey::stopped&) {
+            // It has left.
+        }
+    });
+
+    int number = 0;
+    sigwait(&heeded, &number);
+    std::puts(options.mesh.json ? R"({"event":"leaving"})" : "leaving");
+    scaler.reset();
+    if (number == SIGTERM) begin_drain();
+    if (state) state->close();
+    if (host != nullptr) host->close();
+    end_drain();
+    reports.close();
+    relay.close();
+    self.leave();
+    teller.join();
+    return 0;
+}
+
+}  // namespace peerd

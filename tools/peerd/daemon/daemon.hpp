@@ -1,0 +1,41 @@
+// `peerd up`: makes the services of a daemon and connects them. No other folder does.
+#pragma once
+
+#include <peerd/common/options.hpp>
+#include <peerd/remote/drain.hpp>
+
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+struct scaling_options {
+    bool is_worker = false;   ///< it never becomes a voter
+    std::string price;        ///< per hour; may be empty
+    std::string config_file;  ///< not empty: the daemon is also an autoscaler
+};
+
+struct up_options {
+    mesh_options mesh;                   ///< with the address to bind to
+    std::vector<std::string> join;       ///< other members, "host:port"
+    std::string name;                    ///< for people; empty: the library chooses
+    std::vector<std::string> labels;     ///< "name=value"
+    std::vector<std::string> resources;  ///< "name=count"
+    unsigned gpus = 0;
+    std::uint32_t memory_mib = 0;       ///< 0: not said
+    std::string profile;                ///< of the membership; empty: by the address
+    std::vector<std::string> settings;  ///< of the membership, "name=value"
+    deploy_options deploying;
+    state_options state;
+    scaling_options scaling;
+    std::string secrets_key_file;
+    std::string node_types;  ///< of an external autoscaler
+    unsigned drain_timeout_s = default_drain_timeout_s;
+    std::string advertise;  ///< empty: the bound address
+};
+
+/// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not
+/// begin. Throws covey::error. Call it from the main thread of a process without others.
+int run_up(const up_options& options);
+
+}  // namespace peerd

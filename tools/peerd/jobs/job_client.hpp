@@ -1,0 +1,39 @@
+// A command's side of the daemons' jobs: finding a daemon, waiting for a job and printing its log.
+#pragma once
+
+#include <peerd/common/observer.hpp>
+#include <peerd/jobs/job_record.hpp>
+
+#include <covey/call/remote.hpp>
+
+#include <functional>
+#include <optional>
+
+namespace peerd {
+
+inline constexpr covey::duration records_deadline = std::chrono::seconds(15);
+
+template <class... Args>
+auto ask_daemon(observer& looking, covey::peer_id daemon, covey::duration deadline, Args&&... args) {
+    looking.wait_for(daemon);
+    return looking.self().run(looking.self().remote(covey::on(daemon, {.deadline = deadline}), std::forward<Args>(args)...));
+}
+
+/// Returns the daemons with a state directory, the one that was asked first.
+std::vector<covey::member> state_daemons(observer& looking);
+/// Throws std::runtime_error if there is none.
+covey::peer_id find_state_daemon(observer& looking);
+/// Returns the daemons that take programs, by name.
+std::vector<covey::member> machines_of(observer& looking);
+/// Calls `ask` for each of those, and reports its failures on standard error.
+void for_each_machine(observer& looking, const std::function<void(const covey::member&)>& ask);
+
+/// Both return nothing if no daemon keeps records.
+std::optional<job_record> find_submitted(observer& looking, const std::string& id);
+std::vector<job_record> list_submitted(observer& looking, bool with_ended);
+/// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.
+job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, bool prints_log);
+/// Prints the job's output so far.
+void print_job_log(observer& looking, const job_record& job, bool json);
+
+}  // namespace peerd
