@@ -3,11 +3,11 @@
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/launch/process_group.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <csignal>
 #include <cstdio>
 #include <deque>
 #include <thread>
@@ -116,15 +116,10 @@ int run_autoscale(const autoscale_options& options) {
         options.mesh.json ? print_json(plan) : print_dry_run(plan);
         return worked;
     }
-    sigset_t ending;
-    sigemptyset(&ending);
-    sigaddset(&ending, SIGINT);
-    sigaddset(&ending, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &ending, nullptr);
+    block_stop_signals();
     autoscaler running(options.config_file, options.mesh);
     running.start(nullptr);
-    int number = 0;
-    sigwait(&ending, &number);
+    wait_for_stop_signal();
     return worked;
 }
 

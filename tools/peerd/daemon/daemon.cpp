@@ -11,6 +11,7 @@
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/kept_logs.hpp>
+#include <peerd/launch/process_group.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/demand.hpp>
@@ -242,12 +243,7 @@ void announce_start(const up_options& options, const covey::peer& self, bool tak
 }  // namespace
 
 int run_up(const up_options& options) {
-    // Before the peer has threads, which inherit the mask: only the wait below takes these signals.
-    sigset_t heeded;
-    sigemptyset(&heeded);
-    sigaddset(&heeded, SIGINT);
-    sigaddset(&heeded, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    block_stop_signals();
     std::setvbuf(stdout, nullptr, _IOLBF, 0);
 
     covey::peer_config config = config_of(options);
@@ -279,8 +275,7 @@ int run_up(const up_options& options) {
         }
     });
 
-    int number = 0;
-    sigwait(&heeded, &number);
+    const int number = wait_for_stop_signal();
     std::puts(options.mesh.json ? R"({"event":"leaving"})" : "leaving");
     scaler.reset();
     if (number == SIGTERM) begin_drain();
