@@ -1,10 +1,12 @@
-# Gives a project that includes covey the target `peerd`. It is built only on request: cmake --build DIR --target peerd
+# Gives a project that includes covey the targets `peerd` and `peerd-run`. Each is built only on request:
+#   cmake --build DIR --target peerd-run
 include(peerd_dependencies)
 if(covey_peerd_missing)
   list(JOIN covey_peerd_missing " " packages)
   set(remedy "peerd needs the Debian packages ${packages}. Install them, or configure with -DCOVEY_BUILD_TOOLS=ON to download them.")
   message(STATUS "covey: ${remedy}")
   add_custom_target(peerd COMMAND ${CMAKE_COMMAND} -E echo "${remedy}" COMMAND ${CMAKE_COMMAND} -E false VERBATIM)
+  add_subdirectory(tools/peerd/launch EXCLUDE_FROM_ALL)
   return()
 endif()
 add_subdirectory(tools EXCLUDE_FROM_ALL)

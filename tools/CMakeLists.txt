@@ -1,6 +1,7 @@
 # peerd, the launcher. The scripts tools/demo and tools/test need no building.
 add_subdirectory(kubernetes)
 add_subdirectory(operator)
+add_subdirectory(peerd/launch)
 
 # Without cctz, schedules know only UTC.
 find_path(COVEY_CCTZ_INCLUDE_DIR cctz/time_zone.h)

@@ -77,12 +77,24 @@ else()
 endif()
 
 if(NOT Python3_FOUND)
-  foreach(name test_observe test_pinned test_autoscale)
+  foreach(name test_launch test_observe test_pinned test_autoscale)
     covey_skip_peerd_test(${name} "Python 3.10")
   endforeach()
   return()
 endif()
 set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
+
+# ---- test_launch: how the processes of runs, jobs and apps end, and peerd-run.
+
+if(TARGET hello)
+  add_custom_target(test_launch)
+  add_dependencies(test_launch peerd peerd-run hello)
+  add_dependencies(covey_tests test_launch)
+  foreach(case runs jobs apps init options)
+    add_test(NAME launch.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/launch/processes.py ${case} $<TARGET_FILE:peerd-run> $<TARGET_FILE:hello>)
+    set_tests_properties(launch.${case} PROPERTIES LABELS "cluster;test_launch" SKIP_RETURN_CODE 77 TIMEOUT 600 ENVIRONMENT "${python_environment}")
+  endforeach()
+endif()
 
 # ---- test_pinned: the commands, flags, JSON keys and remote functions of the last release are still there.
 

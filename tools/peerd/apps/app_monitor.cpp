@@ -2,7 +2,6 @@
 
 #include <peerd/launch/job.hpp>
 #include <peerd/launch/job_monitor.hpp>
-#include <peerd/remote/deploy.hpp>
 
 #include <deque>
 #include <mutex>
@@ -23,16 +22,11 @@ void keep_ended_app_monitor(std::shared_ptr<job_monitor> monitor) {
 
 }  // namespace
 
-app_monitor::app_monitor(const app_description& app, program& what, std::string key) {
+app_monitor::app_monitor(const app_description& app, program& what, const std::string& key) {
     what.environment.push_back("COVEY_NAME=" + peer_name(app.program, 0));
-    job_order order;
-    order.job = std::string(app_job_prefix) + app.name;
-    order.argv = what.argv;
-    order.argv.at(0) = app.program;
-    order.environment = what.environment;
-    order.key = std::move(key);
-    order.by = app.by;
-    m_monitor = job_monitor::for_order(order);
+    std::vector<std::string> argv = what.argv;
+    argv.at(0) = app.program;
+    m_monitor = job_monitor::for_host(std::string(app_job_prefix) + app.name, argv, what.environment, key, app.by);
 }
 
 app_monitor::~app_monitor() {

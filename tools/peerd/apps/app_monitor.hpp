@@ -22,7 +22,7 @@ struct app_description {
 class app_monitor {
 public:
     /// Changes `what`, to name its peer. `key`: of its mesh.
-    app_monitor(const app_description& app, program& what, std::string key);
+    app_monitor(const app_description& app, program& what, const std::string& key);
     ~app_monitor();
     app_monitor(const app_monitor&) = delete;
     app_monitor& operator=(const app_monitor&) = delete;

@@ -5,8 +5,7 @@
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/launch/job.hpp>
-#include <peerd/launch/supervisor.hpp>
+#include <peerd/launch/run_options.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/machines.hpp>
 
@@ -160,63 +159,37 @@ int run_logs(const jobs_options& options) {
     return 1;
 }
 
-struct run_options {
+struct run_command {
     job_options job;
     across_options across;
 };
 
+void add_run_option(CLI::App& command, const run_option& what, job_options& job) {
+    const std::string names(what.names), help(what.help);
+    CLI::Option* const option = what.flag != nullptr   ? command.add_flag(names, job.*what.flag, help)
+                                : what.text != nullptr ? command.add_option(names, job.*what.text, help)
+                                                       : command.add_option(names, job.*what.number, help);
+    option->type_name(std::string(what.value_name));
+    if (what.variable != nullptr) option->envname(what.variable);
+    if (what.value_name == "S") option->transform(as_seconds());
+    if (what.number != nullptr) option->check(CLI::Range(what.min, what.max));
+    if (what.number != nullptr && job.*what.number != 0) option->capture_default_str();
+}
+
 }  // namespace
 
 void add_run(command_line& line) {
-    const auto run = [&line](run_options chosen) -> int {
+    const auto run = [&line](run_command chosen) -> int {
         const CLI::App* const command = line.app.get_subcommand("run");
-        job_options& job = chosen.job;
-        job.argv = command->remaining();  // the program and its arguments are what no option takes
-        if (!job.argv.empty() && job.argv[0] == "--") job.argv.erase(job.argv.begin());
-        const bool has_program = !job.argv.empty() && !job.argv[0].empty();
-        if (job.isolate && job.peers == 1) {
-            if (command->count("--peers") != 0) {
-                std::fputs("peerd: --isolate needs a worker as well as the main process; use -n 2 or more\n", stderr);
-                return misused;
-            }
-            job.peers = 2;
-        }
-        if (has_program && job.argv[0][0] != '-') {
-            if (chosen.across.mesh.address.empty()) return run_job(job);
-            return run_across(job, chosen.across, command->count("--peers") != 0);
-        }
-        std::fprintf(stderr, "peerd: %s; usage: peerd run [-n N] PROGRAM [ARGUMENTS] (see --help)\n",
-                     has_program ? ("unknown option " + job.argv[0]).c_str() : "no program to run");
-        return misused;
+        const bool has_peer_count = command->count("--peers") != 0;
+        if (!complete_job(chosen.job, command->remaining(), has_peer_count, "peerd run")) return misused;
+        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, has_peer_count);
     };
     auto [command, options] =
-        line.add<run_options>("run", "Start a program as several processes of one mesh, here or on several machines", run);
-    command.footer(
-        "The program and its arguments follow the options: peerd run -n 4 ./app --its options\n"
-        "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"
-        "The exit code is that of the main process, or 128 + the signal that ended it. Ctrl-C ends all; a second one kills them.");
+        line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
+    command.footer(std::string("The program and its arguments follow the options: peerd run -n 4 ./app --its options\n") + run_help);
     command.prefix_command();
-    job_options& job = options.job;
-    command.add_option("-n,--peers", job.peers, "Number of processes (default with --address: one per machine)")
-        ->check(CLI::Range(1, 1024))
-        ->type_name("N")
-        ->capture_default_str();
-    command.add_option("--threads", job.threads, "Threads per process (default: COVEY_THREADS, else the CPUs divided evenly)")
-        ->check(CLI::Range(1, 1024))
-        ->type_name("N");
-    command.add_option("--ready-limit", job.ready_limit_s, "Seconds to wait for the main process to listen")
-        ->transform(as_seconds())
-        ->check(CLI::Range(1, 3600))
-        ->type_name("S")
-        ->capture_default_str();
-    command.add_flag("--isolate", job.isolate, "Run no calls in the main process, and end a worker whose function ignores its deadline")
-        ->envname("COVEY_ISOLATE");
-    command
-        .add_option("--max-restarts", job.max_restarts, "Restarts in a row of a worker that keeps crashing within 10 s; 0: never restart")
-        ->envname(max_restarts_variable)
-        ->check(CLI::Range(0, 1000000))
-        ->type_name("N")
-        ->capture_default_str();
+    for (const run_option& each : run_options) add_run_option(command, each, options.job);
     across_options& across = options.across;
     across.mesh.address.clear();
     command
@@ -232,7 +205,6 @@ void add_run(command_line& line) {
         ->allow_extra_args(false);
     add_bundle_options(command, across.bundle);
     for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");
-    command.add_option("--key-file", job.key_file, "The cluster key (default: COVEY_KEY_FILE, else none)")->type_name("FILE");
     add_certificate_options(command, across.mesh);
 }
 

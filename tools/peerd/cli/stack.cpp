@@ -2,7 +2,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/launch/local_jobs.hpp>
+#include <peerd/observe/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -1,16 +1,13 @@
 #include <peerd/launch/job.hpp>
 
-#include <peerd/common/text.hpp>
-#include <peerd/launch/local_jobs.hpp>
+#include <peerd/launch/job_listing.hpp>
 #include <peerd/launch/output.hpp>
-#include <peerd/launch/pause.hpp>
-#include <peerd/launch/process.hpp>
-#include <peerd/launch/supervisor.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/launch/run_options.hpp>
 
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/machine.hpp>
+#include <covey/util/text.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -20,7 +17,6 @@
 #include <cstdio>
 #include <cstdlib>
 #include <deque>
-#include <filesystem>
 #include <optional>
 #include <string_view>
 #include <system_error>
@@ -133,7 +129,7 @@ private:
     std::optional<int> m_exit_code;  // settled before the main process ended: a signal to the launcher, or an error of its own
     descriptor m_signals;
     std::string m_address;  // of the main peer
-    std::optional<local_job_file> m_listing;
+    std::optional<job_listing> m_listing;
     supervisor m_main{0, 0};
     sink m_out{STDOUT_FILENO};
     sink m_err{STDERR_FILENO};
@@ -145,7 +141,7 @@ program job::peer_program(unsigned number) const {
     program p;
     p.argv = m_options.argv;
     p.directory = m_options.directory;
-    if (!p.directory.empty()) p.file = std::filesystem::absolute(path_of(p.argv[0]));
+    p.file = m_options.file;
     // Nothing of a mesh around this one: a job is a cluster of its own.
     p.environment = {
         "COVEY_BIND",     "COVEY_JOIN",         "COVEY_LEAVE_WHEN_IDLE",      "COVEY_PEERS",
@@ -190,10 +186,7 @@ void job::start_servers(const std::string& address) {
     }
     if (m_options.others != nullptr) {
         for (unsigned i = m_options.peers; i < all_peers(); ++i) m_distant.emplace_back(i, m_options.others->machine_of(i), m_out, m_err);
-        say(m_options.others->start(m_cluster, address));
-        m_options.others->report_pauses(m_pause);
-        m_options.others->report_processes(m_monitor);
-        m_options.others->spread(all_peers());
+        say(m_options.others->start(m_cluster, address, m_pause, m_monitor, all_peers()));
     }
     m_phase = phase::running;
     m_deadline = steady::time_point::max();
@@ -202,7 +195,7 @@ void job::start_servers(const std::string& address) {
 int job::run() {
     sigset_t heeded = signals_of_a_job();
     sigprocmask(SIG_BLOCK, &heeded, nullptr);
-    sigdelset(&heeded, SIGCONT);  // it stays pending, for suspend_job
+    sigdelset(&heeded, SIGCONT);  // it stays pending, for suspend_launcher
     std::signal(SIGPIPE, SIG_IGN);
     m_signals = descriptor(signalfd(-1, &heeded, SFD_CLOEXEC | SFD_NONBLOCK));
     if (!m_signals) throw_errno("signalfd");
@@ -262,10 +255,8 @@ void job::update_server(server& s) {
 
 void job::heed_others() {
     using what = happening::what;
-    machines& others = *m_options.others;
-    others.heard();
     while (!m_out.full() && !m_err.full()) {
-        const std::optional<happening> next = others.next();
+        const std::optional<happening> next = m_options.others->next();
         if (!next) return;
         if (next->kind == what::stopped) {
             if (m_phase != phase::running) continue;
@@ -274,7 +265,7 @@ void job::heed_others() {
             continue;
         }
         if (next->kind == what::added) {
-            m_distant.emplace_back(next->peer, printable(next->text), m_out, m_err);
+            m_distant.emplace_back(next->peer, covey::util::printable(next->text), m_out, m_err);
             say("adding peer " + std::to_string(next->peer) + " on " + m_distant.back().machine);
             continue;
         }
@@ -298,7 +289,6 @@ void job::heed_others() {
             if (m_phase == phase::running && next->status != 0 && !was_drained) say_lost(who, next->text);
         }
     }
-    others.poke();  // there may be more, for when there is room
 }
 
 void job::on_ready(const std::string& address) {
@@ -343,7 +333,7 @@ void job::on_main_end() {
     if (const std::optional<crash_report> crash = m_main.on_end(false); crash && WIFSIGNALED(status)) {
         const bool ran_call =
             !m_options.isolate && !crash->function.empty() && crash->function != covey::detail::running_calls::call{}.name();
-        say("the main process was ended by " + printable(describe_crash(*crash)) +
+        say("the main process was ended by " + covey::util::printable(describe_crash(*crash)) +
             (ran_call ? "; peerd run --isolate keeps calls out of the main process" : ""));
     }
     if (m_phase == phase::starting && all_peers() > 1 && !WIFSIGNALED(status)) {
@@ -367,7 +357,8 @@ void job::on_server_end(server& s) {
     if (!crash && status == 0) return;  // the main peer has left, and its process ends at any moment
     if (crash) m_main.notify(*crash);
     const std::string who = "peer " + std::to_string(s.number);
-    say_lost(who + " (pid " + std::to_string(s.process().pid()) + ")", crash ? printable(describe_crash(*crash)) : describe_status(status));
+    say_lost(who + " (pid " + std::to_string(s.process().pid()) + ")",
+             crash ? covey::util::printable(describe_crash(*crash)) : describe_status(status));
     if (s.lifecycle.has_given_up())
         say("not restarting " + who + ": it has reached --max-restarts " + std::to_string(m_options.max_restarts));
 }
@@ -384,7 +375,7 @@ void job::on_distant_crash(distant_server& s, const std::string& who, const std:
     s.out.finish();
     s.err.finish();
     s.is_running = false;
-    say_lost(who, printable(describe_crash(crash)));
+    say_lost(who, covey::util::printable(describe_crash(crash)));
     s.is_running = true;
     say("restarting " + who);
 }
@@ -416,11 +407,15 @@ void job::say_lost(const std::string& who, const std::string& why) {
 }
 
 void job::suspend(bool from_terminal) {
-    const auto signal_workers = [this](int number) {
-        for (const server& s : m_servers) s.process().signal(number);
-    };
-    const auto took =
-        suspend_job(main(), signal_workers, m_options.others != nullptr ? m_options.others->pauses() : nullptr, from_terminal);
+    const steady::time_point begin = steady::now();
+    if (!from_terminal) main().signal(SIGSTOP);  // a terminal signals the main process too, which may have its own handler
+    for (const server& s : m_servers) s.process().signal(SIGSTOP);
+    if (m_options.others != nullptr) m_options.others->set_suspended(true);
+    suspend_launcher(from_terminal);
+    for (const server& s : m_servers) s.process().signal(SIGCONT);
+    main().signal(SIGCONT);
+    if (m_options.others != nullptr) m_options.others->set_suspended(false);
+    const steady::duration took = steady::now() - begin;
     if (m_deadline != steady::time_point::max()) m_deadline += took;
     main().postpone(took);
     for (const server& s : m_servers) s.process().postpone(took);
@@ -474,6 +469,23 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     environment.push_back("CUDA_VISIBLE_DEVICES=" + own);
     // Those that are one too many see one as well, but offer none.
     if (index >= gpus.size()) environment.push_back("COVEY_GPUS=0");
+}
+
+bool complete_job(job_options& job, std::vector<std::string> words, bool has_peer_count, const char* command) {
+    job.argv = std::move(words);
+    if (!job.argv.empty() && job.argv[0] == "--") job.argv.erase(job.argv.begin());
+    if (job.isolate && job.peers == 1) {
+        if (has_peer_count) {
+            std::fputs("peerd: --isolate needs a worker as well as the main process; use -n 2 or more\n", stderr);
+            return false;
+        }
+        job.peers = 2;
+    }
+    const bool has_program = !job.argv.empty() && !job.argv[0].empty();
+    if (has_program && job.argv[0][0] != '-') return true;
+    std::fprintf(stderr, "peerd: %s; usage: %s [-n N] PROGRAM [ARGUMENTS] (see --help)\n",
+                 has_program ? ("unknown option " + job.argv[0]).c_str() : "no program to run", command);
+    return false;
 }
 
 int run_job(const job_options& options) {

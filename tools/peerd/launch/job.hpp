@@ -1,13 +1,40 @@
-// `peerd run`: a job of several processes on this machine, and on others where machines.hpp has some.
+// `peerd run`: a job of several processes on this machine, and on others through other_hosts.
 #pragma once
 
-#include <cstdint>
+#include <peerd/launch/job_monitor.hpp>
+#include <peerd/launch/pause.hpp>
+
 #include <string>
 #include <vector>
 
 namespace peerd {
 
-class machines;
+/// The peers of a job that run on other machines.
+class other_hosts {
+public:
+    virtual ~other_hosts() = default;
+
+    /// At the start. They have the numbers after those that run here.
+    virtual unsigned peers() const = 0;
+    virtual std::string machine_of(unsigned number) const = 0;
+    /// Returns the address of the member that was asked.
+    virtual const std::string& address() const = 0;
+    /// Adds what a peer that runs here has to know.
+    virtual void add_to(std::vector<std::string>& environment) const = 0;
+    /// `cluster`, `main_address`: of the job's own mesh. `next_number`: of the first peer that is added later.
+    /// Returns a line that says what runs where.
+    virtual std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
+                              std::shared_ptr<job_monitor> monitor, unsigned next_number) = 0;
+    /// No more peers are started on machines that join.
+    virtual void stop_spreading() = 0;
+    virtual void set_suspended(bool suspended) = 0;
+    /// Asks all to end; `now`: kills them.
+    virtual void end(bool now) = 0;
+
+    /// Returns a descriptor that is readable until `next` has returned nothing.
+    virtual int news() const = 0;
+    virtual std::optional<happening> next() = 0;
+};
 
 struct job_options {
     unsigned peers = 1;             ///< processes on this machine, the main one included
@@ -16,7 +43,8 @@ struct job_options {
     unsigned ready_limit_s = 30;    ///< the main process must listen by then
     std::vector<std::string> argv;  ///< the program and its arguments
     std::string directory;          ///< in which the processes start; empty: the launcher's
-    machines* others = nullptr;     ///< more peers, on other machines; null: none
+    std::string file;               ///< as in `program`
+    other_hosts* others = nullptr;  ///< more peers, on other machines; null: none
     unsigned max_restarts = 32;     ///< of one worker in a row
     bool isolate = false;           ///< see covey::peer_config::isolate
 };

@@ -1,17 +1,17 @@
 #include <peerd/launch/job_monitor.hpp>
 
 #include <peerd/launch/job.hpp>
-#include <peerd/launch/local_jobs.hpp>
+#include <peerd/launch/job_listing.hpp>
 #include <peerd/launch/output.hpp>
 #include <peerd/launch/process_table.hpp>
 #include <peerd/launch/supervisor.hpp>
-#include <peerd/remote/deploy.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <algorithm>
 #include <chrono>
 #include <random>
 #include <utility>
+
+#include <pwd.h>
 
 namespace peerd {
 
@@ -39,6 +39,13 @@ std::string crash_summary(const std::string& encoded) {
 
 }  // namespace
 
+std::string own_name() {
+    char host[256] = "";
+    gethostname(host, sizeof host - 1);
+    const passwd* const user = getpwuid(geteuid());
+    return (user != nullptr ? std::string(user->pw_name) : std::to_string(geteuid())) + "@" + host;
+}
+
 std::int64_t wall_clock_ms() {
     return std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
 }
@@ -58,10 +65,11 @@ job_monitor::job_monitor(std::string job, const std::string& program, std::strin
     m_report.since_ms = wall_clock_ms();
 }
 
-std::shared_ptr<job_monitor> job_monitor::for_order(const job_order& order) {
-    auto monitor = std::make_shared<job_monitor>(order.job, order.argv.at(0), order.by);
-    monitor->m_access = {setting_of(order.argv, order.environment, "COVEY_JOIN"),
-                         setting_of(order.argv, order.environment, "COVEY_CLUSTER"), order.key};
+std::shared_ptr<job_monitor> job_monitor::for_host(const std::string& job, const std::vector<std::string>& argv,
+                                                   const std::vector<std::string>& environment, const std::string& key,
+                                                   const std::string& by) {
+    auto monitor = std::make_shared<job_monitor>(job, argv.at(0), by);
+    monitor->m_access = {setting_of(argv, environment, "COVEY_JOIN"), setting_of(argv, environment, "COVEY_CLUSTER"), key};
     monitor_list& list = hosted_monitors();
     const std::lock_guard lock(list.mutex);
     std::erase_if(list.all, [](const auto& each) { return each.expired(); });

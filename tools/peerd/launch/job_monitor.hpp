@@ -1,6 +1,7 @@
 // Records what observers may ask about the processes that this one runs for a job.
 #pragma once
 
+#include <peerd/launch/happening.hpp>
 #include <peerd/launch/job_report.hpp>
 
 #include <cstddef>
@@ -16,10 +17,11 @@
 
 namespace peerd {
 
-struct happening;
-struct job_order;
 class line_prefixer;
 class process_table;
+
+/// "ann@laptop", for people who look who does what.
+std::string own_name();
 
 /// Thread-safe. It only stores; processes are measured when somebody asks for a report.
 class job_monitor {
@@ -33,11 +35,13 @@ public:
         std::string address, cluster, key;
     };
 
-    /// For a daemon, while the order still has its key. `hosted` lists the monitor as long as it lives.
-    static std::shared_ptr<job_monitor> for_order(const job_order& order);
+    /// For a daemon. `hosted` lists the monitor as long as it lives.
+    static std::shared_ptr<job_monitor> for_host(const std::string& job, const std::vector<std::string>& argv,
+                                                 const std::vector<std::string>& environment, const std::string& key,
+                                                 const std::string& by);
     /// For `peerd run`. `cluster`: "run-" and the digits that begin with the job's id.
     static std::shared_ptr<job_monitor> for_launcher(const std::string& cluster, const std::string& program);
-    /// Returns the monitors made by `for_order`, oldest first.
+    /// Returns the monitors made by `for_host`, oldest first.
     static std::vector<std::shared_ptr<job_monitor>> hosted();
 
     job_monitor(std::string job, const std::string& program, std::string by);

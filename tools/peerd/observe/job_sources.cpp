@@ -2,8 +2,8 @@
 
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/launch/local_jobs.hpp>
 #include <peerd/observe/job_relay.hpp>
+#include <peerd/observe/local_jobs.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>

@@ -1,6 +1,6 @@
 #include <peerd/observe/watch.hpp>
 
-#include <peerd/launch/local_jobs.hpp>
+#include <peerd/observe/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -76,7 +76,8 @@ private:
     bool is_full() const;
 
     job_order m_order;  // does not change, but for the key, which is gone when the peers have it
-    const std::shared_ptr<job_monitor> m_monitor = job_monitor::for_order(m_order);
+    const std::shared_ptr<job_monitor> m_monitor =
+        job_monitor::for_host(m_order.job, m_order.argv, m_order.environment, m_order.key, m_order.by);
     const std::string m_file;
     launch_options m_launch;  // its adjustments are released when the processes have ended
     const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();

@@ -24,7 +24,6 @@
 #include <utility>
 
 #include <fcntl.h>
-#include <pwd.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -79,13 +78,6 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given) 
         }
     }
     return all;
-}
-
-std::string own_name() {
-    char host[256] = "";
-    gethostname(host, sizeof host - 1);
-    const passwd* const user = getpwuid(geteuid());
-    return (user != nullptr ? std::string(user->pw_name) : std::to_string(geteuid())) + "@" + host;
 }
 
 machines::machines(const across_options& options, bool spreads)
@@ -241,22 +233,23 @@ void machines::add_to(std::vector<std::string>& environment) const {
     environment.push_back(node_types_variable(m_types));
 }
 
-std::string machines::start(const std::string& cluster, const std::string& main_address) {
+std::string machines::start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
+                            std::shared_ptr<job_monitor> monitor, unsigned next_number) {
     m_order.job = cluster.substr(cluster.find('-') + 1).substr(0, 8);
     m_order.environment.push_back("COVEY_CLUSTER=" + cluster);
     m_order.environment.push_back("COVEY_JOIN=" + main_address);
     std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
-    const std::lock_guard lock(m_mutex);
+    std::unique_lock lock(m_mutex);
     for (const machine& m : m_all) {
         m_calls.spawn(follow(m));
         line += ", " + std::to_string(m.count) + " on " + m.name;
     }
-    return line;
-}
-
-void machines::report_processes(const std::shared_ptr<job_monitor>& monitor) {
-    m_monitor = monitor;
+    lock.unlock();
+    m_pauses.emplace(m_calls, m_order.job, daemons(), pause);
+    m_monitor = std::move(monitor);
     for (const covey::peer_id each : daemons()) report_processes_to(each);
+    spread(next_number);
+    return line;
 }
 
 void machines::report_processes_to(covey::peer_id daemon) {
@@ -279,7 +272,9 @@ std::vector<covey::peer_id> machines::daemons() const {
     return ids;
 }
 
-void machines::report_pauses(const job_pause& pause) { m_pauses.emplace(m_calls, m_order.job, daemons(), pause); }
+void machines::set_suspended(bool suspended) {
+    if (m_pauses) m_pauses->set_suspended(suspended);
+}
 
 job_order machines::order_for(const machine& on) const {
     job_order own = m_order;
@@ -333,17 +328,15 @@ covey::task<void> machines::follow(machine on) {
 
 covey::task<void> machines::pass_on(happening what) {
     co_await m_news.send(covey::moved(what));
-    poke();
+    eventfd_write(m_news_fd.get(), 1);
 }
 
-void machines::heard() noexcept {
-    std::uint64_t ignored = 0;
-    static_cast<void>(!read(m_news_fd.get(), &ignored, sizeof ignored));
-}
-
-void machines::poke() noexcept {
-    const std::uint64_t one = 1;
-    static_cast<void>(!write(m_news_fd.get(), &one, sizeof one));
+std::optional<happening> machines::next() {
+    eventfd_t ignored = 0;
+    eventfd_read(m_news_fd.get(), &ignored);
+    std::optional<happening> first = m_news.try_receive();
+    if (first) eventfd_write(m_news_fd.get(), 1);  // there may be more
+    return first;
 }
 
 void machines::end(bool now) {
@@ -376,6 +369,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
         job.others = &others;
         job.directory = where.bundle.working_directory;
+        if (!job.directory.empty()) job.file = std::filesystem::absolute(path_of(job.argv[0]));
         if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
         return run_job(job);
     } catch (const start_failure& failure) {

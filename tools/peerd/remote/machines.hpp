@@ -3,13 +3,11 @@
 
 #include <peerd/common/observer.hpp>
 #include <peerd/launch/job.hpp>
-#include <peerd/launch/job_monitor.hpp>
-#include <peerd/launch/pause.hpp>
-#include <peerd/launch/process.hpp>
 #include <peerd/remote/bundle.hpp>
 #include <peerd/remote/demand.hpp>
 #include <peerd/remote/deploy.hpp>
 #include <peerd/remote/job_scaling.hpp>
+#include <peerd/remote/pause_reporter.hpp>
 
 #include <covey/task/channel.hpp>
 #include <covey/task/scope.hpp>
@@ -32,12 +30,14 @@ struct across_options {
 };
 
 /// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
-class machines {
+class machines final : public other_hosts {
 public:
-    /// Looks who is there. Makes threads: block the signals before that they are not to take. `spreads`: see `spread`.
+    /// Looks who is there. Makes threads: block the signals before that they are not to take. `spreads`: it starts
+    /// a peer on each machine that joins, and reports the job's demand to the autoscaler. On an autoscaler's nodes a peer is started only
+    /// for demand, and leaves when it is idle.
     machines(const across_options& options, bool spreads);
     /// What still runs elsewhere is ended there.
-    ~machines();
+    ~machines() override;
     machines(const machines&) = delete;
     machines& operator=(const machines&) = delete;
 
@@ -45,35 +45,17 @@ public:
     /// Throws std::runtime_error, start_failure.
     unsigned prepare(const std::vector<std::string>& argv, unsigned peers, unsigned threads);
 
-    /// On other machines, at the start. They have the numbers after those that run here.
-    unsigned peers() const noexcept { return m_peers; }
-    std::string machine_of(unsigned number) const;
-    /// What a peer of the job that runs here has to know.
-    void add_to(std::vector<std::string>& environment) const;
-    /// `cluster`, `main_address`: of the job's own mesh. Gives a line that says what runs where.
-    std::string start(const std::string& cluster, const std::string& main_address);
-    /// Returns the address of the member that was asked.
-    const std::string& address() const noexcept { return m_options.mesh.address; }
-    /// After `start`: lets observers of the daemons see the processes that run here.
-    void report_processes(const std::shared_ptr<job_monitor>& monitor);
-    /// After `start`: keeps the daemons informed of the job's pauses.
-    void report_pauses(const job_pause& pause);
-    /// After these: if the job spreads, starts a peer on each machine that joins, and reports the job's demand to the autoscaler. On an
-    /// autoscaler's nodes a peer is started only for demand, and leaves when it is idle.
-    void spread(unsigned next_number);
-    void stop_spreading();
-    /// Null before that.
-    pause_reporter* pauses() noexcept { return m_pauses ? &*m_pauses : nullptr; }
-
-    /// Readable when something has happened.
-    int news() const noexcept { return m_news_fd.get(); }
-    /// Not readable any more, until more happens.
-    void heard() noexcept;
-    void poke() noexcept;
-    std::optional<happening> next() { return m_news.try_receive(); }
-
-    /// Asks all peers elsewhere to end; `now`: kills them.
-    void end(bool now);
+    unsigned peers() const override { return m_peers; }
+    std::string machine_of(unsigned number) const override;
+    const std::string& address() const override { return m_options.mesh.address; }
+    void add_to(std::vector<std::string>& environment) const override;
+    std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
+                      std::shared_ptr<job_monitor> monitor, unsigned next_number) override;
+    void stop_spreading() override;
+    void set_suspended(bool suspended) override;
+    void end(bool now) override;
+    int news() const override { return m_news_fd.get(); }
+    std::optional<happening> next() override;
 
 private:
     struct machine {
@@ -108,6 +90,7 @@ private:
     // machines_spreading.cpp; the first two need the mutex once the job runs
     std::optional<covey::node_type> type_of(const covey::member& daemon) const;
     void add_scaling(job_order& order, const machine& on) const;
+    void spread(unsigned next_number);
     covey::task<void> exchange_with(std::vector<covey::peer_id> daemons, launcher_demand report);
     bool is_ending() const;
     launcher_demand current_demand();
@@ -148,8 +131,5 @@ int run_across(job_options job, const across_options& where, bool is_count_given
 std::string path_of(const std::string& program);
 /// Returns "NAME=value" for the local settings that a job inherits, and for `given`, where "NAME" stands for the local value.
 std::vector<std::string> job_environment(const std::vector<std::string>& given);
-
-/// "ann@laptop", for people who look who does what.
-std::string own_name();
 
 }  // namespace peerd

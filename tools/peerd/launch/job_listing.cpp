@@ -1,18 +1,15 @@
-#include <covey/core/detail/setting_text.hpp>
-#include <peerd/launch/local_jobs.hpp>
+#include <peerd/launch/job_listing.hpp>
 
 #include <peerd/launch/process_table.hpp>
 
+#include <covey/core/detail/setting_text.hpp>
+#include <covey/util/text.hpp>
 #include <covey/wire/codec.hpp>
 
-#include <nlohmann/json.hpp>
-
 #include <algorithm>
-#include <array>
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 
 #include <fcntl.h>
 #include <sys/file.h>
@@ -62,6 +59,19 @@ std::optional<std::string> flag_value(const std::vector<std::string>& argv, cons
     return value;
 }
 
+/// Returns a JSON member that follows another. Bytes that are not UTF-8 are replaced.
+std::string json_member(const std::string& name, std::string_view text) {
+    std::string json = ",\"" + name + "\":\"";
+    for (std::size_t size = 0; !text.empty(); text.remove_prefix(std::max<std::size_t>(size, 1))) {
+        char32_t code = 0;
+        size = covey::util::decode_utf8(text, code);
+        std::array<char, 12> escape{};
+        std::snprintf(escape.data(), escape.size(), "\\u%04x", size == 0 ? 0xfffdU : static_cast<unsigned>(code));
+        json += size == 0 || code < ' ' || code == '"' || code == '\\' ? escape.data() : text.substr(0, size);
+    }
+    return json + '"';
+}
+
 /// The number is the version of the job_report that is sent there.
 std::string socket_next_to(const std::string& listing) { return std::filesystem::path(listing).replace_extension(".v1.sock"); }
 
@@ -104,22 +114,19 @@ std::string setting_of(const std::vector<std::string>& argv, const std::vector<s
     return flag_value(argv, variable).value_or(at != environment.rend() ? at->substr(prefix.size()) : std::string());
 }
 
-local_job_file::local_job_file(const std::string& address, const program& main, const std::string& launched_at,
-                               std::shared_ptr<const job_monitor> monitor) {
+job_listing::job_listing(const std::string& address, const program& main, const std::string& launched_at,
+                         std::shared_ptr<const job_monitor> monitor) {
     const std::string directory = local_jobs_directory();
     if (directory.empty()) return;
-    static_cast<void>(find_local_jobs());  // so that stale files do not accumulate
+    static_cast<void>(find_job_listings());  // so that stale files do not accumulate
     const std::vector<std::string> variables = covey::detail::changed_environment(main.environment);
     const auto setting = [&](const std::string& name) { return setting_of(main.argv, variables, name); };
-    const nlohmann::json record{{"pid", getpid()},
-                                {"address", address},
-                                {"launched_at", launched_at},
-                                {"cluster", setting("COVEY_CLUSTER")},
-                                {"key_file", path_for_others(setting("COVEY_KEY_FILE"))},
-                                {"certificate_file", path_for_others(setting("COVEY_CERTIFICATE_FILE"))},
-                                {"private_key_file", path_for_others(setting("COVEY_PRIVATE_KEY_FILE"))},
-                                {"authority_file", path_for_others(setting("COVEY_AUTHORITY_FILE"))}};
-    const std::string text = record.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+    const std::string text = "{\"pid\":" + std::to_string(getpid()) + json_member("address", address) +
+                             json_member("launched_at", launched_at) + json_member("cluster", setting("COVEY_CLUSTER")) +
+                             json_member("key_file", path_for_others(setting("COVEY_KEY_FILE"))) +
+                             json_member("certificate_file", path_for_others(setting("COVEY_CERTIFICATE_FILE"))) +
+                             json_member("private_key_file", path_for_others(setting("COVEY_PRIVATE_KEY_FILE"))) +
+                             json_member("authority_file", path_for_others(setting("COVEY_AUTHORITY_FILE"))) + "}";
 
     // It gets its final name only once it is locked and complete.
     const std::string draft = directory + "/" + setting_of({}, variables, "COVEY_CLUSTER");
@@ -131,7 +138,7 @@ local_job_file::local_job_file(const std::string& address, const program& main, 
     if (!is_written || rename(draft.c_str(), m_path.c_str()) != 0) unlink(draft.c_str());
 }
 
-void local_job_file::listen(std::shared_ptr<const job_monitor> monitor) {
+void job_listing::listen(std::shared_ptr<const job_monitor> monitor) {
     m_listener = descriptor(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
     if (!use_socket_path(::bind, m_listener, socket_next_to(m_path)) || ::listen(m_listener.get(), 16) != 0) return;
     try {
@@ -141,7 +148,7 @@ void local_job_file::listen(std::shared_ptr<const job_monitor> monitor) {
     }
 }
 
-local_job_file::~local_job_file() {
+job_listing::~job_listing() {
     if (!m_file) return;
     unlink(m_path.c_str());
     unlink(socket_next_to(m_path).c_str());
@@ -150,29 +157,14 @@ local_job_file::~local_job_file() {
     m_thread.join();
 }
 
-std::optional<job_report> ask_launcher(const local_job& job) {
-    constexpr std::size_t max_bytes = std::size_t{4} << 20;
-    const descriptor launcher(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
+descriptor connect_to_launcher(const std::string& listing) {
+    descriptor launcher(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
     limit_socket_waits(launcher);
-    if (!use_socket_path(::connect, launcher, job.socket)) return std::nullopt;
-    std::string encoded;
-    std::array<char, 16384> piece{};
-    while (encoded.size() < max_bytes) {
-        const ssize_t size = recv(launcher.get(), piece.data(), piece.size(), 0);
-        if (size <= 0) break;
-        encoded.append(piece.data(), static_cast<std::size_t>(size));
-    }
-    job_report report;
-    try {
-        covey::wire::decode_into(covey::as_bytes_view(encoded), report);
-    } catch (const covey::error&) {
-        return std::nullopt;
-    }
-    return report;
+    return use_socket_path(::connect, launcher, socket_next_to(listing)) ? std::move(launcher) : descriptor();
 }
 
-std::vector<local_job> find_local_jobs() {
-    std::vector<local_job> jobs;
+std::vector<std::string> find_job_listings() {
+    std::vector<std::string> listings;
     std::error_code ignored;
     for (const std::filesystem::directory_entry& entry : std::filesystem::directory_iterator(local_jobs_directory(), ignored)) {
         const std::filesystem::path& path = entry.path();
@@ -181,26 +173,11 @@ std::vector<local_job> find_local_jobs() {
         if (file && flock(file.get(), LOCK_SH | LOCK_NB) == 0) {
             unlink(path.c_str());
             unlink(socket_next_to(path).c_str());
-        }
-        try {
-            const nlohmann::json record = nlohmann::json::parse(std::ifstream(path));
-            const auto text = [&record](const char* key) { return record.at(key).get<std::string>(); };
-            local_job job;
-            job.pid = record.at("pid").get<int>();
-            job.id = path.stem().string().substr(4, 8);
-            job.launched_at = record.value("launched_at", "");
-            job.socket = socket_next_to(path);
-            job.mesh.address = text("address");
-            job.mesh.cluster = text("cluster");
-            job.mesh.key_file = text("key_file");
-            job.mesh.certificates = {text("certificate_file"), text("private_key_file"), text("authority_file")};
-            jobs.push_back(std::move(job));
-        } catch (const nlohmann::json::exception&) {
-            // The job has ended.
+        } else {
+            listings.push_back(path);
         }
     }
-    std::sort(jobs.begin(), jobs.end(), [](const local_job& a, const local_job& b) { return a.pid < b.pid; });
-    return jobs;
+    return listings;
 }
 
 }  // namespace peerd

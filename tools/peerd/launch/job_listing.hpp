@@ -1,36 +1,26 @@
 // Lets peerd's commands find the jobs that this user has started on this machine.
 #pragma once
 
-#include <peerd/common/options.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <memory>
-#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
 
 namespace peerd {
 
-struct local_job {
-    int pid = 0;  ///< of its `peerd run`
-    mesh_options mesh;
-    std::string id;
-    std::string launched_at;  ///< the --address of its `peerd run`
-    std::string socket;       ///< where its launcher answers with a job_report
-};
-
 /// Lists a job while it lives, by a locked file in $XDG_RUNTIME_DIR/covey or /tmp/covey-UID. The file holds no secret. A job whose file
 /// cannot be written runs unlisted. A thread waits at a socket next to the file, and sends the monitor's report to whoever connects.
-class local_job_file {
+class job_listing {
 public:
     /// `main`: how the main process was started.
-    local_job_file(const std::string& address, const program& main, const std::string& launched_at,
-                   std::shared_ptr<const job_monitor> monitor);
-    local_job_file(const local_job_file&) = delete;
-    local_job_file& operator=(const local_job_file&) = delete;
-    ~local_job_file();
+    job_listing(const std::string& address, const program& main, const std::string& launched_at,
+                std::shared_ptr<const job_monitor> monitor);
+    job_listing(const job_listing&) = delete;
+    job_listing& operator=(const job_listing&) = delete;
+    ~job_listing();
 
 private:
     void listen(std::shared_ptr<const job_monitor> monitor);
@@ -41,10 +31,10 @@ private:
     std::thread m_thread;
 };
 
-/// Returns the listed jobs by pid, and removes the files of launchers that were killed.
-std::vector<local_job> find_local_jobs();
-/// Returns nothing if the launcher does not answer within a second.
-std::optional<job_report> ask_launcher(const local_job& job);
+/// Returns the files of the listed jobs, and removes those of launchers that were killed.
+std::vector<std::string> find_job_listings();
+/// Returns a socket to the launcher of a listed job, whose operations time out after a second; empty on failure.
+descriptor connect_to_launcher(const std::string& listing);
 
 /// Returns the value that a covey program takes for a variable: that of its flag, else the last in `environment`, else nothing.
 std::string setting_of(const std::vector<std::string>& argv, const std::vector<std::string>& environment, const std::string& variable);

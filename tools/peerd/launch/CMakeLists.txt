@@ -1,0 +1,16 @@
+# peerd-run compiles the little that it needs of covey from headers, so it waits for no part of the runtime.
+file(GLOB sources CONFIGURE_DEPENDS *.cpp)
+list(FILTER sources EXCLUDE REGEX "/tool\\.cpp$")
+add_executable(peerd-run ${sources} peerd-run/main.cpp)
+add_executable(covey::peerd-run ALIAS peerd-run)
+target_include_directories(peerd-run PRIVATE ../..)
+target_link_libraries(peerd-run PRIVATE covey::header_only)
+target_link_options(peerd-run PRIVATE LINKER:--as-needed)
+target_compile_options(peerd-run PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0>
+  $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
+set_target_properties(peerd-run PROPERTIES UNITY_BUILD ${COVEY_UNITY} UNITY_BUILD_BATCH_SIZE 0)
+if(NOT CMAKE_RUNTIME_OUTPUT_DIRECTORY)
+  set_target_properties(peerd-run PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+endif()
+covey_own_target(peerd-run)
+set_property(GLOBAL APPEND PROPERTY covey_programs peerd-run)

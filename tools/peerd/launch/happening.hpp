@@ -1,0 +1,27 @@
+// The events of a peer on another machine.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+namespace peerd {
+
+/// Something that a peer of a job has printed, or that became of it.
+struct happening {
+    enum class what : std::uint8_t {
+        output,
+        error_output,
+        ended,      ///< `text` says how
+        failed,     ///< it could not be started; `text` says why
+        stopped,    ///< somebody else ends the job; `text` says who
+        crashed,    ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
+        listening,  ///< `text` is the address of a submitted job's main peer; it is never sent
+        added,      ///< a running job gets this peer on the machine named `text`; it is never sent
+    };
+    what kind = what::output;
+    std::uint32_t peer = 0;   ///< its number in the job
+    std::int32_t status = 0;  ///< of one that ended, as waitpid gives it
+    std::string text;
+};
+
+}  // namespace peerd
