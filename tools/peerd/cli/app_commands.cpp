@@ -33,7 +33,7 @@ struct app_directory {
         : looking(mesh, "peerd-app"),
           first(find_state_daemon(looking)),
           daemons(state_daemons(looking)),
-          apps(looking.self().run(looking.self().remote(covey::on(first), list_apps))) {}
+          apps(looking.call(covey::on(first), list_apps)) {}
 
     template <class Predicate>
     std::optional<covey::peer_id> find_daemon(Predicate fits) {
@@ -113,27 +113,24 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     build.environment = spec.environment;
     build.by = spec.by;
     return report_deployment(
-        options, mesh.looking.self().run(mesh.looking.self().remote(covey::on(daemon), deploy_app, options.name, options.listen, build,
-                                                                    options.allow_unauthenticated)));
+        options, mesh.looking.call(covey::on(daemon), deploy_app, options.name, options.listen, build, options.allow_unauthenticated));
 }
 
 int run_app_rollback(const app_options& options) {
     app_directory mesh(options.job.mesh);
     const covey::peer_id daemon = mesh.require_daemon_of(options.name);
-    return report_deployment(options, mesh.looking.self().run(mesh.looking.self().remote(covey::on(daemon), roll_back_app, options.name)));
+    return report_deployment(options, mesh.looking.call(covey::on(daemon), roll_back_app, options.name));
 }
 
 int run_app_remove(const app_options& options) {
     app_directory mesh(options.job.mesh);
-    mesh.looking.self().run(
-        mesh.looking.self().remote(covey::on(mesh.daemon_of(options.name).value_or(mesh.first)), remove_app, options.name));
+    mesh.looking.call(covey::on(mesh.daemon_of(options.name).value_or(mesh.first)), remove_app, options.name);
     return worked;
 }
 
 int run_app_logs(const app_options& options) {
     app_directory mesh(options.job.mesh);
-    const std::string log =
-        mesh.looking.self().run(mesh.looking.self().remote(covey::on(mesh.require_daemon_of(options.name)), tell_app_log, options.name));
+    const std::string log = mesh.looking.call(covey::on(mesh.require_daemon_of(options.name)), tell_app_log, options.name);
     std::fwrite(log.data(), 1, log.size(), stdout);
     return worked;
 }
@@ -204,8 +201,7 @@ void add_deploy_command(command_line& line) {
     add_secret_option(command, options.build.secrets);
     command.get_option("--secret")->check(check_by(check_app_variable));
     add_bundle_options(command, options.job.bundle);
-    add_json_option(command, options.job.mesh.json, "a JSON object");
-    add_mesh_options(command, options.job.mesh);
+    add_mesh_options(command, options.job.mesh, "a JSON object");
 }
 
 }  // namespace
@@ -215,8 +211,7 @@ void add_apps(command_line& line) {
     CLI::App& group = *line.app.add_subcommand("app", "Manage the services of peerd deploy");
     group.require_subcommand(1);
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the apps", run_app_list);
-    add_json_option(list, listed.json, "a JSON array");
-    add_mesh_options(list, listed);
+    add_mesh_options(list, listed, "a JSON array");
     for (const auto& [command, options] : {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
                                            line.add<app_options>(group, "rollback", "Roll an app to its previous build", run_app_rollback),
                                            line.add<app_options>(group, "remove", "Stop an app and free its port", run_app_remove)}) {

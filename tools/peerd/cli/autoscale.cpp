@@ -133,8 +133,7 @@ void add_autoscale(command_line& line) {
     command.add_option("CONFIG", options.config_file, "The provider and the node types, in TOML")->required()->type_name("FILE");
     command.add_flag("--dry-run", options.is_dry_run, "Print the nodes and the plan, and change nothing");
     command.add_flag("--stop-all", options.stops_all, "Stop all nodes, busy or not, and return when they are gone");
-    add_json_option(command, options.mesh.json, "one object per line, or the plan");
-    add_mesh_options(command, options.mesh);
+    add_mesh_options(command, options.mesh, "one object per line, or the plan");
 }
 
 }  // namespace peerd

@@ -183,8 +183,7 @@ int run_trace(const view_options& options) {
 
 void add_calls(command_line& line) {
     auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "an object");
+    add_mesh_options(command, mesh, "an object");
 }
 
 void add_why(command_line& line) {

@@ -73,7 +73,8 @@ void add_trust_options(CLI::App& command, mesh_options& options) {
     add_certificate_options(command, options);
 }
 
-void add_mesh_options(CLI::App& command, mesh_options& options) {
+void add_mesh_options(CLI::App& command, mesh_options& options, const char* json) {
+    if (json != nullptr) add_json_option(command, options.json, json);
     command.add_option("--address", options.address, "The member to ask")
         ->envname("COVEY_ADDRESS")
         ->type_name("HOST:PORT")

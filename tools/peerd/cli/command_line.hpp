@@ -55,8 +55,8 @@ void add_json_option(CLI::App& command, bool& json, const char* what);
 void add_certificate_options(CLI::App& command, mesh_options& options);
 /// The same, and the key.
 void add_trust_options(CLI::App& command, mesh_options& options);
-/// The same, and the member to ask.
-void add_mesh_options(CLI::App& command, mesh_options& options);
+/// The same, and the member to ask. With `json`, also that option.
+void add_mesh_options(CLI::App& command, mesh_options& options, const char* json = nullptr);
 /// The same, and --job.
 void add_view_options(CLI::App& command, view_options& options);
 

@@ -1,32 +1,18 @@
-// `peerd run`, `stop` and `logs`.
+// `peerd stop` and `logs`.
 #include <peerd/apps/app_monitor.hpp>
 #include <peerd/cli/command_line.hpp>
-#include <peerd/cli/submit.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/launch/run_options.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>
 
-#include <CLI/CLI.hpp>
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <chrono>
-#include <cstddef>
-#include <cstdint>
 #include <cstdio>
-#include <exception>
-#include <functional>
-#include <optional>
-#include <utility>
-#include <vector>
-
-#include <unistd.h>
 
 namespace peerd {
 
@@ -131,8 +117,7 @@ int run_stop(const jobs_options& options) {
     std::vector<std::string> machines;
     const std::string by = own_name();
     for_each_machine(looking, [&](const covey::member& m) {
-        if (looking.self().run(looking.self().remote(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false)))
-            machines.push_back(m.name());
+        if (looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false)) machines.push_back(m.name());
     });
     if (machines.empty()) {
         std::fprintf(stderr, "peerd: no job %s runs there; `peerd ps` lists those that do\n", options.job.c_str());
@@ -159,61 +144,13 @@ int run_logs(const jobs_options& options) {
     return 1;
 }
 
-struct run_command {
-    job_options job;
-    across_options across;
-};
-
-void add_run_option(CLI::App& command, const run_option& what, job_options& job) {
-    const std::string names(what.names), help(what.help);
-    CLI::Option* const option = what.flag != nullptr   ? command.add_flag(names, job.*what.flag, help)
-                                : what.text != nullptr ? command.add_option(names, job.*what.text, help)
-                                                       : command.add_option(names, job.*what.number, help);
-    option->type_name(std::string(what.value_name));
-    if (what.variable != nullptr) option->envname(what.variable);
-    if (what.value_name == "S") option->transform(as_seconds());
-    if (what.number != nullptr) option->check(CLI::Range(what.min, what.max));
-    if (what.number != nullptr && job.*what.number != 0) option->capture_default_str();
-}
-
 }  // namespace
-
-void add_run(command_line& line) {
-    const auto run = [&line](run_command chosen) -> int {
-        const CLI::App* const command = line.app.get_subcommand("run");
-        const bool has_peer_count = command->count("--peers") != 0;
-        if (!complete_job(chosen.job, command->remaining(), has_peer_count, "peerd run")) return misused;
-        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, has_peer_count);
-    };
-    auto [command, options] =
-        line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
-    command.footer(std::string("The program and its arguments follow the options: peerd run -n 4 ./app --its options\n") + run_help);
-    command.prefix_command();
-    for (const run_option& each : run_options) add_run_option(command, each, options.job);
-    across_options& across = options.across;
-    across.mesh.address.clear();
-    command
-        .add_option("--address", across.mesh.address,
-                    "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
-        ->type_name("HOST:PORT")
-        ->transform(as_address());
-    command
-        .add_option("--env", across.environment,
-                    "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
-        ->type_name("NAME=VALUE")
-        ->check(check_by(variable_name))
-        ->allow_extra_args(false);
-    add_bundle_options(command, across.bundle);
-    for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");
-    add_certificate_options(command, across.mesh);
-}
 
 void add_jobs(command_line& line) {
     const char* const which = "Job id, as shown by `peerd ps`";
     auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
     ends.add_option("JOB", ended.job, which)->required();
-    add_json_option(ends, ended.mesh.json, "a JSON object");
-    add_mesh_options(ends, ended.mesh);
+    add_mesh_options(ends, ended.mesh, "a JSON object");
 
     auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
     logs.footer(
@@ -221,8 +158,7 @@ void add_jobs(command_line& line) {
         "Peers on the machine of a `peerd run` print to its terminal.");
     logs.add_option("JOB", shown.job, which)->required();
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
-    add_json_option(logs, shown.mesh.json, "one object per line");
-    add_mesh_options(logs, shown.mesh);
+    add_mesh_options(logs, shown.mesh, "one object per line");
 }
 
 }  // namespace peerd

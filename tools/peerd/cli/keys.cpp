@@ -149,8 +149,7 @@ void add_keys(command_line& line) {
         } else if (what != key_operation::list) {
             command.add_option("FINGERPRINT", options.key, "As list shows it, 8 hex digits")->required()->check(check_by(fingerprint_of));
         }
-        add_mesh_options(command, options.mesh);
-        add_json_option(command, options.mesh.json, "an array");
+        add_mesh_options(command, options.mesh, "an array");
     };
     add(key_operation::list, "list", "List each member's keys");
     add(key_operation::install, "install", "Make every member accept a new key");

@@ -120,8 +120,7 @@ void add_members(command_line& line) {
     command.footer(
         "LOAD: workers, queue, memory and GPUs, each from 0 (idle) to 15. STATE: also flaky (fails repeatedly; excluded from\n"
         "placement) and unreachable (no UDP between it and the queried member).");
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "an array");
+    add_mesh_options(command, mesh, "an array");
 }
 
 void add_settings(command_line& line) {

@@ -51,8 +51,7 @@ int run_names(const mesh_options& options) {
 
 void add_names(command_line& line) {
     auto [command, mesh] = line.add<mesh_options>("names", "List named actors and their peers", run_names);
-    add_mesh_options(command, mesh);
-    add_json_option(command, mesh.json, "an array");
+    add_mesh_options(command, mesh, "an array");
 }
 
 }  // namespace peerd

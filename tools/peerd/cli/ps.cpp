@@ -130,7 +130,7 @@ int run_ps(const ps_options& options) {
     observer looking(options.mesh, "peerd-ps");
     std::map<std::string, known_job> all;
     for_each_machine(looking, [&](const covey::member& m) {
-        for (const job_part& part : looking.self().run(looking.self().remote(covey::on(m.id(), {.deadline = 5s}), tell_jobs))) {
+        for (const job_part& part : looking.call(covey::on(m.id(), {.deadline = 5s}), tell_jobs)) {
             known_job& job = all[part.job];
             if (job.machines.empty() || part.since < job.first.since) job.first = part;
             job.machines.emplace_back(m.name(), part.here);
@@ -180,8 +180,7 @@ void add_ps(command_line& line) {
         "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
         "and not listed.");
     ps.add_flag("--all", listed.shows_all, "Include recently finished jobs");
-    add_json_option(ps, listed.mesh.json, "a JSON array");
-    add_mesh_options(ps, listed.mesh);
+    add_mesh_options(ps, listed.mesh, "a JSON array");
 }
 
 }  // namespace peerd

@@ -46,7 +46,7 @@ int run_schedule_add(const schedule_options& options, const CLI::App& command) {
     const covey::peer_id daemon = find_state_daemon(looking);
     try {
         const job_spec spec = prepare_spec(looking, daemon, options.job, *argv);
-        const std::int64_t next = looking.self().run(looking.self().remote(covey::on(daemon), add_schedule, options.name, rule, spec));
+        const std::int64_t next = looking.call(covey::on(daemon), add_schedule, options.name, rule, spec);
         std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(next).c_str());
         return worked;
     } catch (const start_failure& failure) {
@@ -56,7 +56,7 @@ int run_schedule_add(const schedule_options& options, const CLI::App& command) {
 
 int run_schedule_list(const mesh_options& options) {
     observer looking(options, "peerd-schedule");
-    const auto all = looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), list_schedules));
+    const auto all = looking.call(covey::on(find_state_daemon(looking)), list_schedules);
     std::vector<std::vector<std::string>> rows{{"SCHEDULE", "CRON", "ZONE", "PROGRAM", "NEXT", "LAST JOB", "LAST SKIPPED"}};
     nlohmann::json json = nlohmann::json::array();
     for (const schedule_summary& each : all) {
@@ -86,7 +86,7 @@ int run_schedule_list(const mesh_options& options) {
 
 int run_schedule_remove(const schedule_options& options) {
     observer looking(options.job.mesh, "peerd-schedule");
-    if (looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), remove_schedule, options.name))) return worked;
+    if (looking.call(covey::on(find_state_daemon(looking)), remove_schedule, options.name)) return worked;
     throw std::runtime_error("there is no schedule " + options.name);
 }
 
@@ -115,8 +115,7 @@ void add_schedules(command_line& line) {
     add_submit_options(add, added.job);
 
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the schedules", run_schedule_list);
-    add_json_option(list, listed.json, "a JSON array");
-    add_mesh_options(list, listed);
+    add_mesh_options(list, listed, "a JSON array");
 
     auto [remove, removed] = line.add<schedule_options>(group, "remove", "Remove a schedule; its running jobs go on", run_schedule_remove);
     remove.add_option("name", removed.name, "Name of the schedule")->required()->check(check_by(check_record_name));

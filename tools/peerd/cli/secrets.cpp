@@ -28,13 +28,13 @@ int run_secret_set(const secret_options& options) {
     if (value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
     if (value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
-    looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), set_secret, options.name, value));
+    looking.call(covey::on(find_state_daemon(looking)), set_secret, options.name, value);
     return worked;
 }
 
 int run_secret_list(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
-    const std::vector<std::string> names = looking.self().run(looking.self().remote(covey::on(find_state_daemon(looking)), list_secrets));
+    const std::vector<std::string> names = looking.call(covey::on(find_state_daemon(looking)), list_secrets);
     if (options.mesh.json) {
         print_json(nlohmann::json(names));
     } else {
@@ -46,9 +46,8 @@ int run_secret_list(const secret_options& options) {
 int run_secret_remove(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
     const covey::peer_id daemon = find_state_daemon(looking);
-    const std::vector<std::string> users = looking.self().run(looking.self().remote(covey::on(daemon), list_secret_users, options.name));
-    if (!looking.self().run(looking.self().remote(covey::on(daemon), remove_secret, options.name)))
-        throw std::runtime_error("there is no secret " + options.name);
+    const std::vector<std::string> users = looking.call(covey::on(daemon), list_secret_users, options.name);
+    if (!looking.call(covey::on(daemon), remove_secret, options.name)) throw std::runtime_error("there is no secret " + options.name);
     for (const std::string& user : users)
         std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
                      options.name.c_str());
@@ -69,8 +68,7 @@ void add_secrets(command_line& line) {
         add_mesh_options(command, options.mesh);
     }
     auto [list, listed] = line.add<secret_options>(group, "list", "List the names of the secrets", run_secret_list);
-    add_json_option(list, listed.mesh.json, "a JSON array");
-    add_mesh_options(list, listed.mesh);
+    add_mesh_options(list, listed.mesh, "a JSON array");
 }
 
 }  // namespace peerd

@@ -105,8 +105,7 @@ void add_stack(command_line& line) {
     auto [command, options] = line.add<stack_options>("stack", "Show what every worker is running, and for how long", run);
     command.footer("Without --address or COVEY_ADDRESS it shows the jobs that you have started on this machine with `peerd run`, if any.");
     command.add_option("--pid", options.pid, "Only the job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
-    add_mesh_options(command, options.mesh);
-    add_json_option(command, options.mesh.json, "an array");
+    add_mesh_options(command, options.mesh, "an array");
 }
 
 }  // namespace peerd

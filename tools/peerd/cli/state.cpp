@@ -79,8 +79,7 @@ int run_state(const mesh_options& options) {
 
 void add_state(command_line& line) {
     auto [state, mesh] = line.add<mesh_options>("state", "List the daemons with a state directory, and which keep the records", run_state);
-    add_json_option(state, mesh.json, "an array");
-    add_mesh_options(state, mesh);
+    add_mesh_options(state, mesh, "an array");
 }
 
 }  // namespace peerd

@@ -7,7 +7,6 @@
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/machines.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -209,8 +208,7 @@ void add_submit(command_line& line) {
 
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
     wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
-    add_json_option(wait, awaited.mesh.json, "a JSON object");
-    add_mesh_options(wait, awaited.mesh);
+    add_mesh_options(wait, awaited.mesh, "a JSON object");
 }
 
 }  // namespace peerd

@@ -31,6 +31,11 @@ public:
     ~observer();
 
     covey::peer& self() noexcept;
+    /// Calls a remote function, and waits for its result.
+    template <class... Args>
+    auto call(Args&&... args) {
+        return self().run(self().remote(std::forward<Args>(args)...));
+    }
     /// The members that the other side knows, once it has told; none of them is this observer. Throws
     /// covey::error, errc::unreachable when it does not answer within some seconds.
     std::vector<covey::member> members();

@@ -16,7 +16,7 @@ inline constexpr covey::duration records_deadline = std::chrono::seconds(15);
 template <class... Args>
 auto ask_daemon(observer& looking, covey::peer_id daemon, covey::duration deadline, Args&&... args) {
     looking.wait_for(daemon);
-    return looking.self().run(looking.self().remote(covey::on(daemon, {.deadline = deadline}), std::forward<Args>(args)...));
+    return looking.call(covey::on(daemon, {.deadline = deadline}), std::forward<Args>(args)...);
 }
 
 /// Returns the daemons with a state directory, the one that was asked first.

@@ -87,8 +87,7 @@ void add_queued_jobs(job_census& census, observer& client, const covey::mesh::vi
     const auto daemon = std::find_if(seen.members.begin(), seen.members.end(), keeps_jobs);
     if (daemon == seen.members.end()) return;
     try {
-        for (const job_record& each :
-             client.self().run(client.self().remote(covey::on(daemon->id(), {.deadline = 1s}), list_jobs, false))) {
+        for (const job_record& each : client.call(covey::on(daemon->id(), {.deadline = 1s}), list_jobs, false)) {
             if (census.jobs.contains(each.spec.id)) census.jobs[each.spec.id].usage = usage_of(each, wall_clock_ms());
             if (each.phase != job_phase::queued || each.spec.argv.empty()) continue;
             found_job& job = census.jobs[each.spec.id];
@@ -150,14 +149,14 @@ mesh_sample job_reader::sample(observer* client, const std::vector<covey::peer_i
     if (at != relays.end() && m_has_failed) ++at;
     m_relay = at != relays.end() ? *at : relays.front();
     m_has_failed = true;
-    mesh_sample result = client->self().run(client->self().remote(covey::on(m_relay, {.deadline = 15s}), inspect_job, m_id));
+    mesh_sample result = client->call(covey::on(m_relay, {.deadline = 15s}), inspect_job, m_id);
     m_has_failed = false;
     return result;
 }
 
 covey::span_list job_reader::spans_of(observer* client, covey::peer_id member) {
     if (m_local) return m_local->spans_of(member);
-    return client->self().run(client->self().remote(covey::on(m_relay, {.deadline = 15s}), spans_of_job, m_id, member));
+    return client->call(covey::on(m_relay, {.deadline = 15s}), spans_of_job, m_id, member);
 }
 
 void job_reader::stop() {

@@ -8,8 +8,12 @@
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
 
+#include <filesystem>
 #include <fstream>
+#include <sstream>
 #include <stdexcept>
+
+#include <unistd.h>
 
 namespace peerd {
 
@@ -17,6 +21,10 @@ namespace peerd {
 std::uint32_t bundle_format() { return bundle_manifest::version; }
 
 namespace {
+
+/// What the program of a peer has to be told by its launcher here, and would otherwise be as it is on the other machine.
+constexpr const char* variables_of_a_job[] = {"COVEY_ALLOW_UNENCRYPTED_RDMA", "COVEY_LOG", "COVEY_PROFILE", "COVEY_MEMBERSHIP",
+                                              "COVEY_BUSY_POLL"};
 
 covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
     constexpr std::uint64_t max_piece_bytes = 64 << 10;
@@ -44,6 +52,41 @@ covey::task<bool> opens_bundles(covey::peer_id daemon) {
 }
 
 }  // namespace
+
+std::string path_of(const std::string& program) {
+    std::string found;
+    if (program.find('/') != std::string::npos) {
+        found = program;
+    } else {
+        const char* const path = std::getenv("PATH");
+        std::istringstream folders(path != nullptr ? path : "/usr/bin:/bin");
+        for (std::string folder; found.empty() && std::getline(folders, folder, ':');) {
+            const std::string candidate = folder + "/" + program;
+            if (access(candidate.c_str(), X_OK) == 0 && !std::filesystem::is_directory(candidate)) found = candidate;
+        }
+    }
+    if (found.empty() || access(found.c_str(), F_OK) != 0)
+        throw start_failure{program + ": no such program" + (found.empty() ? "; for one in this folder write ./" + program : ""), 127};
+    if (access(found.c_str(), X_OK | R_OK) != 0 || std::filesystem::is_directory(found))
+        throw start_failure{program + ": not an executable file (try chmod +x)", 126};
+    return found;
+}
+
+std::vector<std::string> job_environment(const std::vector<std::string>& given) {
+    std::vector<std::string> all;
+    for (const char* const name : variables_of_a_job) {
+        if (const char* const value = std::getenv(name)) all.push_back(std::string(name) + "=" + value);
+    }
+    for (const std::string& each : given) {
+        const char* const value = each.find('=') == std::string::npos ? std::getenv(each.c_str()) : nullptr;
+        if (value != nullptr) {
+            all.push_back(each + "=" + value);
+        } else if (each.find('=') != std::string::npos) {
+            all.push_back(each);
+        }
+    }
+    return all;
+}
 
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     const bool is_whole = co_await opens_bundles(to);

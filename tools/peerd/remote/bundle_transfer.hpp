@@ -1,4 +1,4 @@
-// Sends bundles to daemons, and opens them there.
+// What a job takes to other machines: its bundle, which is sent and opened there, and its environment.
 #pragma once
 
 #include <peerd/remote/bundle.hpp>
@@ -9,6 +9,11 @@
 namespace peerd {
 
 struct launch_options;
+
+/// Finds a program as exec does. Throws start_failure.
+std::string path_of(const std::string& program);
+/// Returns "NAME=value" for the local settings that a job inherits, and for `given`, where "NAME" stands for the local value.
+std::vector<std::string> job_environment(const std::vector<std::string>& given);
 
 struct sent_bundle {
     std::string hash;         ///< what to run there; the program alone if that daemon predates bundles

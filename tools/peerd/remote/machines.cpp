@@ -5,7 +5,6 @@
 #include <peerd/remote/launcher_reports.hpp>
 
 #include <covey/call/remote.hpp>
-#include <covey/core/endpoint.hpp>
 #include <covey/net/key.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
@@ -17,10 +16,8 @@
 #include <cstdlib>
 #include <exception>
 #include <filesystem>
-#include <sstream>
 #include <stdexcept>
 #include <system_error>
-#include <tuple>
 #include <utility>
 
 #include <fcntl.h>
@@ -29,69 +26,23 @@
 
 namespace peerd {
 
-namespace {
-
 using namespace std::chrono_literals;
 
-/// What the program of a peer has to be told by its launcher here, and would otherwise be as it is on the other machine.
-constexpr const char* variables_of_a_job[] = {"COVEY_ALLOW_UNENCRYPTED_RDMA", "COVEY_LOG", "COVEY_PROFILE", "COVEY_MEMBERSHIP",
-                                              "COVEY_BUSY_POLL"};
+constexpr auto spread_interval = 100ms;
 
-/// "10.0.0.1:7400" without the port; "[::1]" keeps its brackets.
-std::string host_of(const covey::endpoint& e) {
-    const std::string text = to_string(e);
-    return text.substr(0, text.rfind(':'));
-}
-
-}  // namespace
-
-std::string path_of(const std::string& program) {
-    std::string found;
-    if (program.find('/') != std::string::npos) {
-        found = program;
-    } else {
-        const char* const path = std::getenv("PATH");
-        std::istringstream folders(path != nullptr ? path : "/usr/bin:/bin");
-        for (std::string folder; found.empty() && std::getline(folders, folder, ':');) {
-            const std::string candidate = folder + "/" + program;
-            if (access(candidate.c_str(), X_OK) == 0 && !std::filesystem::is_directory(candidate)) found = candidate;
-        }
-    }
-    if (found.empty() || access(found.c_str(), F_OK) != 0)
-        throw start_failure{program + ": no such program" + (found.empty() ? "; for one in this folder write ./" + program : ""), 127};
-    if (access(found.c_str(), X_OK | R_OK) != 0 || std::filesystem::is_directory(found))
-        throw start_failure{program + ": not an executable file (try chmod +x)", 126};
-    return found;
-}
-
-std::vector<std::string> job_environment(const std::vector<std::string>& given) {
-    std::vector<std::string> all;
-    for (const char* const name : variables_of_a_job) {
-        if (const char* const value = std::getenv(name)) all.push_back(std::string(name) + "=" + value);
-    }
-    for (const std::string& each : given) {
-        const char* const value = each.find('=') == std::string::npos ? std::getenv(each.c_str()) : nullptr;
-        if (value != nullptr) {
-            all.push_back(each + "=" + value);
-        } else if (each.find('=') != std::string::npos) {
-            all.push_back(each);
-        }
-    }
-    return all;
-}
-
-machines::machines(const across_options& options, bool spreads)
+machines::machines(const across_options& options, bool spreads, unsigned threads)
     : m_options(options),
       // An observer hears of members only by comparing tables.
       m_looking(options.mesh, "peerd-run", spreads ? std::vector<std::string>{"push_pull_interval=1s"} : std::vector<std::string>{}),
-      m_here(host_of(m_looking.self().address())),
+      m_placement(m_looking.self().address(), [this](const covey::member& m) { return m_demand ? m_demand->type_of(m) : std::nullopt; }),
       m_news_fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
       m_calls(m_looking.self().root_context()) {
     if (!m_news_fd) throw std::system_error(errno, std::generic_category(), "eventfd");
     // All that run here read it, and what these start in turn.
     m_order.key = covey::net::cluster_key::generate().to_text();
     m_key = secret_file(m_order.key, secret::of_all_children);
-    if (spreads) m_scaling.emplace();
+    m_order.threads = threads;
+    if (spreads) m_demand.emplace(threads);
 }
 
 machines::~machines() {
@@ -107,80 +58,35 @@ machines::~machines() {
 
 covey::task<void> machines::join() { co_await m_calls.join(); }
 
-std::optional<machines::machine> machines::machine_at(const covey::member& daemon) const {
-    if (!daemon.is_live() || !daemon.label(deploy_label)) return std::nullopt;
-    machine found;
-    found.id = daemon.id();
-    found.name = daemon.name();
-    found.address = host_of(daemon.address());
-    if (m_scaling) found.type = type_of(daemon);
-    // The launcher starts the peers of this machine itself. On loopback each daemon stands for a machine of its own, for trying things out,
-    // and so does a node of an autoscaler.
-    if (found.address == m_here && !daemon.address().is_loopback() && !found.type) return std::nullopt;
-    return found;
-}
-
-std::vector<machines::machine> machines::find_all(bool& is_taken_here) {
-    const covey::mesh::view view = m_looking.view();
-    if (m_scaling) m_looking.self().run(exchange_with(demand_collectors(view), {}));
-    std::vector<machine> all;
-    for (const covey::member& m : view.members) {
-        if (std::optional<machine> found = machine_at(m)) {
-            all.push_back(std::move(*found));
-        } else if (m.is_live() && m.label(deploy_label)) {
-            is_taken_here = true;
-        }
-    }
-    std::sort(all.begin(), all.end(), [](const machine& a, const machine& b) { return std::tie(a.name, a.id) < std::tie(b.name, b.id); });
-    return all;
-}
-
-unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers, unsigned threads) {
+unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers) {
     const std::string path = path_of(argv[0]);
-    bool is_taken_here = false;
-    m_order.threads = threads;
-    m_all = find_all(is_taken_here);
-    if (peers == 0) peers = static_cast<unsigned>(m_all.size()) + 1;
-    if (m_all.empty() && !is_taken_here && peers > 1) {
+    const covey::mesh::view view = m_looking.view();
+    if (m_demand) m_looking.self().run(m_demand->exchange(demand_collectors(view), {}));
+    const std::optional<unsigned> shared = m_placement.share_out(view, peers);
+    if (!shared && peers > 1)
         throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address + " accepts jobs; start `peerd up` with --deploy");
-    }
-    if (m_all.empty() && !is_taken_here) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
-    unsigned here = 1;
-    for (unsigned i = 1; i < peers; ++i) {
-        const auto least =
-            std::min_element(m_all.begin(), m_all.end(), [](const machine& a, const machine& b) { return a.count < b.count; });
-        if (least == m_all.end() || (is_taken_here && here < least->count + 1)) {
-            ++here;
-        } else {
-            ++least->count;
-        }
-    }
-    std::erase_if(m_all, [](const machine& m) { return m.count == 0; });
-    m_peers = 0;
-    for (machine& m : m_all) {
-        m.first = here + m_peers;
+    if (!shared) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
+    const unsigned here = shared.value_or(1);
+    m_first = m_placement.all();
+    for (const machine& m : m_first) {
         m_peers += m.count;
         m_looking.wait_for(m.id);
     }
     m_order.argv = argv;
-    m_order.peers = peers;
+    m_order.peers = here + m_peers;
     m_order.by = own_name();
     m_order.environment = job_environment(m_options.environment);
     try {
-        if (!m_all.empty() || m_scaling) m_bundle = collect_bundle(path, m_options.bundle);
+        if (!m_first.empty() || m_demand) m_bundle = collect_bundle(path, m_options.bundle);
     } catch (const std::exception&) {
-        if (!m_all.empty()) throw;
+        if (!m_first.empty()) throw;
         m_bundle_error = std::current_exception();  // it matters only if a machine joins
     }
-    send_program();
-    return here;
-}
-
-void machines::send_program() {
-    std::vector<covey::task<void>> all;
-    for (machine& m : m_all) all.push_back(bring(m));
+    std::vector<covey::task<void>> sending;
+    for (machine& m : m_first) sending.push_back(bring(m));
     const auto run_all = [](std::vector<covey::task<void>> each) -> covey::task<void> { co_await covey::when_all(std::move(each)); };
-    m_looking.self().run(run_all(std::move(all)));
+    m_looking.self().run(run_all(std::move(sending)));
+    return here;
 }
 
 covey::task<void> machines::bring(machine& to) {
@@ -208,29 +114,26 @@ covey::task<void> machines::bring_with_retries(machine& to) {
             co_await bring(to);
             co_return;
         } catch (const std::runtime_error&) {
-            if (attempt == attempts || !m_bundle || is_ending()) throw;
+            if (attempt == attempts || !m_bundle || m_is_ending) throw;
         }
         co_await covey::schedule_after(std::chrono::seconds(attempt));
     }
 }
 
 std::string machines::machine_of(unsigned number) const {
-    const std::lock_guard lock(m_mutex);
-    const auto found =
-        std::find_if(m_all.begin(), m_all.end(), [number](const machine& m) { return number >= m.first && number < m.first + m.count; });
-    return found != m_all.end() ? found->name : m_here;
+    for (const machine& m : m_placement.all()) {
+        if (number >= m.first && number < m.first + m.count) return m.name;
+    }
+    return m_placement.here();
 }
 
 void machines::add_to(std::vector<std::string>& environment) const {
-    environment.push_back("COVEY_BIND=" + m_here + ":0");
+    environment.push_back("COVEY_BIND=" + m_placement.here() + ":0");
     environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(m_key.get()));
     // Those are for the mesh of the machines.
     for (const char* const name : {"COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE"})
         environment.emplace_back(name);
-    if (!m_scaling) return;
-    const std::lock_guard lock(m_mutex);
-    environment.push_back(m_scaling->variable());
-    environment.push_back(node_types_variable(m_types));
+    if (m_demand) m_demand->add_to(environment);
 }
 
 std::string machines::start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
@@ -239,17 +142,54 @@ std::string machines::start(const std::string& cluster, const std::string& main_
     m_order.environment.push_back("COVEY_CLUSTER=" + cluster);
     m_order.environment.push_back("COVEY_JOIN=" + main_address);
     std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
-    std::unique_lock lock(m_mutex);
-    for (const machine& m : m_all) {
+    std::vector<covey::peer_id> daemons;
+    m_monitor = std::move(monitor);
+    for (const machine& m : m_first) {
         m_calls.spawn(follow(m));
+        report_processes_to(daemons.emplace_back(m.id));
         line += ", " + std::to_string(m.count) + " on " + m.name;
     }
-    lock.unlock();
-    m_pauses.emplace(m_calls, m_order.job, daemons(), pause);
-    m_monitor = std::move(monitor);
-    for (const covey::peer_id each : daemons()) report_processes_to(each);
-    spread(next_number);
+    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), pause);
+    if (m_demand) m_calls.spawn(keep_reporting_demand());
+    if (m_demand) m_calls.spawn(keep_spreading(next_number));
     return line;
+}
+
+launcher_demand machines::current_demand() {
+    launcher_demand report{m_order.job, m_demand->demand(), {}, {}};
+    m_placement.describe(report, m_order.argv[0]);
+    return report;
+}
+
+covey::task<void> machines::keep_reporting_demand() {
+    for (;;) {
+        launcher_demand report = current_demand();
+        const bool had_demand = !report.demand.waiting.empty();
+        covey::task<void> exchange = m_demand->exchange(demand_collectors(*m_looking.self().mesh_view()), std::move(report));
+        co_await std::move(exchange);
+        // Without demand, once a second.
+        for (int i = 0; i < (had_demand ? 1 : 10); ++i) {
+            co_await covey::schedule_after(spread_interval);
+            if (!m_demand->demand().waiting.empty()) break;
+        }
+    }
+}
+
+covey::task<void> machines::keep_spreading(unsigned next_number) {
+    for (;;) {
+        co_await covey::schedule_after(spread_interval);
+        for (const covey::peer_id ended : m_placement.remove_ended()) m_pauses->remove(ended);
+        if (m_is_ending) continue;
+        std::vector<machine> chosen = m_placement.spread(*m_looking.self().mesh_view(), current_demand().demand.waiting, next_number);
+        for (machine& m : chosen) {
+            happening added{happening::what::added, m.first, 0, m.name};
+            covey::task<void> telling = pass_on(std::move(added));
+            co_await std::move(telling);
+            m_pauses->add(m.id);
+            report_processes_to(m.id);
+            m_calls.spawn(follow(std::move(m)));
+        }
+    }
 }
 
 void machines::report_processes_to(covey::peer_id daemon) {
@@ -264,14 +204,6 @@ covey::task<void> machines::keep_reporting_processes(covey::peer_id daemon) {
     m_informed.erase(daemon);
 }
 
-std::vector<covey::peer_id> machines::daemons() const {
-    const std::lock_guard lock(m_mutex);
-    std::vector<covey::peer_id> ids;
-    ids.reserve(m_all.size());
-    for (const machine& m : m_all) ids.push_back(m.id);
-    return ids;
-}
-
 void machines::set_suspended(bool suspended) {
     if (m_pauses) m_pauses->set_suspended(suspended);
 }
@@ -283,8 +215,7 @@ job_order machines::order_for(const machine& on) const {
     own.first = on.first;
     own.count = on.count;
     own.peers = std::max(own.peers, on.first + on.count);
-    const std::lock_guard lock(m_mutex);
-    if (m_scaling) add_scaling(own, on);
+    if (m_demand) m_demand->add_to(own, on.type);
     return own;
 }
 
@@ -294,7 +225,7 @@ covey::task<void> machines::follow(machine on) {
     std::string why = "its peerd has ended";
     try {
         if (on.is_added) co_await bring_with_retries(on);
-        if (on.is_added && is_ending()) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
+        if (on.is_added && m_is_ending) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
         job_order order = order_for(on);
         covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
         for (;;) {
@@ -322,8 +253,7 @@ covey::task<void> machines::follow(machine on) {
         lost.text = why;
         co_await pass_on(std::move(lost));
     }
-    const std::lock_guard lock(m_mutex);
-    m_ended.push_back({on.id, was_idle});
+    m_placement.note_end(on.id, was_idle);
 }
 
 covey::task<void> machines::pass_on(happening what) {
@@ -341,7 +271,7 @@ std::optional<happening> machines::next() {
 
 void machines::end(bool now) {
     stop_spreading();
-    for (const covey::peer_id each : daemons()) m_calls.spawn(ask_to_end(each, now));
+    for (const machine& m : m_placement.all()) m_calls.spawn(ask_to_end(m.id, now));
 }
 
 covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
@@ -363,9 +293,9 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     const char* const usual_key = std::getenv("COVEY_KEY_FILE");
     options.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? std::exchange(job.key_file, {}) : usual_key;
     try {
-        machines others(options, !is_count_given);
+        machines others(options, !is_count_given, job.threads);
         pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
-        job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0, job.threads);
+        job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0);
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
         job.others = &others;
         job.directory = where.bundle.working_directory;

@@ -1,0 +1,59 @@
+// `peerd run`.
+#include <peerd/cli/submit.hpp>
+#include <peerd/launch/run_options.hpp>
+#include <peerd/remote/machines.hpp>
+
+namespace peerd {
+
+namespace {
+
+struct run_command {
+    job_options job;
+    across_options across;
+};
+
+void add_run_option(CLI::App& command, const run_option& what, job_options& job) {
+    const std::string names(what.names), help(what.help);
+    CLI::Option* const option = what.flag != nullptr   ? command.add_flag(names, job.*what.flag, help)
+                                : what.text != nullptr ? command.add_option(names, job.*what.text, help)
+                                                       : command.add_option(names, job.*what.number, help);
+    option->type_name(std::string(what.value_name));
+    if (what.variable != nullptr) option->envname(what.variable);
+    if (what.value_name == "S") option->transform(as_seconds());
+    if (what.number != nullptr) option->check(CLI::Range(what.min, what.max));
+    if (what.number != nullptr && job.*what.number != 0) option->capture_default_str();
+}
+
+}  // namespace
+
+void add_run(command_line& line) {
+    const auto run = [&line](run_command chosen) -> int {
+        const CLI::App* const command = line.app.get_subcommand("run");
+        const bool has_peer_count = command->count("--peers") != 0;
+        if (!complete_job(chosen.job, command->remaining(), has_peer_count, "peerd run")) return misused;
+        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, has_peer_count);
+    };
+    auto [command, options] =
+        line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
+    command.footer(std::string("The program and its arguments follow the options: peerd run -n 4 ./app --its options\n") + run_help);
+    command.prefix_command();
+    for (const run_option& each : run_options) add_run_option(command, each, options.job);
+    across_options& across = options.across;
+    across.mesh.address.clear();
+    command
+        .add_option("--address", across.mesh.address,
+                    "Run on the machines of this member's mesh; --key-file is that mesh's key, and the job gets a new one")
+        ->type_name("HOST:PORT")
+        ->transform(as_address());
+    command
+        .add_option("--env", across.environment,
+                    "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
+        ->type_name("NAME=VALUE")
+        ->check(check_by(variable_name))
+        ->allow_extra_args(false);
+    add_bundle_options(command, across.bundle);
+    for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");
+    add_certificate_options(command, across.mesh);
+}
+
+}  // namespace peerd
