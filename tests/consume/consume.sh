@@ -78,11 +78,13 @@ case $way in
         check_app
         run_programs header_only compiled gpu fabric http data durable train
         ;;
-    no_peerd) # without peerd's dependencies the project configures, and the target says what to install
+    no_peerd) # without peerd's dependencies the project configures, the target says what to install, and peerd-run builds
         configure_project -DCONSUME=fetch_content -DCOVEY_URL=unused -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" \
             -DCMAKE_DISABLE_FIND_PACKAGE_CLI11=ON
         if build peerd > "$work_dir/peerd.log"; then exit 1; fi
         grep '^peerd needs .*libcli11-dev' "$work_dir/peerd.log"
+        build peerd-run
+        "$work_dir/build/bin/peerd-run" printenv COVEY_ROLE | grep -x main
         ;;
     debian)
         if ! command -v dpkg-shlibdeps > /dev/null || ! command -v file > /dev/null; then
