@@ -97,7 +97,7 @@ def json_keys():
 
 def main():
     case = sys.argv[1]
-    found = set({"commands": commands, "functions": functions, "json": json_keys}[case]())
+    found = set(commands() if case == "commands" else functions() if case == "functions" else json_keys())
     if sys.argv[2:] == ["--record"]:
         print(*sorted(found), sep="\n")
         return
