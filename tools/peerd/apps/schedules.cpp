@@ -1,0 +1,120 @@
+#include <peerd/apps/schedules.hpp>
+
+#include <peerd/apps/secrets.hpp>
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/records/record_changes.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/task/schedule.hpp>
+
+#include <cstdio>
+
+namespace peerd {
+
+namespace {
+
+constexpr std::size_t max_schedules = 256;
+
+std::string schedule_key(const std::string& name) {
+    check_record_name(name);
+    return std::string(schedules_prefix) + name;
+}
+
+/// A deposed leader may run this too: its writes fail, and what it submits was stored as pending.
+covey::task<void> advance_schedule(job_service& service, std::string name) {
+    const std::string key = schedule_key(name);
+    const record stored = co_await service.records().get(key);
+    if (stored.version == 0) co_return;
+    schedule_record schedule = decode_schedule(stored.value);
+    const std::string previous_id = scheduled_job_id(name, schedule.progress.started);
+    const std::optional<job_record> previous = co_await service.find(previous_id);
+    const schedule_step step = step_schedule(schedule.rule, schedule.progress, wall_clock_ms() / 1000, previous && !previous->has_ended());
+    if (step.next == schedule.progress) co_return;
+    if (step.submits) {
+        job_spec spec = decode_job(schedule.job).spec;
+        spec.id = scheduled_job_id(name, step.next.started);
+        co_await service.submit(spec);
+    }
+    schedule.progress = step.next;
+    const std::optional<std::string> value = encode_schedule(schedule);
+    co_await service.records().put(key, stored.version, value);
+}
+
+}  // namespace
+
+covey::task<void> run_schedules(job_service& service) {
+    const std::string prefix(schedules_prefix);
+    std::map<std::string, std::string> reported;  // the last failure of each schedule
+    for (;;) {
+        co_await covey::schedule_after(std::chrono::milliseconds(500));
+        const record_store& store = service.records();
+        if (!store.status().is_leader) continue;
+        const record_map all = store.local_copy(prefix);
+        std::erase_if(reported, [&](const auto& each) { return !all.contains(each.first); });
+        for (const auto& each : all) {
+            try {
+                const schedule_record schedule = decode_schedule(each.second.value);
+                const std::string name = each.first.substr(prefix.size());
+                if (is_due(schedule.rule, schedule.progress, wall_clock_ms() / 1000)) co_await advance_schedule(service, name);
+                reported.erase(each.first);
+            } catch (const std::exception& e) {
+                if (std::exchange(reported[each.first], e.what()) != e.what())
+                    std::fprintf(stderr, "%s: %s\n", each.first.c_str(), e.what());
+            }
+        }
+    }
+}
+
+covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
+    job_service& service = for_deployer<job_service>(ctx);
+    const std::string key = schedule_key(name);
+    const cron_expression cron(rule.cron);
+    const time_zone zone(rule.zone);
+    job_record job;
+    job.spec = std::move(spec);
+    job.spec.id = scheduled_job_id(name, 0);
+    check_job_spec(job.spec);
+    co_await state_service<secret_store>().reveal(secrets_of(job.spec));
+    const std::vector<std::string> files = files_of(job.spec);
+    co_await service.files().replicate(files);
+
+    const std::string prefix(schedules_prefix);
+    const record_map all = co_await service.records().list(prefix);
+    if (all.size() >= max_schedules && !all.contains(key)) throw std::runtime_error("there are 256 schedules already; remove some");
+    schedule_record schedule{rule, {}, encode_job(job)};
+    if (all.contains(key)) schedule.progress = decode_schedule(all.at(key).value).progress;
+    schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
+    record_changes changes;
+    changes[key] = encode_schedule(schedule);
+    changes[pinned_files_prefix + key] = pin_list(files);
+    co_await overwrite_records(service.records(), changes);
+    co_return cron.next_after(schedule.progress.handled, zone);
+}
+
+covey::task<bool> remove_schedule(covey::context& ctx, std::string name) {
+    auto& records = for_deployer<record_store>(ctx);
+    record_changes changes;
+    changes[schedule_key(name)] = std::nullopt;
+    changes[pinned_files_prefix + schedule_key(name)] = std::nullopt;
+    co_return co_await overwrite_records(records, changes);
+}
+
+covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
+    const std::string prefix(schedules_prefix);
+    const record_map all = co_await for_deployer<record_store>(ctx).list(prefix);
+    std::vector<schedule_summary> summaries;
+    summaries.reserve(all.size());
+    for (const auto& each : all) {
+        const schedule_record schedule = decode_schedule(each.second.value);
+        const std::int64_t next = cron_expression(schedule.rule.cron).next_after(schedule.progress.handled, time_zone(schedule.rule.zone));
+        summaries.push_back(
+            {each.first.substr(prefix.size()), schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next});
+    }
+    co_return summaries;
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::add_schedule>;
+template struct covey::expose<peerd::remove_schedule>;
+template struct covey::expose<peerd::list_schedules>;

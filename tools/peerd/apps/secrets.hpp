@@ -1,0 +1,40 @@
+// Values that are stored encrypted, and become environment variables of the jobs and apps that name them.
+#pragma once
+
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/records/record_store.hpp>
+#include <peerd/remote/job_host.hpp>
+
+#include <covey/net/key.hpp>
+
+namespace peerd {
+
+void name_secrets(job_spec& spec, const std::vector<std::string>& names);
+std::vector<std::string> secrets_of(const job_spec& spec);
+
+/// Thread-safe. All members throw std::runtime_error.
+class secret_store {
+public:
+    /// `key_file` may be empty.
+    secret_store(record_store& records, const std::string& key_file);
+
+    const std::vector<covey::net::cluster_key>& keys() const;
+    /// Returns "NAME=value" for each name.
+    covey::task<std::vector<std::string>> reveal(std::vector<std::string> names) const;
+    /// A launch step that gives a job its secrets.
+    covey::task<void> add_to_job(const job_spec& spec, launch_options& launch) const;
+
+private:
+    record_store& m_records;
+    std::vector<covey::net::cluster_key> m_keys;
+};
+
+// ---- Remote functions. They need the deploy role, and none returns a secret's value.
+
+covey::task<std::vector<std::string>> list_secrets(covey::context& ctx);
+covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value);
+/// Returns texts such as "app NAME".
+covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name);
+covey::task<bool> remove_secret(covey::context& ctx, std::string name);
+
+}  // namespace peerd

@@ -1,0 +1,164 @@
+// `peerd stop` and `logs`.
+#include <peerd/apps/app_monitor.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/log_printer.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+#include <covey/call/remote.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+/// On the one thread of an observer, as all that print together. Gives whether the machine knew of that job.
+covey::task<bool> print_log(covey::member from, std::string job, bool follows, log_printer& to) {
+    bool is_known = false;
+    std::string why;
+    try {
+        covey::stream<happening> all = covey::remote_stream(covey::on(from.id()), tell_log, job, follows);
+        for (;;) {
+            const std::optional<happening> next = co_await all.next();
+            if (!next) break;
+            is_known = true;
+            to.print(next->peer, next->kind == happening::what::error_output, next->text);
+        }
+    } catch (const std::exception& e) {
+        why = words_of(e);
+    }
+    if (!why.empty()) std::fprintf(stderr, "peerd: %s: %s\n", from.name().c_str(), why.c_str());
+    co_return is_known;
+}
+
+covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string job, bool follows, log_printer& to) {
+    bool is_known = false;
+    if (follows) {
+        std::vector<covey::task<bool>> all;
+        for (const covey::member& m : machines) all.push_back(print_log(m, job, follows, to));
+        const std::vector<bool> known = co_await covey::when_all(std::move(all));
+        is_known = std::find(known.begin(), known.end(), true) != known.end();
+    } else {
+        for (const covey::member& m : machines) {
+            const bool is_known_there = co_await print_log(m, job, follows, to);
+            is_known = is_known || is_known_there;
+        }
+    }
+    co_return is_known;
+}
+
+struct jobs_options {
+    mesh_options mesh;
+    std::string job;       ///< stop, logs: its id
+    bool follows = false;  ///< logs: until the job has ended
+};
+
+/// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
+std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
+    try {
+        return command();
+    } catch (const covey::remote_error& e) {
+        if (id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
+        throw std::runtime_error(e.message());
+    }
+}
+
+/// This and the next return the exit code, or nothing if no job with that id was submitted.
+std::optional<int> stop_submitted(observer& looking, const mesh_options& mesh, const std::string& id) {
+    const std::optional<job_record> found = find_submitted(looking, id);
+    if (!found) return std::nullopt;
+    const std::optional<job_record> job = ask_daemon(looking, find_state_daemon(looking), records_deadline, stop_job, id, own_name());
+    if (!job) {
+        std::fprintf(stderr, "peerd: job %s has already ended\n", id.c_str());
+        return failed;
+    }
+    std::vector<std::string> machines;
+    for (const job_share& share : job->shares) {
+        if (job->phase == job_phase::running) machines.push_back(share.name);
+    }
+    if (mesh.json) {
+        print_json({{"job", id}, {"machines", machines}});
+    } else {
+        std::printf("stopping job %s\n", id.c_str());
+    }
+    return worked;
+}
+
+std::optional<int> print_submitted_log(observer& looking, const mesh_options& mesh, const std::string& id, bool follows) {
+    const std::optional<job_record> job = find_submitted(looking, id);
+    if (!job) return std::nullopt;
+    if (follows) {
+        wait_for_job(looking, mesh, id, true);
+    } else {
+        print_job_log(looking, *job, mesh.json);
+    }
+    return worked;
+}
+
+/// `peerd top` shows apps among the jobs.
+void refuse_app_as_job(const std::string& id, const std::string& command) {
+    const std::string_view prefix = app_job_prefix;
+    if (id.starts_with(prefix))
+        throw std::runtime_error(id + " is an app; use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
+}
+
+int run_stop(const jobs_options& options) {
+    refuse_app_as_job(options.job, "remove");
+    observer looking(options.mesh, "peerd-stop");
+    if (const auto code = try_submitted(options.job, [&] { return stop_submitted(looking, options.mesh, options.job); })) return *code;
+    std::vector<std::string> machines;
+    const std::string by = own_name();
+    for_each_machine(looking, [&](const covey::member& m) {
+        if (looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false)) machines.push_back(m.name());
+    });
+    if (machines.empty()) {
+        std::fprintf(stderr, "peerd: no job %s runs there; `peerd ps` lists those that do\n", options.job.c_str());
+        return 1;
+    }
+    if (options.mesh.json) {
+        print_json({{"job", options.job}, {"machines", machines}});
+    } else {
+        std::printf("stopping job %s on %zu machine%s\n", options.job.c_str(), machines.size(), machines.size() == 1 ? "" : "s");
+    }
+    return 0;
+}
+
+int run_logs(const jobs_options& options) {
+    refuse_app_as_job(options.job, "logs");
+    observer looking(options.mesh, "peerd-logs", following_members());
+    const auto print_submitted = [&] { return print_submitted_log(looking, options.mesh, options.job, options.follows); };
+    if (const auto code = try_submitted(options.job, print_submitted)) return *code;
+    log_printer to(options.mesh.json);
+    const bool is_known = looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
+    to.finish();
+    if (is_known) return 0;
+    std::fprintf(stderr, "peerd: no logs for job %s; `peerd ps --all` lists the jobs\n", options.job.c_str());
+    return 1;
+}
+
+}  // namespace
+
+void add_jobs(command_line& line) {
+    const char* const which = "Job id, as shown by `peerd ps`";
+    auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
+    ends.add_option("JOB", ended.job, which)->required();
+    add_mesh_options(ends, ended.mesh, "a JSON object");
+
+    auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
+    logs.footer(
+        "Each machine keeps up to 8 MiB of a submitted job on disk, and the last 256 KiB of any other job.\n"
+        "Peers on the machine of a `peerd run` print to its terminal.");
+    logs.add_option("JOB", shown.job, which)->required();
+    logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
+    add_mesh_options(logs, shown.mesh, "one object per line");
+}
+
+}  // namespace peerd

@@ -1,0 +1,214 @@
+#include <peerd/cli/submit.hpp>
+
+#include <peerd/apps/secrets.hpp>
+#include <peerd/cli/command_line.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
+
+#include <covey/call/remote.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+void print_job_state(const job_record& job) {
+    const nlohmann::json exit_code = job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json();
+    print_json({{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}}, -1);
+}
+
+int report_job_end(const job_record& job, bool json) {
+    if (json) {
+        print_job_state(job);
+    } else if (job.phase != job_phase::succeeded) {
+        const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
+        std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
+    }
+    return job.exit_code;
+}
+
+struct submit_command {
+    submit_options job;
+    bool detaches = false;
+    bool resumes = false;
+};
+
+submission send_submission(observer& looking, const submit_command& options, const std::vector<std::string>& argv) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    job_spec spec = prepare_spec(looking, daemon, options.job, argv);
+    if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
+    submission made;
+    try {
+        made = ask_daemon(looking, daemon, 30min, submit_job, spec, options.resumes);
+    } catch (const covey::error& e) {
+        throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
+    }
+    if (made.job.spec.program != spec.program || made.job.spec.argv != spec.argv)
+        std::fprintf(stderr, "peerd: job %s exists with another program or arguments, which are kept\n", spec.id.c_str());
+    return made;
+}
+
+int run_submit(const submit_command& options, const CLI::App& command) {
+    const std::optional<std::vector<std::string>> argv = program_arguments(command);
+    if (!argv) return misused;
+    const mesh_options& mesh = options.job.mesh;
+    observer looking(mesh, "peerd-submit", following_members());
+    submission made;
+    try {
+        made = send_submission(looking, options, *argv);
+    } catch (const start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        return failure.exit_code;
+    }
+    const std::string& id = made.job.spec.id;
+    const bool is_old = !made.is_new && made.job.has_ended();
+    if (is_old) {
+        std::fprintf(stderr, "peerd: job %s has already ended (%s)%s; to run it again, %s\n", id.c_str(), phase_name(made.job.phase),
+                     options.detaches ? "" : ", and this is its old output",
+                     made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
+    }
+    if (options.detaches) {
+        if (mesh.json) {
+            print_json({{"job", id}, {"new", made.is_new}, {"state", phase_name(made.job.phase)}}, -1);
+        } else {
+            std::puts(id.c_str());
+        }
+        return worked;
+    }
+    if (!is_old)
+        std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
+    return report_job_end(wait_for_job(looking, mesh, id, true), mesh.json);
+}
+
+struct wait_command {
+    mesh_options mesh;
+    std::string id;
+};
+
+int run_wait(const wait_command& options) {
+    observer looking(options.mesh, "peerd-wait", following_members());
+    if (!find_submitted(looking, options.id))
+        throw std::runtime_error("no job " + options.id + " was submitted; `peerd ps --all` lists the jobs");
+    return report_job_end(wait_for_job(looking, options.mesh, options.id, false), options.mesh.json);
+}
+
+}  // namespace
+
+std::optional<std::vector<std::string>> program_arguments(const CLI::App& command) {
+    std::vector<std::string> argv = command.remaining();
+    if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
+    const bool has_program = !argv.empty() && !argv[0].empty();
+    if (has_program && argv[0][0] != '-') return argv;
+    std::fprintf(stderr, "peerd: %s; the program and its arguments follow the options (see --help)\n",
+                 has_program ? ("unknown option " + argv[0]).c_str() : "no program to run");
+    return std::nullopt;
+}
+
+job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) {
+    job_spec spec = options.spec;
+    spec.argv = argv;
+    spec.by = own_name();
+    spec.environment = job_environment(options.environment);
+    covey::peer_config parsed;
+    for (const std::string& each : options.resources) parsed.add_resource(each);
+    for (const std::string& each : options.where) parsed.add_label(each);
+    spec.needs.custom.insert(parsed.resources.begin(), parsed.resources.end());
+    spec.where.insert(parsed.labels.begin(), parsed.labels.end());
+    if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
+    if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
+    name_secrets(spec, options.secrets);
+    const bundle files = collect_bundle(path_of(argv[0]), options.bundle);
+    looking.self().run(send_bundle(daemon, files));
+    spec.program = files.hash;
+    spec.blobs = files.parts();
+    return spec;
+}
+
+void add_bundle_options(CLI::App& command, bundle_options& options) {
+    command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
+        ->type_name("PATH[=NAME]")
+        ->allow_extra_args(false);
+    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
+        ->type_name("DIRECTORY")
+        ->check(CLI::ExistingDirectory);
+    CLI::Option* const library =
+        command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
+            ->type_name("FILE")
+            ->allow_extra_args(false);
+    command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
+    command.add_option("--image", options.image, "OCI image layout, root file system or its tar archive to run in, with bubblewrap")
+        ->type_name("PATH");
+}
+
+void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
+    command.add_option("--secret", names, "Secret to pass as the environment variable of that name; may be repeated")
+        ->type_name("NAME")
+        ->allow_extra_args(false)
+        ->check(check_by(check_secret_name))
+        ->check(check_by(check_job_variable));
+}
+
+void add_submit_options(CLI::App& command, submit_options& options) {
+    job_spec& spec = options.spec;
+    const auto add_count = [&command](const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
+        return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N")->capture_default_str();
+    };
+    const auto add_list = [&command](const char* name, std::vector<std::string>& values, const char* help, const char* type) {
+        return command.add_option(name, values, help)->type_name(type)->allow_extra_args(false);
+    };
+    command.prefix_command();
+    add_count("-n,--peers", spec.peers, "Number of processes, spread over the daemons", 1, 1024);
+    command
+        .add_option("--max-peers", options.max_peers,
+                    "While work waits in the job, add workers on further daemons, up to so many processes")
+        ->check(CLI::Range(1, 1024))
+        ->type_name("N");
+    add_count("--restarts", spec.max_restarts, "Restarts after the main process has failed", 0, 1000000);
+    add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process was lost", 0, 1000000);
+    add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
+    add_count("--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
+    add_count("--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());
+    add_list("--resource", options.resources, "Custom resource for each process; may be repeated", "NAME=COUNT")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
+    add_list("--where", options.where, "Label that its daemons must have; may be repeated", "NAME=VALUE")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+    command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
+        ->type_name("N")
+        ->capture_default_str();
+    add_list("--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated", "NAME=VALUE")
+        ->check(check_by(check_job_variable));
+    add_secret_option(command, options.secrets);
+    add_bundle_options(command, options.bundle);
+    add_mesh_options(command, options.mesh);
+}
+
+void add_submit(command_line& line) {
+    const auto run = [&line](const submit_command& options) { return run_submit(options, *line.app.get_subcommand("submit")); };
+    auto [submit, job] = line.add<submit_command>("submit", "Run a program as a job that the daemons own (peerd up --state-dir)", run);
+    submit.footer(
+        "The program and its arguments follow the options: peerd submit --id nightly --restarts 3 ./app --its options\n"
+        "It prints the job's output and returns its exit code. Ctrl-C leaves the job running; `peerd stop ID` ends it.");
+    submit.add_option("--id", job.job.spec.id, "The job's id; if that job exists, attach to it (default: a random one)")
+        ->type_name("ID")
+        ->check(check_by(check_job_id));
+    submit.add_flag("-d,--detach", job.detaches, "Print the id and return once the job is recorded");
+    submit.add_flag("--resume", job.resumes, "If the job has ended without success, run it again with this program and options")
+        ->needs("--id");
+    add_submit_options(submit, job.job);
+    add_json_option(submit, job.job.mesh.json, "one object per line");
+
+    auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
+    wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
+    add_mesh_options(wait, awaited.mesh, "a JSON object");
+}
+
+}  // namespace peerd

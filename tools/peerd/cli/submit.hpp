@@ -1,0 +1,37 @@
+// How commands describe a job: `submit`, `deploy` and `schedule add`.
+#pragma once
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/remote/bundle.hpp>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+struct submit_options {
+    mesh_options mesh;
+    job_spec spec;
+    std::vector<std::string> environment;  ///< "NAME=value", or "NAME" for the local value
+    std::vector<std::string> resources;    ///< "name=count"
+    std::vector<std::string> where;        ///< "name=value"
+    std::vector<std::string> secrets;
+    bundle_options bundle;
+    std::uint32_t max_peers = 0;  ///< 0: the job does not grow
+};
+
+/// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.
+void add_submit_options(CLI::App& command, submit_options& options);
+/// Adds --files, --working-dir, --library, --no-libraries and --image.
+void add_bundle_options(CLI::App& command, bundle_options& options);
+/// Adds --secret.
+void add_secret_option(CLI::App& command, std::vector<std::string>& names);
+/// Returns nothing, after printing the reason, if the command line names no program.
+std::optional<std::vector<std::string>> program_arguments(const CLI::App& command);
+
+/// Sends the program to the daemon unless it is cached there. Throws start_failure for a program that cannot be run.
+job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+
+}  // namespace peerd

@@ -1,0 +1,86 @@
+// Jobs that the daemons own: the operations on their records, and the remote functions for clients.
+#pragma once
+
+#include <peerd/common/options.hpp>
+#include <peerd/common/services.hpp>
+#include <peerd/jobs/job_files.hpp>
+#include <peerd/jobs/job_log.hpp>
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/remote/deploy.hpp>
+
+#include <functional>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+struct submission {
+    job_record job;
+    bool is_new = false;  ///< false: a job with that id existed, and is unchanged
+};
+
+/// Thread-safe. The operations work on any daemon, and throw as record_store::execute does.
+class job_service {
+public:
+    /// `on_change` is called after a job's record was written.
+    job_service(state_options options, job_files& files, std::function<void()> on_change)
+        : m_options(std::move(options)), m_files(files), m_on_change(std::move(on_change)) {}
+
+    record_store& records() const noexcept { return m_files.records(); }
+    job_files& files() const noexcept { return m_files; }
+    const state_options& options() const noexcept { return m_options; }
+
+    /// Returns when the job and its files are durable. `resume` queues a job again that has ended without success.
+    covey::task<submission> submit(job_spec spec, bool resume = false);
+    covey::task<std::optional<job_record>> find(std::string id);
+    covey::task<std::vector<job_record>> list(bool with_ended);
+    /// Asks the job to stop. Returns nothing if there is no such job, or it has ended.
+    covey::task<std::optional<job_record>> stop(std::string id, std::string by);
+
+private:
+    const state_options m_options;
+    job_files& m_files;
+    const std::function<void()> m_on_change;
+};
+
+/// Returns where jobs keep durable data, in a form that daemons can compare.
+std::string storage_of(const state_options& options);
+/// The same, but empty for the default.
+inline std::string given_storage(const state_options& options) { return options.storage.empty() ? "" : storage_of(options); }
+inline std::string log_directory(const state_options& options) { return options.directory + "/logs"; }
+
+/// For remote functions: returns a service that only daemons with --state-dir have. Throws covey::errc::unreachable on others.
+template <class Service>
+Service& state_service() {
+    auto* const service = find_service<Service>();
+    if (service == nullptr) throw covey::error(covey::errc::unreachable, "this daemon keeps no jobs; start `peerd up` with --state-dir");
+    return *service;
+}
+
+/// The same, if the caller has the deploy role.
+template <class Service>
+Service& for_deployer(const covey::context& ctx) {
+    require_deploy_role(ctx);
+    return state_service<Service>();
+}
+
+/// The same, if the caller is a trusted daemon.
+template <class Service>
+Service& for_daemon(const covey::context& ctx) {
+    state_service<record_store>().require_daemon(ctx);
+    return state_service<Service>();
+}
+
+// ---- Remote functions. They need the deploy role.
+
+covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume);
+covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
+covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
+covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
+/// Returns this daemon's --storage; empty for the default.
+std::string tell_job_storage(covey::context& ctx);
+/// Open to every role, so it leaves out arguments, environment, most extras and a failure's output.
+covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
+
+}  // namespace peerd

@@ -1,0 +1,60 @@
+// The output of many processes on one: whole lines, each with the number of its process in front.
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <string>
+#include <string_view>
+
+namespace peerd {
+
+/// Bytes on their way to one of the launcher's own outputs. Never blocks, so that signals are always heeded.
+class sink {
+public:
+    explicit sink(int fd) noexcept : m_fd(fd) {}
+
+    /// Beyond this many waiting bytes whoever fills the sink stops reading its source, which then waits in turn.
+    static constexpr std::size_t bytes_max = std::size_t{256} << 10;
+
+    int fd() const noexcept { return m_fd; }
+    bool full() const noexcept { return m_waiting.size() >= bytes_max; }
+    bool empty() const noexcept { return m_waiting.empty(); }
+    void append(std::string_view text) {
+        if (!m_broken) m_waiting += text;
+    }
+    /// Writes one piece, whole lines where they are not too long: the main process writes to the same pipe, and would get between two
+    /// pieces of one. To be called when poll() says that it fits. After an error everything is dropped from then on.
+    void write_some() noexcept;
+    /// Writes what is left, for at most `limit_ms`.
+    void flush(int limit_ms) noexcept;
+
+private:
+    int m_fd;
+    bool m_broken = false;
+    std::string m_waiting;
+};
+
+/// Cuts a stream of bytes into lines and passes them on with a prefix.
+class line_prefixer {
+public:
+    line_prefixer(std::string prefix, sink& to) : m_prefix(std::move(prefix)), m_to(&to) {}
+
+    /// A longer line is passed on as several, each of them with its prefix one piece (PIPE_BUF is 4096 on Linux).
+    static constexpr std::size_t line_bytes_max = 4000;
+
+    void feed(std::string_view bytes);
+    /// Passes on a last line that has no end.
+    void finish();
+    /// Also gives each line to `reader`, without the prefix and the newline.
+    void copy_to(std::function<void(std::string_view)> reader) { m_reader = std::move(reader); }
+
+private:
+    void pass_on(std::string_view line);
+
+    std::string m_prefix;
+    sink* m_to;
+    std::string m_partial;
+    std::function<void(std::string_view)> m_reader;
+};
+
+}  // namespace peerd

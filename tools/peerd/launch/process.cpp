@@ -1,0 +1,172 @@
+#include <peerd/launch/process.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <cstring>
+#include <ctime>
+#include <fstream>
+#include <sstream>
+#include <system_error>
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+/// Returns an empty text unless `file` is an executable file, here or in PATH.
+std::string first_line_of_program(const std::string& file) {
+    const char* const path = std::getenv("PATH");
+    std::istringstream folders(file.find('/') == std::string::npos && path != nullptr ? path : ":");
+    for (std::string each; std::getline(folders, each, ':');) {
+        each.append(each.empty() ? "" : "/").append(file);
+        if (access(each.c_str(), X_OK) != 0) continue;
+        std::array<char, 256> line{};
+        std::ifstream(each).get(line.data(), line.size());
+        return line.data();
+    }
+    return "";
+}
+
+/// exec reports a fault of the interpreter as one of the program. Returns an empty text if the program itself is at fault.
+std::string describe_interpreter_error(const std::string& file, int error) {
+    std::string line = first_line_of_program(file);
+    if (line.starts_with("\177ELF") && error == ENOENT) return "its dynamic loader is missing; it was built for another system";
+    if (!line.starts_with("#!")) return "";
+    line.erase(0, line.find_first_not_of(" \t", 2));
+    std::string name = line.substr(0, line.find_first_of(" \t"));
+    const bool has_crlf = name.ends_with('\r');
+    if (has_crlf) name.pop_back();
+    std::replace_if(name.begin(), name.end(), [](unsigned char c) { return c < ' ' || c == 0x7f; }, '?');
+    return "cannot run the interpreter " + name +
+           " of its #! line: " + (has_crlf ? "the script has CRLF line ends; convert them to LF" : std::strerror(error));
+}
+
+start_failure describe_exec_error(const std::string& program, const std::string& file, int error) {
+    if (error == ENOENT || error == EACCES || error == ENOTDIR) {
+        const std::string why = describe_interpreter_error(file, error);
+        if (!why.empty()) return {program + ": " + why, error == ENOENT ? 127 : 126};
+    }
+    switch (error) {
+        case ENOENT:
+            return {program + ": no such program" +
+                        (program.find('/') == std::string::npos ? "; for one in this folder write ./" + program : ""),
+                    127};
+        case EACCES: return {program + ": not an executable file (try chmod +x)", 126};
+        case ENOEXEC: return {program + ": not a program that this machine can execute", 126};
+        default: return {program + ": cannot be executed: " + std::strerror(error), 126};
+    }
+}
+
+/// Makes room for the descriptors of many children, and returns the file limit that those get.
+rlimit prepare_for_children() {
+    std::signal(SIGCHLD, SIG_DFL);  // if it is ignored, exit codes are lost
+    rlimit files{};
+    getrlimit(RLIMIT_NOFILE, &files);
+    const rlimit raised{std::clamp<rlim_t>(16384, files.rlim_cur, files.rlim_max), files.rlim_max};
+    setrlimit(RLIMIT_NOFILE, &raised);
+    return files;
+}
+
+/// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken. Returns on failure, with errno set.
+void become(const program& what, char* const* argv, char* const* env, pid_t parent, const std::function<bool()>& prepare, rlimit files) {
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != parent) _exit(1);  // it died before the line above
+    sigset_t none;
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, nullptr);
+    std::signal(SIGPIPE, SIG_DFL);
+#ifdef SYS_close_range
+    // Other threads may have opened something a moment ago that is not marked yet. Who names no file of its own gets those that are meant for all.
+    constexpr unsigned mark_to_close = 4;  // CLOSE_RANGE_CLOEXEC, of Linux 5.11
+    if (what.detached && what.inherited_fd >= 0) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
+#endif
+    if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
+    if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
+    if (!prepare()) return;
+    setrlimit(RLIMIT_NOFILE, &files);
+    if (!what.directory.empty() && chdir(what.directory.c_str()) != 0) {
+        constexpr char message[] = "peerd: cannot enter the working directory\n";
+        [[maybe_unused]] const ssize_t n = write(STDERR_FILENO, message, sizeof message - 1);
+        _exit(126);
+    }
+    const char* const file = what.file.empty() ? argv[0] : what.file.c_str();
+    execvpe(file, argv, env);
+    // A program that was written a moment ago is busy while a process that another thread has forked meanwhile still has its file.
+    for (int i = 0; errno == ETXTBSY && i < 100; ++i) {
+        const timespec pause{0, 10'000'000};
+        nanosleep(&pause, nullptr);
+        execvpe(file, argv, env);
+    }
+}
+
+}  // namespace
+
+void throw_errno(const char* what) { throw std::system_error(errno, std::generic_category(), what); }
+
+pipe_ends make_pipe() {
+    int fds[2];
+    if (pipe2(fds, O_CLOEXEC) != 0) throw_errno("pipe");
+    return {descriptor(fds[0]), descriptor(fds[1])};
+}
+
+descriptor secret_file(const std::string& text, secret whose) {
+    const unsigned flags = whose == secret::of_one_child ? MFD_CLOEXEC : 0;
+    constexpr unsigned no_exec_seal = 8;  // MFD_NOEXEC_SEAL, of Linux 6.3, which some systems insist on
+    descriptor file(memfd_create("covey-secret", flags | no_exec_seal));
+    if (!file) file = descriptor(memfd_create("covey-secret", flags));
+    if (!file || fchmod(file.get(), S_IRUSR | S_IWUSR) != 0) throw_errno("memfd_create");
+    if (write(file.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) throw_errno("write");
+    return file;
+}
+
+pid_t spawn(const program& what, const std::function<bool()>& prepare) {
+    static const rlimit files = prepare_for_children();
+    std::vector<std::string> argv_text = what.argv;
+    std::vector<std::string> env_text = covey::detail::changed_environment(what.environment);
+    const std::vector<char*> argv = covey::detail::pointers_to(argv_text);
+    const std::vector<char*> env = covey::detail::pointers_to(env_text);
+    pipe_ends failure = make_pipe();
+    const pid_t parent = getpid();
+    const pid_t pid = fork();
+    if (pid < 0) throw_errno("fork");
+    if (pid == 0) {
+        become(what, argv.data(), env.data(), parent, prepare, files);
+        const int error = errno;
+        [[maybe_unused]] const ssize_t n = write(failure.write.get(), &error, sizeof error);
+        _exit(127);
+    }
+    failure.write.reset();
+    int error = 0;
+    ssize_t n;
+    do {
+        n = read(failure.read.get(), &error, sizeof error);
+    } while (n < 0 && errno == EINTR);
+    if (n == static_cast<ssize_t>(sizeof error)) {
+        waitpid(pid, nullptr, 0);
+        throw describe_exec_error(what.argv[0], what.file.empty() ? what.argv[0] : what.file, error);
+    }
+    return pid;
+}
+
+sigset_t signals_of_a_job() {
+    sigset_t all;
+    sigemptyset(&all);
+    for (const int number : {SIGINT, SIGTERM, SIGCHLD, SIGTSTP, SIGCONT}) sigaddset(&all, number);
+    struct sigaction hangup{};
+    if (sigaction(SIGHUP, nullptr, &hangup) != 0 || hangup.sa_handler != SIG_IGN) sigaddset(&all, SIGHUP);
+    return all;
+}
+
+int exit_code_of(int status) noexcept { return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status); }
+
+}  // namespace peerd

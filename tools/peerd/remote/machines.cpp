@@ -1,0 +1,311 @@
+#include <peerd/remote/machines.hpp>
+
+#include <peerd/launch/supervisor.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/launcher_reports.hpp>
+
+#include <covey/call/remote.hpp>
+#include <covey/net/key.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <exception>
+#include <filesystem>
+#include <stdexcept>
+#include <system_error>
+#include <utility>
+
+#include <fcntl.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+namespace peerd {
+
+using namespace std::chrono_literals;
+
+constexpr auto spread_interval = 100ms;
+
+machines::machines(const across_options& options, bool spreads, unsigned threads)
+    : m_options(options),
+      // An observer hears of members only by comparing tables.
+      m_looking(options.mesh, "peerd-run", spreads ? std::vector<std::string>{"push_pull_interval=1s"} : std::vector<std::string>{}),
+      m_placement(m_looking.self().address(), [this](const covey::member& m) { return m_demand ? m_demand->type_of(m) : std::nullopt; }),
+      m_news_fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
+      m_calls(m_looking.self().root_context()) {
+    if (!m_news_fd) throw std::system_error(errno, std::generic_category(), "eventfd");
+    // All that run here read it, and what these start in turn.
+    m_order.key = covey::net::cluster_key::generate().to_text();
+    m_key = secret_file(m_order.key, secret::of_all_children);
+    m_order.threads = threads;
+    if (spreads) m_demand.emplace(threads);
+}
+
+machines::~machines() {
+    m_calls.request_stop();
+    // Who waits for room is let go on.
+    m_news.close();
+    try {
+        m_looking.self().run(join());
+    } catch (...) {
+        // They were asked to stop.
+    }
+}
+
+covey::task<void> machines::join() { co_await m_calls.join(); }
+
+unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers) {
+    const std::string path = path_of(argv[0]);
+    const covey::mesh::view view = m_looking.view();
+    if (m_demand) m_looking.self().run(m_demand->exchange(demand_collectors(view), {}));
+    const std::optional<unsigned> shared = m_placement.share_out(view, peers);
+    if (!shared && peers > 1)
+        throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address + " accepts jobs; start `peerd up` with --deploy");
+    if (!shared) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
+    const unsigned here = shared.value_or(1);
+    m_first = m_placement.all();
+    for (const machine& m : m_first) {
+        m_peers += m.count;
+        m_looking.wait_for(m.id);
+    }
+    m_order.argv = argv;
+    m_order.peers = here + m_peers;
+    m_order.by = own_name();
+    m_order.environment = job_environment(m_options.environment);
+    try {
+        if (!m_first.empty() || m_demand) m_bundle = collect_bundle(path, m_options.bundle);
+    } catch (const std::exception&) {
+        if (!m_first.empty()) throw;
+        m_bundle_error = std::current_exception();  // it matters only if a machine joins
+    }
+    std::vector<covey::task<void>> sending;
+    for (machine& m : m_first) sending.push_back(bring(m));
+    const auto run_all = [](std::vector<covey::task<void>> each) -> covey::task<void> { co_await covey::when_all(std::move(each)); };
+    m_looking.self().run(run_all(std::move(sending)));
+    return here;
+}
+
+covey::task<void> machines::bring(machine& to) {
+    std::string name = peer_name(m_order.argv[0], 0);
+    name.resize(name.rfind('-'));
+    std::string why;
+    try {
+        if (!m_bundle) std::rethrow_exception(m_bundle_error);
+        const sent_bundle sent = co_await send_bundle(to.id, *m_bundle);
+        to.program = sent.hash;
+        const std::uint64_t bytes = sent.bytes;
+        if (bytes == 0) co_return;
+        std::fprintf(stderr, "peerd: sent %s (%.1f MiB) to %s\n", name.c_str(), static_cast<double>(bytes) / (1 << 20), to.name.c_str());
+        co_return;
+    } catch (const std::exception& e) {
+        why = words_of(e);
+    }
+    throw std::runtime_error(to.name + ": " + why);
+}
+
+covey::task<void> machines::bring_with_retries(machine& to) {
+    constexpr int attempts = 3;
+    for (int attempt = 1;; ++attempt) {
+        try {
+            co_await bring(to);
+            co_return;
+        } catch (const std::runtime_error&) {
+            if (attempt == attempts || !m_bundle || m_is_ending) throw;
+        }
+        co_await covey::schedule_after(std::chrono::seconds(attempt));
+    }
+}
+
+std::string machines::machine_of(unsigned number) const {
+    for (const machine& m : m_placement.all()) {
+        if (number >= m.first && number < m.first + m.count) return m.name;
+    }
+    return m_placement.here();
+}
+
+void machines::add_to(std::vector<std::string>& environment) const {
+    environment.push_back("COVEY_BIND=" + m_placement.here() + ":0");
+    environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(m_key.get()));
+    // Those are for the mesh of the machines.
+    for (const char* const name : {"COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE"})
+        environment.emplace_back(name);
+    if (m_demand) m_demand->add_to(environment);
+}
+
+std::string machines::start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
+                            std::shared_ptr<job_monitor> monitor, unsigned next_number) {
+    m_order.job = cluster.substr(cluster.find('-') + 1).substr(0, 8);
+    m_order.environment.push_back("COVEY_CLUSTER=" + cluster);
+    m_order.environment.push_back("COVEY_JOIN=" + main_address);
+    std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
+    std::vector<covey::peer_id> daemons;
+    m_monitor = std::move(monitor);
+    for (const machine& m : m_first) {
+        m_calls.spawn(follow(m));
+        report_processes_to(daemons.emplace_back(m.id));
+        line += ", " + std::to_string(m.count) + " on " + m.name;
+    }
+    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), pause);
+    if (m_demand) m_calls.spawn(keep_reporting_demand());
+    if (m_demand) m_calls.spawn(keep_spreading(next_number));
+    return line;
+}
+
+launcher_demand machines::current_demand() {
+    launcher_demand report{m_order.job, m_demand->demand(), {}, {}};
+    m_placement.describe(report, m_order.argv[0]);
+    return report;
+}
+
+covey::task<void> machines::keep_reporting_demand() {
+    for (;;) {
+        launcher_demand report = current_demand();
+        const bool had_demand = !report.demand.waiting.empty();
+        covey::task<void> exchange = m_demand->exchange(demand_collectors(*m_looking.self().mesh_view()), std::move(report));
+        co_await std::move(exchange);
+        // Without demand, once a second.
+        for (int i = 0; i < (had_demand ? 1 : 10); ++i) {
+            co_await covey::schedule_after(spread_interval);
+            if (!m_demand->demand().waiting.empty()) break;
+        }
+    }
+}
+
+covey::task<void> machines::keep_spreading(unsigned next_number) {
+    for (;;) {
+        co_await covey::schedule_after(spread_interval);
+        for (const covey::peer_id ended : m_placement.remove_ended()) m_pauses->remove(ended);
+        if (m_is_ending) continue;
+        std::vector<machine> chosen = m_placement.spread(*m_looking.self().mesh_view(), current_demand().demand.waiting, next_number);
+        for (machine& m : chosen) {
+            happening added{happening::what::added, m.first, 0, m.name};
+            covey::task<void> telling = pass_on(std::move(added));
+            co_await std::move(telling);
+            m_pauses->add(m.id);
+            report_processes_to(m.id);
+            m_calls.spawn(follow(std::move(m)));
+        }
+    }
+}
+
+void machines::report_processes_to(covey::peer_id daemon) {
+    constexpr std::size_t copies = 2;
+    const std::lock_guard lock(m_mutex);
+    if (m_informed.size() < copies && m_informed.insert(daemon).second) m_calls.spawn(keep_reporting_processes(daemon));
+}
+
+covey::task<void> machines::keep_reporting_processes(covey::peer_id daemon) {
+    co_await report_to_daemon(daemon, m_monitor);
+    const std::lock_guard lock(m_mutex);
+    m_informed.erase(daemon);
+}
+
+void machines::set_suspended(bool suspended) {
+    if (m_pauses) m_pauses->set_suspended(suspended);
+}
+
+job_order machines::order_for(const machine& on) const {
+    job_order own = m_order;
+    own.program = on.program;
+    own.bind = on.address + ":0";
+    own.first = on.first;
+    own.count = on.count;
+    own.peers = std::max(own.peers, on.first + on.count);
+    if (m_demand) m_demand->add_to(own, on.type);
+    return own;
+}
+
+covey::task<void> machines::follow(machine on) {
+    std::vector<bool> has_ended(on.count, false);
+    bool was_idle = false;
+    std::string why = "its peerd has ended";
+    try {
+        if (on.is_added) co_await bring_with_retries(on);
+        if (on.is_added && m_is_ending) throw std::runtime_error("the job has ended");  // the request to end has found nothing there
+        job_order order = order_for(on);
+        covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
+        for (;;) {
+            std::optional<happening> next = co_await all.next();
+            if (!next) break;
+            if (next->kind != happening::what::stopped && (next->peer < on.first || next->peer - on.first >= on.count)) continue;
+            if (next->kind == happening::what::added) continue;
+            if (next->kind == happening::what::failed && on.is_added) {
+                why = "it cannot be started: " + next->text;  // which does not end a job that runs
+                continue;
+            }
+            if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
+            was_idle = on.type && next->kind == happening::what::ended && next->status == 0;
+            co_await pass_on(std::move(*next));
+        }
+    } catch (const std::exception& e) {
+        why = words_of(e);
+    }
+    for (unsigned i = 0; i < on.count; ++i) {
+        if (has_ended[i]) continue;
+        happening lost;
+        lost.kind = happening::what::ended;
+        lost.peer = on.first + i;
+        lost.status = -1;
+        lost.text = why;
+        co_await pass_on(std::move(lost));
+    }
+    m_placement.note_end(on.id, was_idle);
+}
+
+covey::task<void> machines::pass_on(happening what) {
+    co_await m_news.send(covey::moved(what));
+    eventfd_write(m_news_fd.get(), 1);
+}
+
+std::optional<happening> machines::next() {
+    eventfd_t ignored = 0;
+    eventfd_read(m_news_fd.get(), &ignored);
+    std::optional<happening> first = m_news.try_receive();
+    if (first) eventfd_write(m_news_fd.get(), 1);  // there may be more
+    return first;
+}
+
+void machines::end(bool now) {
+    stop_spreading();
+    for (const machine& m : m_placement.all()) m_calls.spawn(ask_to_end(m.id, now));
+}
+
+covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
+    const std::string nobody_else;
+    try {
+        co_await covey::remote(covey::on(who, {.deadline = 2s}), end_job, m_order.job, nobody_else, now);
+    } catch (const std::exception&) {
+        // Out of reach: it ends them when it notices that we are.
+    }
+}
+
+int run_across(job_options job, const across_options& where, bool is_count_given) {
+    // The threads of the observer take none of them. Until the job begins they end this process, which has started nothing yet.
+    const sigset_t heeded = signals_of_a_job();
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    across_options options = where;
+    options.environment.push_back(std::string(max_restarts_variable) + "=" + std::to_string(job.max_restarts));
+    if (job.isolate) options.environment.emplace_back("COVEY_ISOLATE=1");
+    const char* const usual_key = std::getenv("COVEY_KEY_FILE");
+    options.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? std::exchange(job.key_file, {}) : usual_key;
+    try {
+        machines others(options, !is_count_given, job.threads);
+        pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
+        job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0);
+        pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+        job.others = &others;
+        job.directory = where.bundle.working_directory;
+        if (!job.directory.empty()) job.file = std::filesystem::absolute(path_of(job.argv[0]));
+        if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
+        return run_job(job);
+    } catch (const start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        return failure.exit_code;
+    }
+}
+
+}  // namespace peerd

@@ -1,0 +1,91 @@
+// The other machines of a job: starts its peers there, and passes on what happens to them.
+#pragma once
+
+#include <peerd/common/observer.hpp>
+#include <peerd/launch/job.hpp>
+#include <peerd/remote/bundle.hpp>
+#include <peerd/remote/demand_reporter.hpp>
+#include <peerd/remote/pause_reporter.hpp>
+#include <peerd/remote/placement.hpp>
+
+#include <covey/task/channel.hpp>
+#include <covey/task/scope.hpp>
+
+#include <atomic>
+#include <exception>
+
+namespace peerd {
+
+struct across_options {
+    mesh_options mesh;                     ///< `address`: of a member; empty: the job runs on this machine alone
+    std::vector<std::string> environment;  ///< "NAME=value", for the peers on other machines; "NAME": as it is here
+    bundle_options bundle;
+};
+
+/// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
+class machines final : public other_hosts {
+public:
+    /// Looks who is there. Makes threads: block the signals before that they are not to take. `spreads`: it starts
+    /// a peer on each machine that joins, and reports the job's demand to the autoscaler. On an autoscaler's nodes a peer is started only
+    /// for demand, and leaves when it is idle.
+    machines(const across_options& options, bool spreads, unsigned threads);
+    /// What still runs elsewhere is ended there.
+    ~machines() override;
+    machines(const machines&) = delete;
+    machines& operator=(const machines&) = delete;
+
+    /// Shares out the peers, and sends the program where it is not known. `peers`: of the whole job; 0: one on each machine. Gives how many are to run here.
+    /// Throws std::runtime_error, start_failure.
+    unsigned prepare(const std::vector<std::string>& argv, unsigned peers);
+
+    unsigned peers() const override { return m_peers; }
+    std::string machine_of(unsigned number) const override;
+    const std::string& address() const override { return m_options.mesh.address; }
+    void add_to(std::vector<std::string>& environment) const override;
+    std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
+                      std::shared_ptr<job_monitor> monitor, unsigned next_number) override;
+    void stop_spreading() override { m_is_ending = true; }
+    void set_suspended(bool suspended) override;
+    void end(bool now) override;
+    int news() const override { return m_news_fd.get(); }
+    std::optional<happening> next() override;
+
+private:
+    covey::task<void> bring(machine& to);
+    covey::task<void> bring_with_retries(machine& to);
+    job_order order_for(const machine& on) const;
+    covey::task<void> follow(machine on);
+    void report_processes_to(covey::peer_id daemon);
+    covey::task<void> keep_reporting_processes(covey::peer_id daemon);
+    covey::task<void> pass_on(happening what);
+    covey::task<void> ask_to_end(covey::peer_id who, bool now);
+    covey::task<void> join();
+    launcher_demand current_demand();
+    covey::task<void> keep_reporting_demand();
+    covey::task<void> keep_spreading(unsigned next_number);
+
+    const across_options m_options;
+    observer m_looking;
+    std::optional<demand_reporter> m_demand;  // if the job spreads
+    placement m_placement;
+    std::vector<machine> m_first;  // that have peers at the start
+    unsigned m_peers = 0;
+    std::optional<bundle> m_bundle;
+    std::exception_ptr m_bundle_error;  // why there is none
+    std::shared_ptr<job_monitor> m_monitor;
+    std::atomic<bool> m_is_ending{false};
+    std::mutex m_mutex;
+    std::set<covey::peer_id> m_informed;  // of the processes that run here; guarded
+
+    job_order m_order;  // what is the same for all
+    descriptor m_key;
+    descriptor m_news_fd;
+    covey::channel<happening> m_news{256};
+    covey::scope m_calls;
+    std::optional<pause_reporter> m_pauses;
+};
+
+/// `peerd run --address`. `is_count_given`: else there is one peer on each machine. As run_job.
+int run_across(job_options job, const across_options& where, bool is_count_given);
+
+}  // namespace peerd
