@@ -245,6 +245,20 @@ TEST_CASE("enqueued configurations run first, once, and count as tried", "[tune]
     CHECK_THROWS_WITH(study({.enqueue = &twice}), Contains("twice"));
 }
 
+TEST_CASE("options keep their configurations and texts after the originals are gone", "[tune]") {
+    using list = std::vector<tune::configuration>;
+    const auto make = [](double rate) {
+        const list local{{{"rate", rate}}};
+        return tune::options{.study = std::string(40, 's'), .enqueue = &local};
+    };
+    const tune::options first = make(0.25), second = make(0.75), temporary{.enqueue = list{{{"rate", 0.25}}}};
+    CHECK(first.study == std::string(40, 's'));
+    CHECK((first.enqueue == temporary.enqueue && first.enqueue->size() == 1 && tune::options{.enqueue = nullptr}.enqueue == nullptr));
+    CHECK(tune::configuration_list(list{{{"rate", "0.25"}}}) != first.enqueue);
+    study running(second);
+    CHECK(running.suggest(start(running), "rate", real_range()) == 0.75);
+}
+
 TEST_CASE("retry_failed restarts a failed trial with its parameters and checkpoint", "[tune]") {
     study running({.trials = 1, .retries = 0, .retry_failed = 2});
     attempt_id attempt = start(running);

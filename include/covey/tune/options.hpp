@@ -107,7 +107,26 @@ struct setting {
 /// Values for some or all parameters of one trial.
 using configuration = std::vector<setting>;
 
-/// Options of `tune::run`, which copies the configurations.
+/// Acts as a pointer to a list of configurations, and never dangles: it refers to a copy that is kept, once for each distinct list, until
+/// the process ends.
+class configuration_list {
+public:
+    constexpr configuration_list() noexcept = default;
+    /// Copies the list as it is now. Throws errc::overloaded beyond the limit `option_bytes_max`. @{
+    configuration_list(const std::vector<configuration>& list);
+    constexpr configuration_list(const std::vector<configuration>* list) : m_list(list != nullptr ? configuration_list(*list).m_list : list) {}
+    /// @}
+
+    /// Return the copy, or null. @{
+    constexpr operator const std::vector<configuration>*() const noexcept { return m_list; }
+    constexpr const std::vector<configuration>* operator->() const noexcept { return m_list; }
+    /// @}
+
+private:
+    const std::vector<configuration>* m_list = nullptr;
+};
+
+/// Options of `tune::run`.
 struct options {
     std::size_t trials = 100;              ///< Number of trials, including those of earlier runs, and pruned and failed ones.
     std::size_t concurrency = 0;           ///< Most trials at a time. Zero: as many as the peers have resources for.
@@ -133,7 +152,7 @@ struct options {
     progress_style style = progress_style::automatic;  ///< Whether the table is redrawn in place.
     std::FILE* output = nullptr;                       ///< Receives the table. Null: standard error.
     /// The first new trials get these values, unless an earlier trial had them. The sampler chooses the parameters that they leave out.
-    const std::vector<configuration>* enqueue = nullptr;
+    configuration_list enqueue{};
     /// A trial that throws, crashes, returns NaN or times out restarts from its last commit, until it has restarted this often.
     std::uint32_t retry_failed = 0;
     /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.

@@ -26,26 +26,6 @@ inline task<void> hold_cores(std::uint64_t run) {
 
 namespace {
 
-/// Options that own their strings.
-class owned_options {
-public:
-    explicit owned_options(const options& from) : m_options(from) {
-        std::size_t i = 0;
-        for (std::string_view* view : {&m_options.resources, &m_options.where, &m_options.study, &m_options.checkpoints, &m_options.report})
-            *view = m_strings.at(i++).assign(*view);
-        if (from.enqueue != nullptr) m_options.enqueue = &(m_enqueued = *from.enqueue);
-    }
-    owned_options(const owned_options&) = delete;
-    owned_options& operator=(const owned_options&) = delete;
-
-    const options& get() const noexcept { return m_options; }
-
-private:
-    options m_options;
-    std::array<std::string, 5> m_strings;
-    std::vector<configuration> m_enqueued;
-};
-
 task<void> wait_for(event* signal) { co_await signal->wait(); }
 task<void> sleep_for(duration time) { co_await schedule_after(time); }
 
@@ -229,8 +209,7 @@ private:
     std::optional<scope> m_reservation;
 };
 
-task<results> drive_study(std::unique_ptr<const owned_options> owned, std::unique_ptr<launcher> starts) {
-    const options& how = owned->get();
+task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     check_options(how);
     if (how.ranks != 1 && !starts->start_team)
         throw error(errc::bad_argument, "tune::run: with `ranks` above 1, the function must take a team& after its trial&");
@@ -277,7 +256,7 @@ task<results> drive_study(std::unique_ptr<const owned_options> owned, std::uniqu
 }  // namespace
 
 task<results> run_study(const options& how, launcher starts) {
-    return drive_study(std::make_unique<const owned_options>(how), std::make_unique<launcher>(std::move(starts)));
+    return drive_study(how, std::make_unique<launcher>(std::move(starts)));
 }
 
 }  // namespace covey::tune::detail
