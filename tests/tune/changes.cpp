@@ -75,8 +75,10 @@ distribution random_range(covey::random_source& random, bool has_reals) {
 void change(space& all, covey::random_source& random, bool has_reals) {
     const auto some = all.begin() + static_cast<std::ptrdiff_t>(random.below(all.size()));
     const bool is_conditional = std::any_of(all.begin(), all.end(), [](const dimension& each) { return !each.condition.empty(); });
-    const std::uint64_t which = random.below(6);
-    if (which == 0 && all.size() < 4) {
+    const std::uint64_t which = random.below(7);
+    if (which == 6 && all.size() < 5) {
+        all.push_back({std::to_string(random.next()), random_range(random, has_reals), std::to_string(1 + random.below(3))});
+    } else if (which == 0 && all.size() < 4) {
         all.insert(some + (is_conditional || random.chance(0.5) ? 1 : 0), {std::to_string(random.next()), random_range(random, has_reals)});
     } else if (which == 1 && some != all.begin()) {
         all.erase(some);
@@ -193,6 +195,25 @@ TEST_CASE("after random changes of its ranges, TPE continues as if the earlier t
         const std::vector<std::string> expected = summaries(resume(how, changed, restated(trials, changed)));
         REQUIRE(std::vector(found.end() - 5, found.end()) == std::vector(expected.end() - 5, expected.end()));
     }
+}
+
+TEST_CASE("a parameter that was appended for only one value is found", "[tune]") {
+    const space before{{"a", choice_of({"x", "y", "z"})}};
+    for (const char* value : {"x", "y", "z"}) {
+        CAPTURE(value);
+        const space after{before[0], {"b", whole_range(1, 2), value}};
+        std::vector<trial_record> trials = resume({.sample = tune::grid()}, before, {});
+        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
+        CHECK(resume({.sample = tune::grid(), .find_appended = false}, before, trials).size() == 3);
+        for (trial_record& each : trials) each = {each.number, trial_state::failed, each.parameters};
+        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
+    }
+
+    space endless{before[0], {"rate", real_range(), "x"}};
+    const std::vector<trial_record> earlier = resume({.trials = 20, .sample = tune::random()}, endless, {});
+    endless.push_back({"decay", real_range(), GENERATE("y", "z")});
+    const std::vector<trial_record> later = resume({.trials = 60, .sample = tune::random()}, endless, earlier);
+    CHECK(std::any_of(later.begin(), later.end(), [](const trial_record& each) { return each.find("decay") != nullptr; }));
 }
 
 TEST_CASE("a waiting trial without progress gets its values from the changed space", "[tune]") {

@@ -184,12 +184,15 @@ TEST_CASE("a finished grid continues after its space has grown", "[tune]") {
     const temporary_directory folder;
     const std::string path = folder.file("study");
     const std::vector<tune::configuration> known{{{"width", 2}, {"height", 2}}};
-    const tune::options how{.sample = tune::grid(), .study = path, .quiet = true, .enqueue = &known};
+    tune::options how{.sample = tune::grid(), .study = path, .quiet = true, .enqueue = &known};
     const auto search = [&](std::int64_t widest, bool has_depth) { return peers[0].run(tune::run(how, fn<rectangle>, widest, has_depth)); };
     CHECK(search(2, false).trials().at(0).value() == 4);
     trainings = 0;
     const std::size_t size = search(2, false).trials().size();
-    CHECK(trainings == 1);  // the probe for an appended parameter
+    CHECK(trainings == 4);  // the probes for an appended parameter
+    how.find_appended = false;
+    CHECK((search(2, false).trials().size() == size && trainings == 4));
+    how.find_appended = true;
     CHECK(search(3, false).trials().size() == size + 2);
     CHECK(search(3, true).count(trial_state::complete) == size + 2 + 6);
     CHECK(count_files(path + ".checkpoints") == size + 2 + 6);
@@ -252,6 +255,21 @@ TEST_CASE("the frozen study of format 1 opens and resumes", "[tune]") {
     const tune::results after = climb_on(peers[0], {.trials = 4, .study = path}, "restored");
     CHECK(after.trials().at(2).value() == 3);
     CHECK(after.trials().at(3).state == trial_state::complete);
+}
+
+TEST_CASE("the frozen study with logarithmic integers opens and resumes", "[tune]") {
+    group peers(1);
+    const temporary_directory folder;
+    const std::string path = folder.file("study.db");
+    std::filesystem::copy(sample("v1-log-integer"), folder.path(), std::filesystem::copy_options::recursive);
+    const tune::results before = tune::results::load(path);
+    REQUIRE(before.trials().size() == 4);
+    for (const trial_record& each : before.trials()) {
+        CHECK(each.find("width")->range == distribution{distribution::type::log_integer, 1, 2});
+        CHECK(each.value() == static_cast<double>(each.integer("height") * each.integer("width")));
+    }
+    const tune::options how{.sample = tune::grid(), .study = path, .quiet = true};
+    CHECK(peers[0].run(tune::run(how, fn<rectangle>, 3, false)).count(trial_state::complete) == 6);
 }
 
 }  // namespace covey_test_tune_peers

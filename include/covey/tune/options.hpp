@@ -114,7 +114,8 @@ public:
     constexpr configuration_list() noexcept = default;
     /// Copies the list as it is now. Throws errc::overloaded beyond the limit `option_bytes_max`. @{
     configuration_list(const std::vector<configuration>& list);
-    constexpr configuration_list(const std::vector<configuration>* list) : m_list(list != nullptr ? configuration_list(*list).m_list : list) {}
+    constexpr configuration_list(const std::vector<configuration>* list)
+        : m_list(list != nullptr ? configuration_list(*list).m_list : list) {}
     /// @}
 
     /// Return the copy, or null. @{
@@ -157,6 +158,8 @@ struct options {
     std::uint32_t retry_failed = 0;
     /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.
     duration time_limit{};
+    /// Whether a resumed study runs earlier configurations until their first report, to find parameters that were appended to them.
+    bool find_appended = true;
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

@@ -15,6 +15,13 @@ inline constexpr std::size_t max_parameters = 4096;
 /// By trial_state. Part of the file format.
 inline constexpr std::array<std::string_view, 6> state_names{"waiting", "running", "paused", "complete", "pruned", "failed"};
 
+/// How the error of a trial begins that lost its process.
+inline constexpr std::string_view signal_prefix = "signal ", no_retries_prefix = "no retries left after ";
+/// Returns true if running the trial again might end a process.
+inline bool has_ended_process(const trial_record& trial) noexcept {
+    return trial.error.starts_with(signal_prefix) || trial.error.starts_with(no_retries_prefix);
+}
+
 /// Throws errc::bad_argument for an empty name, or a range that is empty or not finite.
 void check_parameter(std::string_view name, const distribution& range);
 /// Throws errc::bad_argument.

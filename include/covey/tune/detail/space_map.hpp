@@ -60,8 +60,6 @@ public:
 
     /// The sequences of names after which an earlier run asked for nothing more, and this run does.
     const std::unordered_set<std::uint64_t>& extended() const noexcept { return m_extended; }
-    /// Returns true if a trial of this run has ended after these names.
-    bool has_confirmed_end(path at) const { return m_confirmed_ends.contains(at.names); }
     /// Returns true if this run has asked for such a parameter anywhere.
     bool has_confirmed(const question& asked) const { return m_confirmed.contains(asked.identity); }
     /// Returns true if this run has contradicted an earlier one.
@@ -71,7 +69,7 @@ private:
     std::size_t m_points;
     std::unordered_map<std::uint64_t, question> m_questions;  // by `path::values`
     std::unordered_set<std::uint64_t> m_successions;          // of `path::names` and the next name
-    std::unordered_set<std::uint64_t> m_earlier_ends, m_confirmed_ends, m_extended;
+    std::unordered_set<std::uint64_t> m_earlier_ends, m_extended;
     std::unordered_set<std::uint64_t> m_confirmed;
     bool m_has_changed = false;
 };

@@ -13,12 +13,14 @@ namespace covey::tune::detail {
 class survey {
 public:
     /// A survey that is not thorough checks each distinct parameter once, until it finds a change.
-    explicit survey(bool is_thorough) noexcept : m_is_thorough(is_thorough) {}
+    survey(bool is_thorough, bool finds_appended) noexcept : m_is_thorough(is_thorough), m_finds_appended(finds_appended) {}
 
     /// Includes one more trial of an earlier run.
     void add_trial() noexcept { m_left = ++m_earlier; }
-    /// From now on, also looks for parameters that were appended, for which a probe must run until its first report. Returns false if it
-    /// already does.
+    /// Says that the space has a continuum. It is never used up then, so the search for appended parameters cannot wait for `deepen`.
+    void add_continuum() noexcept { m_is_endless = true; }
+    /// From now on, also looks for parameters that were appended. That can depend on any value, so a probe runs for each configuration,
+    /// until its first report. Returns false if it already does.
     bool deepen() noexcept { return !std::exchange(m_is_deep, true); }
     /// Returns true if a probe is needed or running.
     bool has_probe(space_map& space, const trial_list& trials);
@@ -41,7 +43,7 @@ private:
     };
     /// What decides which trials need a probe.
     struct scope {
-        bool is_thorough = false, is_deep = false;
+        bool is_thorough = false, checks_ends = false;
         std::size_t extended = 0;
 
         friend bool operator==(const scope&, const scope&) = default;
@@ -51,7 +53,9 @@ private:
     bool needs_probe(space_map& space, const trial_record& trial) const;
 
     bool m_is_thorough;
+    bool m_finds_appended;
     bool m_is_deep = false;
+    bool m_is_endless = false;
     std::size_t m_earlier = 0;
     std::size_t m_left = 0;        // trials that the current pass has not looked at
     std::optional<scope> m_scope;  // of the current pass

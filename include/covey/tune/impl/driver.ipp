@@ -131,7 +131,7 @@ private:
             std::rethrow_exception(thrown);
         } catch (const crash_error& crash) {
             const crash_error::role role = crash.call_role();
-            if (crash.signal() != 0) how.error = "signal " + std::to_string(crash.signal()) + ": " + how.error;
+            if (crash.signal() != 0) how.error = std::string(signal_prefix) + std::to_string(crash.signal()) + ": " + how.error;
             if (role == crash_error::role::culprit || role == crash_error::role::sent_pointer) how.kind = outcome::type::failed;
             if (role == crash_error::role::bystander && has_begun) how.kind = outcome::type::bystander;
         } catch (const stopped&) {
@@ -255,8 +255,6 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
 
 }  // namespace
 
-task<results> run_study(const options& how, launcher starts) {
-    return drive_study(how, std::make_unique<launcher>(std::move(starts)));
-}
+task<results> run_study(const options& how, launcher starts) { return drive_study(how, std::make_unique<launcher>(std::move(starts))); }
 
 }  // namespace covey::tune::detail

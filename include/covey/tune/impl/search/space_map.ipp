@@ -25,7 +25,7 @@ bool space_map::learn(path at, question next, bool is_this_run) {
     const bool contradicts =
         known != nullptr && !known->is_confirmed && (known->identity != next.identity || known->name.empty() != is_end);
     if (is_end) {
-        (is_this_run ? m_confirmed_ends : m_earlier_ends).insert(at.names);
+        if (!is_this_run) m_earlier_ends.insert(at.names);
     } else {
         const bool is_new = m_successions.insert(hash_combine(at.names, fnv1a(next.name))).second;
         const bool extends = (contradicts && known->name.empty()) || (is_new && m_earlier_ends.contains(at.names));

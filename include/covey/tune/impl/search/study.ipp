@@ -286,7 +286,7 @@ void study::end(const attempt_id& attempt, outcome how, double seconds) {
 
 bool study::restart(entry& trial, const std::string& why) {
     if (trial.record.restarts >= std::uint64_t{m_retries} + trial.free_restarts) {
-        fail(trial, "no retries left after " + std::to_string(trial.record.restarts) + " restarts: " + why);
+        fail(trial, std::string(no_retries_prefix) + std::to_string(trial.record.restarts) + " restarts: " + why);
         return false;
     }
     ++trial.record.restarts;

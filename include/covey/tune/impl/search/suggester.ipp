@@ -8,7 +8,7 @@ suggester::suggester(const options& how)
     : m_seed(how.seed),
       m_is_grid(how.sample.kind == sampler::method::grid),
       m_space(m_is_grid ? how.sample.points : 0),
-      m_survey(m_is_grid) {
+      m_survey(m_is_grid, how.find_appended) {
     if (how.sample.kind == sampler::method::tpe) m_model.emplace(how.objectives, how.sample.startup_trials);
 }
 
@@ -107,6 +107,7 @@ void suggester::place_again(const trial_record& trial) {
 }
 
 void suggester::learn(std::size_t trial, const space_map::question& asked, bool is_this_run) {
+    if (asked.size == 0) m_survey.add_continuum();
     const auto inside = m_places.find(trial);
     if (inside != m_places.end()) m_is_stale = m_space.learn(inside->second.path, asked, is_this_run) || m_is_stale;
 }

@@ -5,7 +5,7 @@
 namespace covey::tune::detail {
 
 survey::scope survey::scope_in(const space_map& space) const noexcept {
-    return {m_is_thorough || m_is_deep || space.has_changed(), m_is_deep, space.extended().size()};
+    return {m_is_thorough || m_is_deep || space.has_changed(), m_finds_appended && (m_is_deep || m_is_endless), space.extended().size()};
 }
 
 bool survey::needs_probe(space_map& space, const trial_record& trial) const {
@@ -18,7 +18,7 @@ bool survey::needs_probe(space_map& space, const trial_record& trial) const {
     if (last == nullptr || !last->name.empty() || last->is_confirmed) return false;
     if (route.hops.empty() && !m_is_thorough) return false;  // the next trial shows the first parameter, unless a grid has ended
     if (space.extended().contains(route.end.names)) return true;
-    return m_is_deep && trial.state != trial_state::failed && !space.has_confirmed_end(route.end);
+    return scope_in(space).checks_ends && !has_ended_process(trial);
 }
 
 bool survey::has_probe(space_map& space, const trial_list& trials) {
@@ -36,6 +36,7 @@ double survey::answer(space_map& space, const std::string& name, const distribut
     if (const parameter* const known = running.answered.find(name)) return known->value;  // for another rank of a team
     if (running.is_over) return range.low;
     const space_map::question asked = space.question_of(name, range);
+    if (asked.size == 0) add_continuum();
     has_contradicted = space.learn(running.at, asked, true) || has_contradicted;
     const parameter* const given = running.target.find(name);
     const std::optional<std::uint64_t> index = given != nullptr && asked.size != 0 ? index_in(*given, range, asked.size) : std::nullopt;
