@@ -75,8 +75,10 @@ distribution random_range(covey::random_source& random, bool has_reals) {
 void change(space& all, covey::random_source& random, bool has_reals) {
     const auto some = all.begin() + static_cast<std::ptrdiff_t>(random.below(all.size()));
     const bool is_conditional = std::any_of(all.begin(), all.end(), [](const dimension& each) { return !each.condition.empty(); });
-    const std::uint64_t which = random.below(6);
-    if (which == 0 && all.size() < 4) {
+    const std::uint64_t which = random.below(7);
+    if (which == 6 && all.size() < 5) {
+        all.push_back({std::to_string(random.next()), random_range(random, has_reals), std::to_string(1 + random.below(3))});
+    } else if (which == 0 && all.size() < 4) {
         all.insert(some + (is_conditional || random.chance(0.5) ? 1 : 0), {std::to_string(random.next()), random_range(random, has_reals)});
     } else if (which == 1 && some != all.begin()) {
         all.erase(some);
@@ -195,6 +197,25 @@ TEST_CASE("after random changes of its ranges, TPE continues as if the earlier t
     }
 }
 
+TEST_CASE("a parameter that was appended for only one value is found", "[tune]") {
+    const space before{{"a", choice_of({"x", "y", "z"})}};
+    for (const char* value : {"x", "y", "z"}) {
+        CAPTURE(value);
+        const space after{before[0], {"b", whole_range(1, 2), value}};
+        std::vector<trial_record> trials = resume({.sample = tune::grid()}, before, {});
+        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
+        CHECK(resume({.sample = tune::grid(), .find_appended = false}, before, trials).size() == 3);
+        for (trial_record& each : trials) each = {each.number, trial_state::failed, each.parameters};
+        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
+    }
+
+    space endless{before[0], {"rate", real_range(), "x"}};
+    const std::vector<trial_record> earlier = resume({.trials = 20, .sample = tune::random()}, endless, {});
+    endless.push_back({"decay", real_range(), GENERATE("y", "z")});
+    const std::vector<trial_record> later = resume({.trials = 60, .sample = tune::random()}, endless, earlier);
+    CHECK(std::any_of(later.begin(), later.end(), [](const trial_record& each) { return each.find("decay") != nullptr; }));
+}
+
 TEST_CASE("a waiting trial without progress gets its values from the changed space", "[tune]") {
     const tune::options how{.sample = tune::grid()};
     std::vector<trial_record> trials = resume(how, {{"a", choice_of({"x", "y"})}}, {});
@@ -243,6 +264,20 @@ TEST_CASE("enqueued configurations run first, once, and count as tried", "[tune]
     running.end(start(running), returned(1));
     CHECK_THAT(running[1].error, Contains("never asked for the enqueued parameter \"rte\""));
     CHECK_THROWS_WITH(study({.enqueue = &twice}), Contains("twice"));
+}
+
+TEST_CASE("options keep their configurations and texts after the originals are gone", "[tune]") {
+    using list = std::vector<tune::configuration>;
+    const auto make = [](double rate) {
+        const list local{{{"rate", rate}}};
+        return tune::options{.study = std::string(40, 's'), .enqueue = &local};
+    };
+    const tune::options first = make(0.25), second = make(0.75), temporary{.enqueue = list{{{"rate", 0.25}}}};
+    CHECK(first.study == std::string(40, 's'));
+    CHECK((first.enqueue == temporary.enqueue && first.enqueue->size() == 1 && tune::options{.enqueue = nullptr}.enqueue == nullptr));
+    CHECK(tune::configuration_list(list{{{"rate", "0.25"}}}) != first.enqueue);
+    study running(second);
+    CHECK(running.suggest(start(running), "rate", real_range()) == 0.75);
 }
 
 TEST_CASE("retry_failed restarts a failed trial with its parameters and checkpoint", "[tune]") {
