@@ -9,3 +9,5 @@
 #include <covey/data/read.hpp>
 #include <covey/data/rows.hpp>
 #include <covey/data/shard.hpp>
+#include <covey/data/uuid.hpp>
+#include <covey/data/zoned_time.hpp>

@@ -30,6 +30,7 @@ inline std::string run(const temporary_directory& folder, const std::string& sql
 inline std::string type_text(const arrow::DataType& type) {
     if (arrow::is_decimal(type.id())) return "decimal with scale " + std::to_string(io::scale_of(type));
     if (arrow::is_string(type.id())) return "string";
+    if (io::is_uuid(type)) return "uuid";
     if (type.id() == arrow::Type::TIMESTAMP)
         return static_cast<const arrow::TimestampType&>(type).timezone().empty() ? "timestamp" : "zoned timestamp";
     std::string text = type.name();
@@ -43,6 +44,7 @@ inline std::string cell_text(const arrow::Array& column, std::int64_t row) {
         const io::int128 nanoseconds = io::exact_values(column)[row] * io::nanoseconds_per_tick(*column.type());
         return std::to_string(static_cast<std::int64_t>(nanoseconds / 1000)) + " us";
     }
+    if (io::is_uuid(*column.type())) return cell_text(*io::cast_column(column.Slice(row, 1), arrow::utf8(), "a UUID"), 0);
     const std::shared_ptr<arrow::Scalar> value = io::value_of(column.GetScalar(row));
     std::string text;
     if (column.type_id() == arrow::Type::LIST) {

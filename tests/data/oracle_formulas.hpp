@@ -12,7 +12,8 @@ namespace covey_test_oracle {
 
 namespace data = covey::data;
 
-/// Comparing with NaN gives what it does in C++.
+/// Comparing with NaN gives what it does in C++. DuckDB's columns have no zones of their own, so a trial adds the macros `to_local` and
+/// `from_local` for its zone.
 inline constexpr const char* sql_macros =
     "CREATE MACRO ieee(a, b, usual, with_nan) AS CASE WHEN a IS NULL OR b IS NULL THEN NULL "
     "WHEN isnan(a::DOUBLE) OR isnan(b::DOUBLE) THEN with_nan ELSE usual END;\n";
@@ -36,6 +37,8 @@ public:
         const column source = m_random.one_of(m_columns);
         if (source.what > kind::uuid) return number(depth);
         if (is_number(source.what)) return number(depth);
+        if (source.what == kind::uuid && m_random.chance(0.3))
+            return {data::col(source.name).cast("string"), source.name + "::VARCHAR", kind::text};
         return m_random.chance(0.2) ? condition(depth) : of_kind(source.what, depth);
     }
 
@@ -53,16 +56,16 @@ public:
                           : is_number(source.what) ? number(depth - 1)
                                                    : of_kind(source.what, depth - 1);
         if (a.what == kind::text && choice <= 2) return search(a);
-        if (choice == 1 && a.what != kind::uuid) {
+        if (choice == 1) {
             const formula first = literal_for(a.what);
             const formula second = literal_for(a.what);
             const std::string sql = "(" + a.sql + " = " + first.sql + " OR " + a.sql + " = " + second.sql + ")";
             return {a.ours.is_in({first.ours, second.ours}), sql};
         }
-        const formula b = m_random.chance(0.6) && a.what != kind::uuid ? literal_for(a.what)
-                          : is_number(a.what)                          ? number(depth - 1)
-                          : is_instant(a.what)                         ? instant(a.what, depth - 1)
-                                                                       : of_kind(a.what, depth - 1);
+        const formula b = m_random.chance(0.6) ? literal_for(a.what)
+                          : is_number(a.what)  ? number(depth - 1)
+                          : is_instant(a.what) ? instant(a.what, depth - 1)
+                                               : of_kind(a.what, depth - 1);
         return m_random.chance(0.8) ? compared(a, b) : compared(b, a);
     }
 
@@ -83,6 +86,11 @@ private:
         if (what == kind::text) {
             const auto text = m_random.one_of<std::string>({"", "a", "A", "a_b", "éa", "b"});
             return {text, "'" + text + "'", what, true};
+        }
+        if (what == kind::uuid) {
+            const auto text =
+                m_random.one_of<std::string>({"123E4567-E89B-12D3-A456-426614174000", "80000000-0000-0000-0000-000000000000"});
+            return {text, "UUID '" + text + "'", what, true};
         }
         if (is_instant(what)) {
             const auto text =
@@ -139,7 +147,7 @@ private:
         if (source.what == kind::text) return {data::col(source.name).length(), "length(" + source.name + ")", kind::integer};
         if (is_instant(source.what)) {
             const data::expression time = data::col(source.name);
-            const std::string argument = "(" + source.name + ")";
+            const std::string argument = source.what == kind::zoned ? "(to_local(" + source.name + "))" : "(" + source.name + ")";
             return m_random.one_of<formula>({{time.year(), "year" + argument, kind::integer},
                                              {time.month(), "month" + argument, kind::integer},
                                              {time.day(), "day" + argument, kind::integer}});
@@ -216,9 +224,12 @@ private:
         }
         const std::string keep = what == kind::date ? "::DATE" : "";  // DuckDB makes timestamps of these
         const auto unit = m_random.one_of<std::string>({"year", "quarter", "month", "week", "day"});
+        const auto on_clock = [&](const std::string& before, const std::string& after) {
+            return what == kind::zoned ? "from_local(" + before + "to_local(" + a.sql + ")" + after + ")" : before + a.sql + after + keep;
+        };
         return m_random.one_of<formula>({{a.ours - std::chrono::days(29), "(" + a.sql + " - INTERVAL 29 DAY)" + keep, what},
-                                         {a.ours.add_months(13), "(" + a.sql + " + INTERVAL 13 MONTH)" + keep, what},
-                                         {a.ours.truncate_to(unit), "date_trunc('" + unit + "', " + a.sql + ")" + keep, what},
+                                         {a.ours.add_months(13), on_clock("(", " + INTERVAL 13 MONTH)"), what},
+                                         {a.ours.truncate_to(unit), on_clock("date_trunc('" + unit + "', ", ")"), what},
                                          what == kind::date
                                              ? formula{a.ours + 30, "(" + a.sql + " + 30)", what}
                                              : formula{a.ours + std::chrono::minutes(90), "(" + a.sql + " + INTERVAL 90 MINUTE)", what}});

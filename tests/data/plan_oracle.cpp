@@ -22,6 +22,8 @@ struct trial {
     std::uint64_t rows_max = 0;          ///< of a file
     std::size_t peers = 1;
     data::run_options options{};
+    table_format format = table_format::parquet;
+    std::string zone = "UTC";  ///< of the timestamps that have one
 };
 
 trial trial_of(std::uint64_t seed) {
@@ -32,6 +34,8 @@ trial trial_of(std::uint64_t seed) {
     made.peers = 1 + random.below(4);
     made.options.memory_mib = random.one_of<std::uint32_t>({0, 1});
     made.options.block_kib = random.one_of<std::uint32_t>({0, 8, 64});
+    made.format = random.one_of<table_format>({table_format::parquet, table_format::parquet, table_format::csv, table_format::json_lines});
+    made.zone = random.one_of<std::string>({"UTC", "America/New_York", "Asia/Kolkata"});
     return made;
 }
 
@@ -39,6 +43,8 @@ trial trial_of(std::uint64_t seed) {
 class query {
 public:
     query(const trial& what, const temporary_directory& folder) : m_trial(what), m_folder(folder) {
+        sql += "CREATE MACRO to_local(t) AS timezone('" + what.zone + "', t::TIMESTAMPTZ);\n";
+        sql += "CREATE MACRO from_local(t) AS timezone('" + what.zone + "', t::TIMESTAMP);\n";
         plan = read_table("t", "a", m_columns);
         for (const std::uint64_t seed : what.steps) {
             dice random(seed);
@@ -65,10 +71,15 @@ private:
         const std::string path = m_folder.file(prefix);
         // Keys repeat often, so the other side of a join is small.
         const std::uint64_t rows_max = table == "t" ? m_trial.rows_max : std::min<std::uint64_t>(m_trial.rows_max, 8);
-        columns = write_table(path, prefix, m_trial.seed * 26 + static_cast<std::uint64_t>(prefix[0]), rows_max);
+        const std::uint64_t seed = m_trial.seed * 26 + static_cast<std::uint64_t>(prefix[0]);
+        const auto written = write_table(path, prefix, seed, rows_max, m_trial.format, m_trial.zone);
+        columns = written.columns;
         sql += "CREATE OR REPLACE TABLE " + table + " AS SELECT *, " + prefix + "id AS " + (table == "t" ? "n" : "other_n") +
-               " FROM read_parquet('" + path + "/*/*.parquet', union_by_name = true, hive_partitioning = true);\n";
-        return data::read(path);
+               " FROM read_parquet('" + path + "/parquet/*/*.parquet', union_by_name = true, hive_partitioning = true);\n";
+        if (m_trial.format == table_format::parquet) return data::read(path + "/parquet");
+        sql += "-- covey reads " + std::string(m_trial.format == table_format::csv ? "CSV" : "JSON Lines") + ": " + written.column_types +
+               "\n";
+        return data::read(path + "/text", {.column_types = written.column_types});
     }
 
     strings name_list() const {
@@ -328,6 +339,8 @@ private:
         }
         if (what.rows_max > 1) all.emplace_back(what).rows_max /= 2;
         if (what.depth > 0) --all.emplace_back(what).depth;
+        if (what.format != table_format::parquet) all.emplace_back(what).format = table_format::parquet;
+        if (what.zone != "UTC") all.emplace_back(what).zone = "UTC";
         if (what.peers > 1) all.emplace_back(what).peers = 1;
         if (what.options.block_kib != 0 || what.options.memory_mib != 0) all.emplace_back(what).options = {};
         return all;

@@ -1,6 +1,8 @@
 // Writes of whole plans: atomic, resumable, and clear about a full disk.
+#include <data/earlier_writes.hpp>
 #include <data/s3_server.hpp>
 #include <data/support.hpp>
+#include <support/bin_dir.hpp>
 #include <support/skip.hpp>
 
 #include <atomic>
@@ -105,6 +107,70 @@ TEST_CASE("a write is not resumed with other values, options or aggregates", "[d
     check_refused(stored({1, 2}), stored({1, 3}));
     check_refused(data::read(file), data::read(file, {.column_types = "value=string"}));
     check_refused(data::range(3).aggregate(data::min("value").as("r")), data::range(3).aggregate(data::max("value").as("r")));
+}
+
+TEST_CASE("the writes of the first release are resumed, or start over if their partitions may differ", "[data]") {
+    group peers(2);
+    const temporary_directory folder;
+    std::filesystem::copy(covey_test::in_bin_dir("../corpus/samples/writes_engine1"), folder.path(),
+                          std::filesystem::copy_options::recursive);
+    data::run_statistics statistics;
+    const data::write_options options{.resume = true, .run = {.statistics = &statistics}};
+    for (const auto& each : covey_test_earlier::plans()) {
+        const std::string out = folder.file(each.first);
+        CAPTURE(out);
+        REQUIRE(std::filesystem::exists(folder.file("." + each.first + "_covey_staging/_accepted-0.json")));
+        for (const std::string& path : {out, out + "_done"}) {
+            CHECK_THAT(failure_of(peers[0], each.second.limit(1).write_json_lines(path, options)), Contains("different plan"));
+        }
+        covey_test_earlier::fails_at_end = true;
+        peers[0].run(each.second.write_json_lines(out + "_done", options));  // it is complete, so nothing runs
+        covey_test_earlier::fails_at_end = false;
+        peers[0].run(each.second.write_json_lines(out, options));
+        CHECK((statistics.resumed_partitions > 0) == (each.first == "plain"));
+        CHECK(peers[0].run(data::read<std::int64_t>(out).collect()) == first_numbers(8));
+    }
+}
+
+struct event {
+    data::uuid id;
+    std::optional<data::zoned_time<std::chrono::microseconds, "America/New_York">> at;
+    bool operator==(const event&) const = default;
+};
+struct nested_event {
+    std::vector<event> all;
+    bool operator==(const nested_event&) const = default;
+};
+
+TEST_CASE("UUIDs and time zones keep their types through row structs and files", "[data]") {
+    using namespace std::chrono_literals;
+    group peers(1);
+    const temporary_directory folder;
+    const std::string text = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6";
+    const std::chrono::sys_time<std::chrono::microseconds> repeated_hour = std::chrono::sys_days(2024y / 11 / 3) + 5h + 30min;
+    const std::vector<event> events{{data::uuid::parse(text).value(), repeated_hour}, {}};
+    const auto rows = data::from_rows(events);
+    peers[0].run(rows.write_parquet(folder.file("a.parquet")));
+    peers[0].run(rows.write_csv(folder.file("a.csv")));
+    peers[0].run(rows.write_json_lines(folder.file("a.jsonl")));
+    for (const char* name : {"a.parquet", "a.csv", "a.jsonl"})
+        CHECK((peers[0].run(data::read<event>(folder.file(name)).collect()) == events));
+    const auto untyped = data::read(folder.file("a.parquet"));
+    CHECK(data::detail::describe(*peers[0].run(untyped.collect())->schema()) ==
+          "id: extension<arrow.uuid>, at: timestamp[us, tz=America/New_York]");
+    const auto first = untyped.filter(data::col("id") == events[0].id);
+    CHECK(peers[0].run(first.select("id").as<std::string>().collect()) == std::vector{text});
+    CHECK(peers[0].run(first.with_column("at", data::col("at").truncate_to("hour")).as<event>().collect()).at(0).at->get_sys_time() ==
+          repeated_hour - 30min);
+    CHECK_THAT(failure_of(peers[0], untyped.filter(data::col("id") == "f81d").count()), Contains("not a UUID"));
+    CHECK_THAT(failure_of(peers[0], data::read<event>(folder.write("bad.csv", "id\n" + text + "\nx" + text.substr(1))).collect()),
+               Contains("line 3"));
+    CHECK_THAT(failure_of(peers[0], untyped.with_column("at", data::col("at").cast("timestamp[us,tz=Mars]")).count()),
+               Contains("unknown type"));
+
+    const std::vector<nested_event> nested{{events}, {}};
+    peers[0].run(data::from_rows(nested).repartition(3).write_parquet(folder.file("nested")));
+    CHECK((peers[0].run(data::read<nested_event>(folder.file("nested")).collect()) == nested));
 }
 
 TEST_CASE("a shuffle that finds no space to spill fails with the cause and writes nothing", "[data]") {

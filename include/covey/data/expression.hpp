@@ -3,6 +3,7 @@
 
 #include <covey/core/config.hpp>
 #include <covey/data/decimal.hpp>
+#include <covey/data/uuid.hpp>
 
 #include <chrono>
 #include <concepts>
@@ -43,7 +44,7 @@ class expression {
 public:
     /// The constant `true`.
     expression() : expression(true) {}
-    /// A constant. A string that is compared with a date or time column is parsed as ISO 8601. @{
+    /// A constant. A string that is compared with a date, time or UUID column is parsed. @{
     template <std::integral T>
     expression(T value) {
         using stored = std::conditional_t<std::same_as<T, bool> || std::same_as<T, std::uint64_t>, T, std::int64_t>;
@@ -76,6 +77,7 @@ public:
     template <int Precision, int Scale>
     expression(decimal<Precision, Scale> value)
         : expression(expression(value.text()).cast("decimal(" + std::to_string(Precision) + "," + std::to_string(Scale) + ")")) {}
+    expression(const uuid& value) : expression(expression(value.text()).cast("uuid")) {}
     expression(std::nullopt_t) : expression(apply("null", {})) {}
     /// @}
     /// For the library. @{

@@ -12,8 +12,8 @@
 namespace covey::data {
 
 /// The type of a dataset's rows. The fields of a struct are its columns, and any other type is the single column `value`. Columns can be
-/// numbers, `bool`, enums, `decimal`, `std::string`, byte vectors, `std::chrono` durations and wall-clock times, and `std::optional`, `std::vector`,
-/// `std::array` or structs of these.
+/// numbers, `bool`, enums, `decimal`, `uuid`, `zoned_time`, `std::string`, byte vectors, `std::chrono` durations and wall-clock times, and
+/// `std::optional`, `std::vector`, `std::array` or structs of these.
 template <class T>
 concept row = std::movable<T> && !std::same_as<T, batch>;
 

@@ -39,7 +39,8 @@ int column_index(const arrow::Schema& schema, std::string_view name);
 /// Returns "a: int64, b: string".
 std::string describe(const arrow::Schema& schema);
 
-/// Returns the type that the engine uses in place of `type`: without dictionaries, views and extension types, at any depth.
+/// Returns the type that the engine uses in place of `type`: without dictionaries, views and extension types other than UUID, at any
+/// depth.
 type_ptr plain_type(const type_ptr& type);
 /// Returns the schema with plain types, nullable columns and no metadata.
 schema_ptr plain_schema(const arrow::Schema& schema);
@@ -49,6 +50,18 @@ batch plain_batch(const batch& rows);
 array_ptr cast_column(const array_ptr& values, const type_ptr& type, std::string_view name);
 /// The same, and also throws if that would change any value.
 array_ptr cast_exactly(const array_ptr& values, const type_ptr& type, const std::string& name);
+
+/// UUID is the only extension type in the engine. Arrow's kernels and builders need its storage, which is 16 bytes. @{
+const type_ptr& uuid_type();
+bool is_uuid(const arrow::DataType& type);
+type_ptr storage_type(const type_ptr& type);
+array_ptr storage_of(const array_ptr& values);
+/// The inverse of `storage_of`.
+array_ptr from_storage(const array_ptr& values, const type_ptr& type);
+array_ptr empty_array(const type_ptr& type);
+batch empty_batch(const schema_ptr& schema);
+array_ptr repeat(const arrow::Scalar& value, std::int64_t length);
+/// @}
 
 /// Returns the bytes that these rows occupy, not counting the rest of a sliced buffer.
 std::int64_t bytes_of(const arrow::RecordBatch& rows);

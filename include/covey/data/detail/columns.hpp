@@ -30,6 +30,7 @@ enum class column_kind : std::uint8_t {
     timestamp,
     duration,
     decimal,
+    uuid,
 };
 
 /// The type of a column. A row type is a structure.
@@ -41,6 +42,7 @@ struct column_type {
     std::string name{};
     std::vector<column_type> children{};
     std::uint8_t precision = 0;  ///< of a decimal
+    std::string zone{};          ///< of a timestamp
 };
 
 /// A column that is being built. Booleans and validity take a byte per value.

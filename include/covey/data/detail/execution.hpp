@@ -7,6 +7,7 @@
 #include <covey/data/detail/stages.hpp>
 #include <covey/task/async_mutex.hpp>
 
+#include <array>
 #include <chrono>
 #include <cstdint>
 #include <deque>
@@ -23,6 +24,9 @@ struct run_layout {
     std::int64_t workers = 1;
     size_limits sizes{};
 };
+
+/// The fingerprint that each engine gives to the same thing, the first one first.
+using fingerprint_list = std::array<std::uint64_t, engine_version>;
 
 /// Returns the live members that run this program, this peer first.
 std::vector<member> members_of_program(const task_context& here);
@@ -88,7 +92,7 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
-    std::uint64_t fingerprint = 0;  ///< of the plan and all its input, if the result is written or stored
+    fingerprint_list fingerprints{};  ///< of the plan and all its input, if the result is written or stored
     pool_set pools;
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
@@ -175,8 +179,8 @@ public:
     block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions);
 
     const std::string& schema() const noexcept { return m_schema; }
-    /// Returns that of the run that made it.
-    std::uint64_t fingerprint() const noexcept { return m_from != nullptr ? m_from->run().fingerprint : 0; }
+    /// Returns those of the run that made it.
+    fingerprint_list fingerprints() const noexcept { return m_from != nullptr ? m_from->run().fingerprints : fingerprint_list{}; }
     /// Returns the sizes and indices of all blocks in order, without their data.
     const block_list& blocks() const noexcept { return m_list; }
     /// Returns the rows of each partition that has some.
@@ -202,7 +206,7 @@ private:
     std::vector<block> m_current;  // without their indices
 };
 
-/// Lists the files of every source, and computes the fingerprint.
+/// Lists the files of every source, and computes the fingerprints.
 task<void> list_inputs(execution* run);
 /// Starts the pools, runs all stages but the last, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);

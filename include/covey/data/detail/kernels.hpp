@@ -34,7 +34,8 @@ inline batch take_rows(const batch& rows, const array_ptr& indices) {
     return value_of(arrow::compute::Take(rows, indices, arrow::compute::TakeOptions::NoBoundsCheck())).record_batch();
 }
 
-/// Gives equal floating-point values the same bits, by which keys are compared: -0 becomes 0, and every NaN the same one.
+/// Gives equal floating-point values the same bits, by which keys are compared: -0 becomes 0, and every NaN the same one. A UUID
+/// becomes its storage.
 array_ptr canonical_key(const array_ptr& column);
 
 /// Returns the stable order of the rows, as 64-bit indices.

@@ -6,7 +6,9 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
+#include <vector>
 
 namespace covey::data::detail {
 
@@ -35,10 +37,11 @@ std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::s
 struct output_request {
     std::string path{};  ///< one file if it ends in the format's extension, otherwise a folder
     output_format how{};
-    bool overwrite = false;     ///< replace existing output at the commit, instead of refusing it
-    bool resume = false;        ///< keep the finished partitions of an earlier run, and of this one if it fails
-    std::string fingerprint{};  ///< of the plan; a resumed run must have the same
-    std::string layout{};       ///< a short text that the first run stores for those that resume it
+    bool overwrite = false;                           ///< replace existing output at the commit, instead of refusing it
+    bool resume = false;                              ///< keep the finished partitions of an earlier run, and of this one if it fails
+    std::string fingerprint{};                        ///< of the plan; a resumed run must have the same
+    std::string layout{};                             ///< a short text that the first run stores for those that resume it
+    std::vector<std::string> earlier_fingerprints{};  ///< of the same plan in earlier releases
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -52,6 +55,10 @@ public:
     virtual std::string layout() const = 0;
     /// Returns true if an earlier run has committed this same output, so that nothing is left to do.
     virtual bool is_committed() const = 0;
+    /// Returns the fingerprint of the input files that an earlier run has recorded.
+    virtual std::optional<std::string> inputs() const = 0;
+    /// Discards the work and the layout of the earlier runs of a write that is not committed.
+    virtual void start_over() = 0;
     /// Records the fingerprint of the input files. Throws if an earlier run had another.
     virtual void set_inputs(const std::string& fingerprint) = 0;
     /// Returns the row count of each partition that an earlier run has finished.

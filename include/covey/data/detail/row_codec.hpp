@@ -3,6 +3,8 @@
 
 #include <covey/data/decimal.hpp>
 #include <covey/data/detail/columns.hpp>
+#include <covey/data/uuid.hpp>
+#include <covey/data/zoned_time.hpp>
 #include <covey/wire/fields.hpp>
 
 #include <array>
@@ -25,8 +27,8 @@ template <class T>
 struct codec {
     static_assert(
         sizeof(T) == 0,
-        "covey: this type cannot be a column. Use numbers, bool, enums, data::decimal, std::string, std::chrono times, std::optional, "
-        "std::vector, std::array or structs of these");
+        "covey: this type cannot be a column. Use numbers, bool, enums, data::decimal, data::uuid, data::zoned_time, std::string, "
+        "std::chrono times, std::optional, std::vector, std::array or structs of these");
 };
 
 template <class T>
@@ -138,11 +140,39 @@ struct codec<decimal<Precision, Scale>> {
     }
 };
 
+template <class Duration, zone_name Zone>
+struct codec<zoned_time<Duration, Zone>> {
+    static column_type type() {
+        return {.kind = column_kind::timestamp, .digits = codec<Duration>::digits, .zone = std::string(Zone.text())};
+    }
+    static std::size_t append(column_buffer& to, zoned_time<Duration, Zone> value) {
+        return codec<Duration>::append(to, value.get_sys_time().time_since_epoch());
+    }
+    static void load(const column_view& from, std::int64_t row, zoned_time<Duration, Zone>& value) {
+        Duration since_epoch{};
+        codec<Duration>::load(from, row, since_epoch);
+        value = std::chrono::sys_time<Duration>(since_epoch);
+    }
+};
+
+template <>
+struct codec<uuid> {
+    static column_type type() { return {column_kind::uuid}; }
+    static std::size_t append(column_buffer& to, const uuid& value) { return fixed_width<uuid::byte_array>::put(to, value.bytes()); }
+    static void load(const column_view& from, std::int64_t row, uuid& value) {
+        value = uuid(fixed_width<uuid::byte_array>::get(from, row));
+    }
+};
+
 /// Its fields are columns.
 template <class T>
 inline constexpr bool is_record = wire::has_fields<T>;
 template <int Precision, int Scale>
 inline constexpr bool is_record<decimal<Precision, Scale>> = false;
+template <class Duration, zone_name Zone>
+inline constexpr bool is_record<zoned_time<Duration, Zone>> = false;
+template <>
+inline constexpr bool is_record<uuid> = false;
 
 template <class T>
 concept byte_vector = std::same_as<T, std::vector<std::byte>> || std::same_as<T, std::vector<std::uint8_t>>;

@@ -57,12 +57,17 @@ struct stage_plan {
     sink output{};
 };
 
+/// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
+/// that an earlier engine began is then still recognized, and starts over.
+constexpr int engine_version = 2;
+
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result
     std::vector<operator_statistics> operators{};  ///< by id, with their names and stages
+    std::vector<std::string> explanations{};       ///< of a result that is written or stored: `explain` by each engine, the first one first
 };
 
-physical_plan optimize(const plan& what, const sink& output, std::string output_name);
+physical_plan optimize(const plan& what, const sink& output, const std::string& output_name);
 std::string explain(const physical_plan& what);
 
 /// Returns true if the list has this name, in any letter case.

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <cstring>
 #include <optional>
+#include <string>
 #include <string_view>
 
 namespace covey::data::detail {
@@ -29,6 +30,8 @@ int scale_of(const arrow::DataType& type) noexcept;
 /// @}
 /// Returns the nanoseconds in one unit of a date, time, timestamp or duration, and 0 for any other type.
 std::int64_t nanoseconds_per_tick(const arrow::DataType& type) noexcept;
+/// Returns an empty string unless it is a timestamp with a time zone.
+std::string zone_of(const arrow::DataType& type);
 /// Throws data_error unless the exponent is from 0 to 38.
 int128 power_of_ten(int exponent);
 

@@ -6,6 +6,7 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/sched/blocking.hpp>
 
+#include <algorithm>
 #include <exception>
 #include <sstream>
 #include <utility>
@@ -153,17 +154,41 @@ struct staged_paths final : partition_consumer {
     output_transaction* to;
 };
 
-inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
-    std::istringstream stored_layout(to->layout());
-    if (!(stored_layout >> run->layout.workers >> run->layout.sizes.block) || run->layout.workers < 1 || run->layout.sizes.block < 1024) {
+/// A write stores its layout as "workers block engine". The first two engines left out their number.
+inline std::string layout_text(const run_layout& layout) {
+    return std::to_string(layout.workers) + " " + std::to_string(layout.sizes.block) + " " + std::to_string(engine_version);
+}
+
+/// Returns the engine, or 0 if the text does not name it.
+inline int parse_layout(const std::string& text, run_layout& layout) {
+    std::istringstream words(text);
+    if (!(words >> layout.workers >> layout.sizes.block) || layout.workers < 1 || layout.sizes.block < 1024) {
         throw data_error("the records of the earlier run are damaged; write again without `resume`");
     }
+    int engine = 0;
+    return words >> engine ? engine : 0;
+}
+
+/// Returns the partitions that need not be written again, and adopts their layout. Those of an earlier engine are kept only if this one
+/// would compute the same.
+inline std::map<std::size_t, std::int64_t> continue_write(execution& run, output_transaction& to) {
+    const std::string current = std::to_string(run.fingerprints.back());
+    const std::string stored = to.inputs().value_or(current);
+    run_layout first_layout;
+    if (stored != current && parse_layout(to.layout(), first_layout) < engine_version) {
+        const auto is_stored = [&stored](std::uint64_t each) { return std::to_string(each) == stored; };
+        if (to.is_committed() && std::ranges::any_of(run.fingerprints, is_stored)) return {};
+        if (!to.is_committed()) to.start_over();
+    }
+    to.set_inputs(current);
+    parse_layout(to.layout(), run.layout);
+    return to.finished();
+}
+
+inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to) {
+    environment& env = service_host::of(co_await get_context()).calls().env();
     co_await list_inputs(run.get());
-    auto look_back = [&] {
-        to->set_inputs(std::to_string(run->fingerprint));
-        return to->finished();
-    };
+    auto look_back = [&] { return continue_write(*run, *to); };
     const std::map<std::size_t, std::int64_t> finished = co_await blocking(look_back);
     if (to->is_committed()) co_return;
 
@@ -185,8 +210,9 @@ inline task<void> write_output(plan what, output_request request, run_options op
     const task_context& here = co_await get_context();
     const sink output{.what = sink::kind::file, .format = request.how};
     const auto run = std::make_shared<execution>(here, optimize(what, output, "write files"), options);
-    request.fingerprint = std::to_string(fnv1a(explain(run->what)));
-    request.layout = std::to_string(run->layout.workers) + " " + std::to_string(run->layout.sizes.block);
+    for (const std::string& text : run->what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
+    request.fingerprint = request.earlier_fingerprints.back();
+    request.layout = layout_text(run->layout);
     auto begin = [&request] { return begin_output(request); };
     const std::unique_ptr<output_transaction> to = co_await blocking(begin);
     try {

@@ -39,13 +39,15 @@ inline bool depends_on_engine(const physical_plan& what) {
 
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
-        std::uint64_t& hash = run->fingerprint;
-        hash = fnv1a(explain(run->what));
-        const sink::kind result = run->what.stages.back().output.what;
-        const bool is_kept = result == sink::kind::file || result == sink::kind::store;
-        const auto add = [&hash](auto value) { hash = hash_combine(hash, static_cast<std::uint64_t>(value)); };
-        constexpr int engine_version = 2;  // raise it when those change, so that a write cannot resume with other partitions
-        if (depends_on_engine(run->what)) add(engine_version);
+        fingerprint_list& hashes = run->fingerprints;
+        const bool is_kept = !run->what.explanations.empty();
+        for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
+            hashes[i] = fnv1a(run->what.explanations[i]);
+            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], i + 1);
+        }
+        const auto add = [&hashes](auto value) {
+            for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
+        };
         for (const stage_plan& each_stage : run->what.stages) {
             for (const branch& each : each_stage.branches) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
@@ -57,7 +59,8 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                 } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
                     for (const batch& rows : memory->batches) add(is_kept ? hash_contents(rows) : 0);
                 } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
-                    add(stored->blocks->fingerprint());
+                    std::ranges::transform(hashes, stored->blocks->fingerprints(), hashes.begin(),
+                                           [](std::uint64_t a, std::uint64_t b) { return hash_combine(a, b); });
                     for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
                 }
             }

@@ -154,7 +154,7 @@ COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
     }
     if (has_rows) co_return;
     const schema_ptr schema = queue->schema().empty() ? arrow::schema(arrow::FieldVector()) : load_schema(queue->schema());
-    co_yield value_of(arrow::RecordBatch::MakeEmpty(schema));
+    co_yield empty_batch(schema);
 }
 
 COVEY_INLINE stream<batch> rebatch(stream<batch> from, std::size_t size) {

@@ -126,6 +126,8 @@ class optimizer {
     using filters = std::vector<expression>;
 
 public:
+    explicit optimizer(int engine) noexcept : m_engine(engine) {}
+
     physical_plan run(const plan& what, const sink& output, std::string output_name) && {
         end_stage(lower(what, output.what == sink::kind::count ? only({}) : column_demand{}, {}), output, std::move(output_name));
         return std::move(m_plan);
@@ -232,7 +234,8 @@ private:
     }
     branches lower(const select_step& how, request asked) {
         const auto is_selected = [&how](const std::string& name) { return std::ranges::find(how.columns, name) != how.columns.end(); };
-        std::erase_if(asked.pruning, [&](const expression& each) { return !std::ranges::all_of(each.columns(), is_selected); });
+        std::erase_if(asked.pruning,
+                      [&](const expression& each) { return m_engine >= 2 && !std::ranges::all_of(each.columns(), is_selected); });
         return append(lower(asked.at->inputs[0], only(how.columns), asked.pruning), how, "select " + listed(how.columns));
     }
     branches lower(const drop_step& how, request asked) {
@@ -329,12 +332,13 @@ private:
         asked.columns.required.clear();
         for (std::size_t i = 0; i < asked.columns.wanted.size(); ++i) {
             const std::string name = asked.columns.wanted[i];
-            if (arrow::internal::AsciiToLower(name).ends_with(suffix))
+            if ((m_engine >= 2 ? arrow::internal::AsciiToLower(name) : name).ends_with(suffix))
                 asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
         for (const expression& each : asked.pruning) {
             for (expression& condition : conjuncts_of(each)) asked.early.push_back({std::move(condition)});
         }
+        if (m_engine < 2) asked.early.clear();
         // Dropping rows early must not turn a match into a row of nulls.
         const std::vector<early_filter> none;
         const bool pads_left = how.kind == join_kind::right || how.kind == join_kind::full;
@@ -365,7 +369,7 @@ private:
     branches lower(const limit_node& how, const request& asked) {
         plan input = asked.at->inputs[0];
         const auto* const before = std::get_if<step::operation>(&input->what);
-        if (const auto* const sort = std::get_if<sort_step>(before)) {
+        if (const auto* const sort = std::get_if<sort_step>(before); sort != nullptr && m_engine >= 2) {
             input = make_plan(*before, {make_plan(step::operation(top_step{sort->keys, how.rows}), input->inputs)});
         }
         return read_stages({store(narrow(input, asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
@@ -376,11 +380,17 @@ private:
         return all;
     }
 
+    int m_engine;
     physical_plan m_plan;
 };
 
-COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, std::string output_name) {
-    return optimizer().run(what, output, std::move(output_name));
+COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
+    physical_plan current = optimizer(engine_version).run(what, output, output_name);
+    if (output.what != sink::kind::file && output.what != sink::kind::store) return current;
+    for (int engine = 1; engine < engine_version; ++engine)
+        current.explanations.push_back(explain(optimizer(engine).run(what, output, output_name)));
+    current.explanations.push_back(explain(current));
+    return current;
 }
 
 COVEY_INLINE std::string explain(const physical_plan& what) {

@@ -69,7 +69,7 @@ public:
         if (m_spec.range) m_ready.push_back(row_writer<std::int64_t>().finish());
         if (!m_spec.scan) return;
         m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, m_spec.sizes.batch_bytes(), &skipped};
-        m_ready.push_back(value_of(value_of(arrow::RecordBatch::MakeEmpty(m_request.schema))->SelectColumns(m_request.columns)));
+        m_ready.push_back(value_of(empty_batch(m_request.schema)->SelectColumns(m_request.columns)));
     }
 
     void add(task_feed feed) {
@@ -126,7 +126,7 @@ public:
 
 private:
     task<std::vector<batch>> fetch_one(schema_ptr schema, std::optional<slice> part) {
-        if (!part) co_return std::vector<batch>(1, value_of(arrow::RecordBatch::MakeEmpty(schema)));
+        if (!part) co_return std::vector<batch>(1, empty_batch(schema));
         try {
             co_return co_await fetch_slice(*part, schema, false);
         } catch (const error& e) {

@@ -31,7 +31,7 @@ public:
         : m_counts_distinct(function == "hash_count_distinct"), m_type(std::move(type)), m_context(arrow::compute::default_exec_context()) {
         const std::string doing = "cannot compute " + name;
         std::vector<arrow::TypeHolder> types{arrow::uint32()};
-        if (m_type != nullptr) types.insert(types.begin(), m_type);
+        if (m_type != nullptr) types.insert(types.begin(), storage_type(m_type));
         const auto found = value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function));
         m_kernel = static_cast<const arrow::compute::HashAggregateKernel*>(value_of(found->DispatchExact(types), doing));
         static const arrow::compute::VarianceOptions of_sample(1);
@@ -44,7 +44,8 @@ public:
     void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
         std::vector<arrow::Datum> inputs{group_ids};
         if (values != nullptr) {
-            inputs.insert(inputs.begin(), m_counts_distinct ? canonical_key(values) : convert(values, m_type, lost_digits::round));
+            inputs.insert(inputs.begin(),
+                          m_counts_distinct ? canonical_key(values) : storage_of(convert(values, m_type, lost_digits::round)));
         }
         const arrow::compute::ExecBatch all(std::move(inputs), group_ids.length());
         check(m_kernel->consume(&m_context, arrow::compute::ExecSpan(all)));
@@ -52,7 +53,8 @@ public:
     array_ptr finalize() override {
         arrow::Datum values;
         check(m_kernel->finalize(&m_context, &values));
-        return values.make_array();
+        const bool is_extreme = m_type != nullptr && values.type()->Equals(*storage_type(m_type));
+        return is_extreme ? from_storage(values.make_array(), m_type) : values.make_array();
     }
 
 private:

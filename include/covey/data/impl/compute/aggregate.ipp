@@ -55,7 +55,9 @@ public:
         arrow::ArrayVector columns;
         std::vector<std::string> names = m_how.keys;
         if (m_grouper != nullptr) {
-            for (const arrow::Datum& key : value_of(m_grouper->GetUniques()).values) columns.push_back(key.make_array());
+            for (const arrow::Datum& key : value_of(m_grouper->GetUniques()).values) {
+                columns.push_back(from_storage(key.make_array(), m_schema->field(m_keys[columns.size()])->type()));
+            }
         }
         auto state = m_accumulators.begin();
         for (const aggregation& result : m_how.results) {
@@ -114,7 +116,7 @@ private:
         std::vector<arrow::TypeHolder> types;
         for (const std::string& key : m_how.keys) {
             m_keys.push_back(m_how.part == phase::merge ? static_cast<int>(m_keys.size()) : column_index(*schema, key));
-            types.emplace_back(schema->field(m_keys.back())->type());
+            types.emplace_back(storage_type(schema->field(m_keys.back())->type()));
         }
         if (!types.empty()) m_grouper = value_of(arrow::compute::Grouper::Make(types), "cannot group by these columns");
         for (const aggregation& result : m_how.results) add_accumulators(result);

@@ -42,7 +42,8 @@ array_ptr canonical_floats(const arrow::Array& column) {
 }
 
 COVEY_INLINE array_ptr canonical_key(const array_ptr& column) {
-    if (column->length() == 0 || (column->type_id() != arrow::Type::FLOAT && column->type_id() != arrow::Type::DOUBLE)) return column;
+    if (column->length() == 0 || (column->type_id() != arrow::Type::FLOAT && column->type_id() != arrow::Type::DOUBLE))
+        return storage_of(column);
     const array_ptr compact = column->offset() < 8 ? column : value_of(arrow::Concatenate({column}));
     return column->type_id() == arrow::Type::FLOAT ? canonical_floats<float>(*compact) : canonical_floats<double>(*compact);
 }

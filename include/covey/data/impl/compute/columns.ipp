@@ -29,9 +29,10 @@ inline type_ptr arrow_type(const column_type& type) {
         case column_kind::list: return arrow::list(arrow_type(type.children[0]));
         case column_kind::structure: return arrow::struct_(arrow_fields(type));
         case column_kind::date: return arrow::date32();
-        case column_kind::timestamp: return arrow::timestamp(unit);
+        case column_kind::timestamp: return arrow::timestamp(unit, type.zone);
         case column_kind::duration: return arrow::duration(unit);
         case column_kind::decimal: return arrow::decimal128(type.precision, type.digits);
+        case column_kind::uuid: return uuid_type();
         default: break;
     }
     static const std::array simple{arrow::boolean(), arrow::int8(),   arrow::int16(),  arrow::int32(),  arrow::int64(),

@@ -20,7 +20,7 @@ struct row_selection {
 };
 
 inline array_ptr as_array(const arrow::Datum& values, std::int64_t length) {
-    return values.is_scalar() ? value_of(arrow::MakeArrayFromScalar(*values.scalar(), length)) : values.make_array();
+    return values.is_scalar() ? repeat(*values.scalar(), length) : values.make_array();
 }
 
 inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> arguments, std::int64_t length) {
@@ -31,8 +31,16 @@ inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> ar
     }
     // With constants alone, Arrow would compute one row even if there is none.
     if (!arguments.empty() && std::ranges::all_of(arguments, &arrow::Datum::is_scalar)) arguments[0] = as_array(arguments[0], length);
-    return value_of(
-        arrow::compute::CallFunction(call.function, arrow::compute::ExecBatch(std::move(arguments), length), call.options.get()));
+    bool has_uuid = false;
+    for (arrow::Datum& each : arguments) {
+        if (!is_uuid(*each.type())) continue;
+        each = storage_of(as_array(each, length));
+        has_uuid = true;
+    }
+    arrow::Datum result =
+        value_of(arrow::compute::CallFunction(call.function, arrow::compute::ExecBatch(std::move(arguments), length), call.options.get()));
+    if (has_uuid && result.type()->Equals(*storage_type(uuid_type()))) return from_storage(as_array(result, length), uuid_type());
+    return result;
 }
 
 inline arrow::Datum compute(const formula& bound, const row_selection& from);
@@ -86,7 +94,7 @@ inline arrow::Datum compute(const formula& bound, const row_selection& from) {
 }
 
 COVEY_INLINE array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows) {
-    if (rows.num_rows() == 0) return value_of(arrow::MakeEmptyArray(bound.type));
+    if (rows.num_rows() == 0) return empty_array(bound.type);
     return as_array(compute(bound, {&rows, rows.num_rows()}), rows.num_rows());
 }
 

@@ -49,7 +49,7 @@ public:
             m_right.keys.push_back(column_index(*m_right.schema, how.right_keys[i]));
             m_key_types.emplace_back(common_key_type(*m_left.schema->field(m_left.keys[i]), *m_right.schema->field(m_right.keys[i])));
         }
-        m_parts.push_back(value_of(arrow::RecordBatch::MakeEmpty(build_side().schema)));
+        m_parts.push_back(empty_batch(build_side().schema));
     }
 
     void push(batch rows) override {
@@ -126,7 +126,7 @@ private:
     }
 
     array_ptr key_of(const arrow::RecordBatch& rows, const side& of, std::size_t key) const {
-        return cast_column(rows.column(of.keys[key]), m_key_types[key].GetSharedPtr(), rows.column_name(of.keys[key]));
+        return cast_column(rows.column(of.keys[key]), m_key_types[key], rows.column_name(of.keys[key]));
     }
 
     arrow::compute::ExecBatch keys_of(const arrow::RecordBatch& rows, const side& of) const {
@@ -141,7 +141,10 @@ private:
         if (m_build != nullptr) return;
         m_build = concatenate(std::exchange(m_parts, {}));
         m_build_rows_max = rows_in(m_sizes.batch_bytes(), *m_build);
-        m_grouper = value_of(arrow::compute::Grouper::Make(m_key_types), "cannot join on these columns");
+        std::vector<arrow::TypeHolder> stored_types;
+        stored_types.reserve(m_key_types.size());
+        for (const type_ptr& type : m_key_types) stored_types.emplace_back(storage_type(type));
+        m_grouper = value_of(arrow::compute::Grouper::Make(stored_types), "cannot join on these columns");
         const auto length = static_cast<std::size_t>(m_build->num_rows());
         if (m_how.keeps_build_rows()) m_is_matched.resize(length);
         if (length == 0) return;
@@ -199,7 +202,7 @@ private:
             const auto at = static_cast<std::size_t>(m_left.keys[i]);
             const bool is_from_left = m_how.kind == join_kind::full ? has_build_keys == m_how.builds_left : m_how.kind != join_kind::right;
             const array_ptr key = is_from_left ? left.column(m_left.keys[i]) : right.column(m_right.keys[i]);
-            columns[at] = m_how.kind == join_kind::full ? cast_column(key, m_key_types[i].GetSharedPtr(), fields[at]->name()) : key;
+            columns[at] = m_how.kind == join_kind::full ? cast_column(key, m_key_types[i], fields[at]->name()) : key;
             fields[at] = fields[at]->WithType(columns[at]->type());
         }
         std::set<std::string> taken;
@@ -218,7 +221,7 @@ private:
     size_limits m_sizes;
     side m_left;
     side m_right;
-    std::vector<arrow::TypeHolder> m_key_types;
+    arrow::DataTypeVector m_key_types;
 
     std::int64_t m_missing_rows;  // of the build side
     std::vector<batch> m_parts;

@@ -17,12 +17,16 @@ namespace covey::data::detail {
 
 COVEY_INLINE array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys) {
     std::vector<arrow::compute::SortKey> order;
-    order.reserve(keys.size());
+    arrow::FieldVector fields;
+    arrow::ArrayVector columns;
     for (const sort_key& key : keys) {
-        order.emplace_back(arrow::FieldRef(column_index(*rows->schema(), key.column)),
+        order.emplace_back(arrow::FieldRef(static_cast<int>(columns.size())),
                            key.is_descending ? arrow::compute::SortOrder::Descending : arrow::compute::SortOrder::Ascending);
+        columns.push_back(storage_of(rows->column(column_index(*rows->schema(), key.column))));
+        fields.push_back(arrow::field(key.column, columns.back()->type()));
     }
-    return value_of(arrow::compute::SortIndices(arrow::Datum(rows), arrow::compute::SortOptions(std::move(order))), "cannot sort");
+    const batch sorted_by = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), rows->num_rows(), std::move(columns));
+    return value_of(arrow::compute::SortIndices(arrow::Datum(sorted_by), arrow::compute::SortOptions(std::move(order))), "cannot sort");
 }
 
 /// Collects all input, and yields the rows at the indices that `Order` returns for it.
@@ -96,7 +100,9 @@ public:
     batch pull() override { return std::exchange(m_output, nullptr); }
 
 private:
-    array_ptr first_key(const arrow::RecordBatch& rows) const { return rows.column(column_index(*rows.schema(), m_how.keys[0].column)); }
+    array_ptr first_key(const arrow::RecordBatch& rows) const {
+        return storage_of(rows.column(column_index(*rows.schema(), m_how.keys[0].column)));
+    }
 
     void reduce() {
         batch all = concatenate(m_parts);

@@ -1,7 +1,9 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/uuid.hpp>
 
+#include <arrow/array/builder_binary.h>
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
 #include <arrow/compute/cast.h>
@@ -36,7 +38,7 @@ inline arrow::TimeUnit::type unit_of(const arrow::DataType& type) noexcept {
     return type.id() == arrow::Type::DATE64 ? arrow::TimeUnit::MILLI : arrow::TimeUnit::SECOND;
 }
 
-inline std::string zone_of(const arrow::DataType& type) {
+COVEY_INLINE std::string zone_of(const arrow::DataType& type) {
     return type.id() == arrow::Type::TIMESTAMP ? static_cast<const arrow::TimestampType&>(type).timezone() : std::string();
 }
 
@@ -80,6 +82,9 @@ COVEY_INLINE type_ptr common_type(const type_ptr& left, const type_ptr& right) {
     if (left->Equals(*right) || b == arrow::Type::NA) return left;
     if (a == arrow::Type::NA) return right;
     if (is_number(*left) && is_number(*right)) return common_number_type(left, right);
+    if (is_uuid(*left) || is_uuid(*right)) {
+        return arrow::is_string(a) || arrow::is_string(b) ? nullptr : common_type(storage_type(left), storage_type(right));
+    }
     if (arrow::is_string(a) && arrow::is_string(b)) return arrow::large_utf8();
     const auto has_bytes = [](arrow::Type::type id) { return arrow::is_base_binary_like(id) || id == arrow::Type::FIXED_SIZE_BINARY; };
     if (has_bytes(a) && has_bytes(b)) {
@@ -213,11 +218,40 @@ inline array_ptr double_to_float(const array_ptr& values) {
     });
 }
 
-inline bool has_decimal(const arrow::DataType& type) {
-    return arrow::is_decimal(type.id()) || std::ranges::any_of(type.fields(), [](const auto& each) { return has_decimal(*each->type()); });
+inline array_ptr parse_uuids(const arrow::StringArray& texts) {
+    arrow::FixedSizeBinaryBuilder builder(storage_type(uuid_type()));
+    for (std::int64_t row = 0; row < texts.length(); ++row) {
+        const std::optional<uuid> value = texts.IsNull(row) ? uuid() : uuid::parse(texts.GetView(row));
+        if (!value) throw data_error("\"" + std::string(texts.GetView(row).substr(0, 100)) + "\" is not a UUID");
+        check(texts.IsNull(row) ? builder.AppendNull() : builder.Append(value->bytes()));
+    }
+    return from_storage(value_of(builder.Finish()), uuid_type());
 }
 
-/// Converts the members of lists and structs that are or become decimals, and leaves the rest to Arrow.
+inline array_ptr format_uuids(const arrow::FixedSizeBinaryArray& values) {
+    arrow::StringBuilder builder;
+    for (std::int64_t row = 0; row < values.length(); ++row) {
+        uuid::byte_array bytes{};
+        std::copy_n(values.GetValue(row), bytes.size(), bytes.begin());
+        check(values.IsNull(row) ? builder.AppendNull() : builder.Append(uuid(bytes).text()));
+    }
+    return value_of(builder.Finish());
+}
+
+/// One of the two types is UUID. Text has its digits, and any other type its bytes.
+inline array_ptr convert_uuids(const array_ptr& values, const type_ptr& type, lost_digits policy) {
+    if (arrow::is_string(values->type_id())) return parse_uuids(arrow::StringArray(convert(values, arrow::utf8(), policy)->data()));
+    const array_ptr stored = storage_of(values);
+    if (arrow::is_string(type->id())) return convert(format_uuids(arrow::FixedSizeBinaryArray(stored->data())), type, policy);
+    return from_storage(convert(stored, storage_type(type), policy), type);
+}
+
+inline bool has_own_conversion(const arrow::DataType& type) {
+    return arrow::is_decimal(type.id()) || is_uuid(type) ||
+           std::ranges::any_of(type.fields(), [](const auto& each) { return has_own_conversion(*each->type()); });
+}
+
+/// Converts the members of lists and structs that are or become decimals or UUIDs, and leaves the rest to Arrow.
 inline array_ptr convert_members(const array_ptr& values, const arrow::DataType& type, lost_digits policy) {
     const arrow::Type::type id = values->type_id();
     const bool are_structs = id == arrow::Type::STRUCT && type.id() == id;
@@ -226,7 +260,7 @@ inline array_ptr convert_members(const array_ptr& values, const arrow::DataType&
     arrow::FieldVector fields = values->type()->fields();
     for (std::size_t i = 0; i < fields.size(); ++i) {
         const auto wanted = are_structs ? static_cast<const arrow::StructType&>(type).GetFieldByName(fields[i]->name()) : type.field(0);
-        if (wanted == nullptr || (!has_decimal(*fields[i]->type()) && !has_decimal(*wanted->type()))) continue;
+        if (wanted == nullptr || (!has_own_conversion(*fields[i]->type()) && !has_own_conversion(*wanted->type()))) continue;
         copy->child_data[i] = convert(arrow::MakeArray(copy->child_data[i]), wanted->type(), policy)->data();
         fields[i] = fields[i]->WithType(wanted->type());
     }
@@ -243,6 +277,7 @@ COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lo
     const arrow::Type::type to = type->id();
     if (values->type()->Equals(*type)) return values;
     if (from == arrow::Type::NA) return value_of(arrow::MakeArrayOfNull(type, values->length()));
+    if (is_uuid(*values->type()) || is_uuid(*type)) return convert_uuids(values, type, policy);
     if (to == arrow::Type::DECIMAL128) {
         if (is_exact_number(*values->type())) return exact_to_decimal(values, type, policy);
         if (from == arrow::Type::FLOAT) return float_to_decimal<float>(values, type, policy);

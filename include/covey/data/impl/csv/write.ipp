@@ -36,6 +36,14 @@ inline void check_writable(const csv_write_options& options, const arrow::Schema
     }
 }
 
+inline schema_ptr with_uuids_as_text(const arrow::Schema& schema) {
+    arrow::FieldVector fields = schema.fields();
+    for (auto& field : fields) {
+        if (is_uuid(*field->type())) field = field->WithType(arrow::utf8());
+    }
+    return arrow::schema(std::move(fields));
+}
+
 inline bool starts_formula(std::string_view text) { return !text.empty() && std::string_view("=+-@\t\r").find(text[0]) != npos; }
 
 /// Puts an apostrophe before each string that a spreadsheet would run as a formula.
@@ -55,7 +63,7 @@ array_ptr neutralize(const Strings& strings) {
 class stream_writer final : public batch_writer {
 public:
     stream_writer(const csv_write_options& options, stream_ptr to, const arrow::Schema& schema)
-        : m_schema(plain_schema(schema)), m_spreadsheet_safe(options.spreadsheet_safe) {
+        : m_schema(with_uuids_as_text(*plain_schema(schema))), m_spreadsheet_safe(options.spreadsheet_safe) {
         check_writable(options, *m_schema);
         initialize_arrow();
         if (m_spreadsheet_safe) {
@@ -73,6 +81,9 @@ public:
 
     void write(const batch& rows) override {
         arrow::ArrayVector columns = plain_batch(rows)->columns();
+        for (array_ptr& each : columns) {
+            if (is_uuid(*each->type())) each = cast_column(each, arrow::utf8(), {});
+        }
         if (m_spreadsheet_safe) {
             for (array_ptr& each : columns) {
                 if (each->type_id() == arrow::Type::STRING) {

@@ -2,14 +2,17 @@
 
 #include <covey/data/detail/types.hpp>
 
+#include <arrow/array/util.h>
 #include <arrow/buffer.h>
 #include <arrow/compute/cast.h>
 #include <arrow/compute/initialize.h>
+#include <arrow/extension/uuid.h>
 #include <arrow/extension_type.h>
 #include <arrow/io/memory.h>
 #include <arrow/ipc/dictionary.h>
 #include <arrow/ipc/reader.h>
 #include <arrow/ipc/writer.h>
+#include <arrow/scalar.h>
 #include <arrow/util/byte_size.h>
 #include <arrow/util/string.h>
 
@@ -62,7 +65,8 @@ COVEY_INLINE type_ptr plain_type(const type_ptr& type) {
     const auto child = [&type](int i) { return type->field(i)->WithType(plain_type(type->field(i)->type()))->RemoveMetadata(); };
     switch (type->id()) {
         case arrow::Type::DICTIONARY: return plain_type(static_cast<const arrow::DictionaryType&>(*type).value_type());
-        case arrow::Type::EXTENSION: return plain_type(static_cast<const arrow::ExtensionType&>(*type).storage_type());
+        case arrow::Type::EXTENSION:
+            return is_uuid(*type) ? type : plain_type(static_cast<const arrow::ExtensionType&>(*type).storage_type());
         case arrow::Type::STRING_VIEW: return arrow::utf8();
         case arrow::Type::BINARY_VIEW: return arrow::binary();
         case arrow::Type::LIST: return arrow::list(child(0));
@@ -102,6 +106,42 @@ COVEY_INLINE array_ptr cast_column(const array_ptr& values, const type_ptr& type
         throw data_error("column \"" + std::string(name) + "\" has the type " + values->type()->ToString() + " and cannot be read as " +
                          type->ToString() + ": " + error.what());
     }
+}
+
+COVEY_INLINE const type_ptr& uuid_type() {
+    static const type_ptr type = arrow::extension::uuid();
+    return type;
+}
+
+COVEY_INLINE bool is_uuid(const arrow::DataType& type) { return type.id() == arrow::Type::EXTENSION && type.Equals(*uuid_type()); }
+
+COVEY_INLINE type_ptr storage_type(const type_ptr& type) {
+    return is_uuid(*type) ? static_cast<const arrow::ExtensionType&>(*type).storage_type() : type;
+}
+
+COVEY_INLINE array_ptr storage_of(const array_ptr& values) {
+    return is_uuid(*values->type()) ? static_cast<const arrow::ExtensionArray&>(*values).storage() : values;
+}
+
+COVEY_INLINE array_ptr from_storage(const array_ptr& values, const type_ptr& type) {
+    return is_uuid(*type) ? arrow::ExtensionType::WrapArray(type, values) : values;
+}
+
+COVEY_INLINE array_ptr empty_array(const type_ptr& type) {
+    const arrow::Result<array_ptr> built = arrow::MakeEmptyArray(type);
+    return built.ok() ? *built : value_of(arrow::MakeArrayOfNull(type, 0));
+}
+
+COVEY_INLINE batch empty_batch(const schema_ptr& schema) {
+    arrow::ArrayVector columns;
+    for (const auto& field : schema->fields()) columns.push_back(empty_array(field->type()));
+    return arrow::RecordBatch::Make(schema, 0, std::move(columns));
+}
+
+COVEY_INLINE array_ptr repeat(const arrow::Scalar& value, std::int64_t length) {
+    if (!is_uuid(*value.type)) return value_of(arrow::MakeArrayFromScalar(value, length));
+    if (!value.is_valid) return value_of(arrow::MakeArrayOfNull(value.type, length));
+    return from_storage(repeat(*static_cast<const arrow::ExtensionScalar&>(value).value, length), value.type);
 }
 
 COVEY_INLINE std::int64_t bytes_of(const arrow::RecordBatch& rows) {

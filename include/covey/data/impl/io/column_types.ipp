@@ -4,6 +4,8 @@
 #include <covey/data/detail/format.hpp>
 #include <covey/data/detail/types.hpp>
 
+#include <arrow/compute/exec.h>
+#include <arrow/scalar.h>
 #include <arrow/util/string.h>
 
 #include <charconv>
@@ -25,6 +27,16 @@ inline type_ptr parse_decimal_type(std::string_view text) {
     return precision < 1 || precision > 38 || scale < 0 || scale > precision ? nullptr : arrow::decimal128(precision, scale);
 }
 
+/// Returns null unless the type is a timestamp and the zone is known.
+inline type_ptr with_zone(const type_ptr& plain, const std::string& zone) {
+    if (plain == nullptr || plain->id() != arrow::Type::TIMESTAMP || zone.empty()) return nullptr;
+    const arrow::TimeUnit::type unit = static_cast<const arrow::TimestampType&>(*plain).unit();
+    if (arrow::internal::AsciiEqualsCaseInsensitive(zone, "UTC")) return arrow::timestamp(unit, "UTC");
+    initialize_arrow();
+    const type_ptr type = arrow::timestamp(unit, zone);
+    return arrow::compute::CallFunction("year", {repeat(arrow::TimestampScalar(0, type), 1)}).ok() ? type : nullptr;
+}
+
 /// Returns the type of a name in `column_types`, or null.
 inline type_ptr parse_type(std::string_view text) {
     static const std::map<std::string, type_ptr> types = [] {
@@ -35,20 +47,21 @@ inline type_ptr parse_type(std::string_view text) {
                                               {"utf8", arrow::utf8()},
                                               {"date", arrow::date32()},
                                               {"date32", arrow::date32()},
+                                              {"uuid", uuid_type()},
                                               {"time", arrow::time64(arrow::TimeUnit::MICRO)},
                                               {"timestamp", arrow::timestamp(arrow::TimeUnit::MICRO)}};
         arrow::DataTypeVector spelled_as_in_arrow = arrow::NumericTypes();
         spelled_as_in_arrow.insert(spelled_as_in_arrow.end(), {arrow::boolean(), arrow::utf8(), arrow::large_utf8(), arrow::binary()});
-        for (const arrow::TimeUnit::type unit : arrow::TimeUnit::values()) {
-            spelled_as_in_arrow.push_back(arrow::timestamp(unit));
-            std::string name = arrow::timestamp(unit)->ToString();
-            names.emplace(name.insert(name.size() - 1, ",tz=utc"), arrow::timestamp(unit, "UTC"));
-        }
+        for (const arrow::TimeUnit::type unit : arrow::TimeUnit::values()) spelled_as_in_arrow.push_back(arrow::timestamp(unit));
         for (const type_ptr& type : spelled_as_in_arrow) names.emplace(type->ToString(), type);
         return names;
     }();
-    std::string name = arrow::internal::AsciiToLower(text);
-    std::erase(name, ' ');
+    std::string written(text);
+    std::erase(written, ' ');
+    const std::string name = arrow::internal::AsciiToLower(written);
+    if (const std::size_t zone = name.find(",tz="); zone != std::string::npos && name.ends_with(']')) {
+        return with_zone(parse_type(name.substr(0, zone) + "]"), written.substr(zone + 4, name.size() - zone - 5));
+    }
     const auto found = types.find(name);
     return found != types.end() ? found->second : parse_decimal_type(name);
 }
@@ -84,13 +97,16 @@ namespace covey::data::detail {
 COVEY_INLINE type_ptr type_named(std::string_view name, const std::string& subject) {
     if (type_ptr type = io::parse_type(name)) return type;
     throw data_error(subject + " has the unknown type \"" + std::string(name) +
-                     "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, date, time, "
-                     "timestamp, timestamp[ms] or timestamp[ms,tz=UTC]");
+                     "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, uuid, date, time, "
+                     "timestamp, timestamp[ms] or timestamp[ms,tz=Europe/Paris]");
 }
 
 COVEY_INLINE type_ptr merged_type(const type_ptr& left, const type_ptr& right) {
     if (left->Equals(*right)) return left;
-    if (is_number(*left) && is_number(*right)) return common_type(left, right);
+    const bool are_times = is_instant(*left) && is_instant(*right) && zone_of(*left).empty() == zone_of(*right).empty();
+    if ((is_number(*left) && is_number(*right)) || are_times || is_uuid(*left) || is_uuid(*right)) {
+        return common_type(left, right);
+    }
     if (left->id() == arrow::Type::STRUCT && right->id() == arrow::Type::STRUCT) {
         arrow::FieldVector fields = left->fields();
         for (const auto& field : right->fields()) {

@@ -23,6 +23,7 @@ inline type_ptr json_parse_type(const type_ptr& wanted, const type_ptr& sampled)
         return arrow::list(json_parse_type(wanted->field(0)->type(), seen == arrow::Type::LIST ? sampled->field(0)->type() : nullptr));
     }
     if (arrow::is_decimal(id) || id == arrow::Type::NA) return wanted;
+    if (is_uuid(*wanted)) return arrow::utf8();
     if (seen == arrow::Type::STRING) return arrow::is_base_binary_like(id) ? wanted : sampled;
     if (arrow::is_temporal(id))
         return arrow::is_integer(seen) ? (wanted->bit_width() == 32 ? arrow::int32() : arrow::int64()) : arrow::utf8();

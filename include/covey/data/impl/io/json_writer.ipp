@@ -1,5 +1,5 @@
-// Encoding batches as JSON Lines, for which Arrow has no writer. Dates, times and decimals become strings, and maps become arrays of
-// {"key", "value"} objects. NaN, Infinity and -Infinity are written as these words, which Arrow and Python read.
+// Encoding batches as JSON Lines, for which Arrow has no writer. Dates, times, decimals and UUIDs become strings, and maps become arrays
+// of {"key", "value"} objects. NaN, Infinity and -Infinity are written as these words, which Arrow and Python read.
 #pragma once
 
 #include <covey/data/detail/format.hpp>
@@ -104,7 +104,7 @@ inline json_encoder non_null_encoder(const array_ptr& values, const std::string&
     const arrow::Type::type id = values->type_id();
     if (arrow::is_signed_integer(id)) return number_encoder<arrow::Int64Array>(values, column);
     if (arrow::is_unsigned_integer(id)) return number_encoder<arrow::UInt64Array>(values, column);
-    if (arrow::is_temporal(id) || arrow::is_decimal(id)) {
+    if (arrow::is_temporal(id) || arrow::is_decimal(id) || is_uuid(*values->type())) {
         return string_encoder<arrow::StringArray>(cast_column(values, arrow::utf8(), column), column);
     }
     switch (id) {
@@ -150,9 +150,7 @@ inline json_encoder row_encoder(const batch& rows) {
 class json_writer final : public batch_writer {
 public:
     /// Throws if a column has a type that JSON cannot hold.
-    json_writer(stream_ptr to, const arrow::Schema& schema) : m_to(std::move(to)) {
-        row_encoder(value_of(arrow::RecordBatch::MakeEmpty(plain_schema(schema))));
-    }
+    json_writer(stream_ptr to, const arrow::Schema& schema) : m_to(std::move(to)) { row_encoder(empty_batch(plain_schema(schema))); }
 
     void write(const batch& rows) override {
         const json_encoder encode_row = row_encoder(rows);

@@ -52,6 +52,7 @@ inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input
     properties.set_page_checksum_verification(true);
     parquet::ArrowReaderProperties arrow_properties(false);
     arrow_properties.set_pre_buffer(false);
+    arrow_properties.set_arrow_extensions_enabled(true);  // for UUID
     // Nanoseconds would overflow silently for dates such as 9999-12-31.
     arrow_properties.set_coerce_int96_timestamp_unit(arrow::TimeUnit::MICRO);
     parquet::arrow::FileReaderBuilder builder;

@@ -39,7 +39,7 @@ inline std::shared_ptr<arrow::ArrayData> without_empty_structs(const std::shared
         copy->type = arrow::map(arrow::utf8(), arrow::utf8());
         copy->buffers.push_back(
             arrow::Buffer::FromVector(std::vector<std::int32_t>(static_cast<std::size_t>(copy->offset + copy->length + 1))));
-        copy->child_data = {value_of(arrow::MakeEmptyArray(copy->type->field(0)->type()))->data()};
+        copy->child_data = {empty_array(copy->type->field(0)->type())->data()};
         return copy;
     }
     for (std::size_t i = 0; i < fields.size(); ++i) {
@@ -66,7 +66,7 @@ public:
     parquet_writer(stream_ptr to, schema_ptr schema, arrow::Compression::type codec, std::int64_t buffer_bytes)
         : m_to(std::move(to)), m_schema(std::move(schema)), m_codec(codec), m_group_bytes_max(std::max<std::int64_t>(buffer_bytes, 4096)) {
         if (m_schema->num_fields() == 0) throw data_error("Parquet cannot store rows without columns; select at least one column");
-        const schema_ptr stored = storable(value_of(arrow::RecordBatch::MakeEmpty(m_schema)))->schema();
+        const schema_ptr stored = storable(empty_batch(m_schema))->schema();
         m_has_empty_struct = !stored->Equals(*m_schema);
         if (m_has_empty_struct) m_schema = stored;
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/io/location.ipp>
+#include <covey/data/uuid.hpp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/cast.h>
@@ -61,9 +62,14 @@ inline schema_ptr partition_schema(const source& from, const listing& files) {
 inline std::shared_ptr<arrow::Scalar> partition_scalar(const input_file& file, const partition_list::value_type& entry,
                                                        const type_ptr& type) {
     if (!entry.second) return arrow::MakeNullScalar(type);
+    if (is_uuid(*type)) {
+        if (const std::optional<uuid> value = uuid::parse(*entry.second)) {
+            return value_of(cast_column(repeat(arrow::StringScalar(value->text()), 1), type, entry.first)->GetScalar(0));
+        }
+    }
     const arrow::Datum text(std::make_shared<arrow::StringScalar>(*entry.second));
     arrow::Result<arrow::Datum> value =
-        text.scalar()->ValidateFull().ok() ? arrow::compute::Cast(text, type) : arrow::Status::Invalid("not UTF-8");
+        text.scalar()->ValidateFull().ok() && !is_uuid(*type) ? arrow::compute::Cast(text, type) : arrow::Status::Invalid("not a value");
     if (!value.ok() && type->id() == arrow::Type::TIMESTAMP) {
         value = arrow::compute::Cast(text, arrow::timestamp(static_cast<const arrow::TimestampType&>(*type).unit()));
         if (value.ok()) value = arrow::compute::Cast(*value, type);

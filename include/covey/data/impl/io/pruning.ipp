@@ -50,7 +50,7 @@ public:
         std::vector<arrow_expression> known;
         for (const auto& entry : file.partition_values) {
             const auto field = m_schema->GetFieldByName(entry.first);
-            if (field == nullptr) continue;
+            if (field == nullptr || is_uuid(*field->type())) continue;
             const arrow_expression column = arrow::compute::field_ref(entry.first);
             known.push_back(entry.second
                                 ? arrow::compute::equal(column, arrow::compute::literal(partition_scalar(file, entry, field->type())))

@@ -171,7 +171,8 @@ private:
             if (plan.own_index < 0 && plan.is_required) fail_missing_column(m_file, field.name(), "");
             if (plan.own_index < 0) continue;
             const type_ptr own = plain_type(m_own_schema->field(plan.own_index)->type());
-            if (own->id() == arrow::Type::NA || own->Equals(*field.type()) || arrow::compute::CanCast(*own, *field.type())) continue;
+            if (own->id() == arrow::Type::NA || own->Equals(*field.type())) continue;
+            if (arrow::compute::CanCast(*storage_type(own), *storage_type(field.type()))) continue;
             fail(m_file.path, "column " + in_quotes(field.name()) + " has the type " + own->ToString() + " and cannot be read as " +
                                   field.type()->ToString() + "; read it with its own type");
         }
@@ -186,8 +187,8 @@ private:
             array_ptr values = plan.own_index < 0 ? nullptr : m_own->column(plan.own_index);
             if (values == nullptr || values->type_id() == arrow::Type::NA) {
                 if (plan.repeated == nullptr || plan.repeated->length() < count) {
-                    plan.repeated = value_of(plan.constant != nullptr ? arrow::MakeArrayFromScalar(*plan.constant, count)
-                                                                      : arrow::MakeArrayOfNull(field.type(), count));
+                    plan.repeated =
+                        plan.constant != nullptr ? repeat(*plan.constant, count) : value_of(arrow::MakeArrayOfNull(field.type(), count));
                 }
                 values = plan.repeated->Slice(0, count);
             } else if (count < values->length()) {

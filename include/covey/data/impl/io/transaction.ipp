@@ -27,7 +27,9 @@ public:
         : m_destination(std::move(target), single_file, request.overwrite),
           m_single_file(single_file),
           m_resume(request.resume),
-          m_record{.write = {random_id(), std::move(extension), request.fingerprint, request.layout}, .run = random_id()} {
+          m_own{random_id(), std::move(extension), request.fingerprint, request.layout},
+          m_earlier_fingerprints(request.earlier_fingerprints),
+          m_record{.write = m_own, .run = random_id()} {
         std::optional<write_record> earlier = find_record<write_record>(m_destination.record_file());
         if (!earlier || m_destination.settle(*earlier)) {
             m_destination.clear_staging();
@@ -62,6 +64,20 @@ public:
     bool is_single_file() const override { return m_single_file; }
     std::string layout() const override { return m_record.write.layout; }
     bool is_committed() const override { return m_was_committed; }
+
+    std::optional<std::string> inputs() const override { return m_record.write.inputs; }
+
+    void start_over() override {
+        const std::lock_guard lock(m_mutex);
+        check_open();
+        check_owner();
+        m_accepted.clear();
+        m_finished.clear();
+        remove_unaccepted();
+        sync_path(staging());  // the new record must never be found with the old partitions
+        m_record.write = m_own;
+        store(m_destination.record_file(), record_text(m_record));
+    }
 
     void set_inputs(const std::string& fingerprint) override {
         const std::lock_guard lock(m_mutex);
@@ -163,7 +179,8 @@ private:
     static std::string accepted_name(std::size_t partition) { return "_accepted-" + std::to_string(partition) + ".json"; }
 
     bool is_same_plan(const write_identity& other) const {
-        return other.fingerprint == m_record.write.fingerprint && other.extension == m_record.write.extension;
+        const bool is_known = other.fingerprint == m_own.fingerprint || std::ranges::count(m_earlier_fingerprints, other.fingerprint) != 0;
+        return is_known && other.extension == m_own.extension;
     }
 
     void check_open() const {
@@ -217,6 +234,8 @@ private:
     const destination m_destination;
     const bool m_single_file;
     const bool m_resume;
+    const write_identity m_own;  // unless it resumes another
+    const std::vector<std::string> m_earlier_fingerprints;
     bool m_was_committed = false;
     std::map<std::size_t, std::int64_t> m_finished;
     std::atomic<std::uint64_t> m_attempts{0};
