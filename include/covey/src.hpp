@@ -170,6 +170,7 @@
 #include <covey/object/impl/spread.ipp>
 #include <covey/object/impl/store.ipp>
 #include <covey/object/impl/wait.ipp>
+#include <covey/place/impl/call_group.ipp>
 #include <covey/place/impl/deadlock.ipp>
 #include <covey/place/impl/fair_queue.ipp>
 #include <covey/place/impl/invitations.ipp>
@@ -177,7 +178,6 @@
 #include <covey/place/impl/placement.ipp>
 #include <covey/place/impl/quarantine.ipp>
 #include <covey/place/impl/reservations.ipp>
-#include <covey/place/impl/teams/call_group.ipp>
 #include <covey/place/impl/teams/gang.ipp>
 #include <covey/place/impl/teams/gang_plan.ipp>
 #include <covey/place/impl/teams/team.ipp>

@@ -80,5 +80,5 @@ private:
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
-#include <covey/place/impl/teams/call_group.ipp>
+#include <covey/place/impl/call_group.ipp>
 #endif
