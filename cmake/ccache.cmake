@@ -11,5 +11,7 @@ if(COVEY_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
       add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=>)
     endif()
   endif()
-  list(APPEND CMAKE_CXX_COMPILER_LAUNCHER ${COVEY_CCACHE})
+  list(APPEND CMAKE_CXX_COMPILER_LAUNCHER CCACHE_IGNOREOPTIONS=--param=ggc-min-heapsize=524288 ${CMAKE_CURRENT_LIST_DIR}/cached-compile ${COVEY_CCACHE})
 endif()
+# GCC is 5% faster if it collects its garbage less often.
+add_compile_options($<$<COMPILE_LANG_AND_ID:CXX,GNU>:--param=ggc-min-heapsize=524288>)
