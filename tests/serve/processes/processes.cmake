@@ -1,4 +1,4 @@
-# Adds the cases with real processes to test_serve. cpp-httplib is their independent HTTP client.
+# The cases of covey::serve with real processes. cpp-httplib is their independent HTTP client.
 function(covey_skip_serve name reason)
   add_test(NAME ${name} COMMAND sh -c "echo 'SKIPPED: ${reason}'; exit 77")
   set_tests_properties(${name} PROPERTIES LABELS cluster SKIP_RETURN_CODE 77)
@@ -11,9 +11,9 @@ endif()
 add_executable(serve_site ${CMAKE_CURRENT_LIST_DIR}/site.cpp)
 target_link_libraries(serve_site PRIVATE covey::serve covey::http)
 covey_test_code(serve_site)
-target_sources(test_serve PRIVATE ${CMAKE_CURRENT_LIST_DIR}/load.cpp cluster/process.cpp)
-target_link_libraries(test_serve PRIVATE httplib::httplib nlohmann_json::nlohmann_json)
-add_dependencies(test_serve serve_site peerd)
+covey_add_test(test_serve_processes cluster ${CMAKE_CURRENT_LIST_DIR}/load.cpp)
+target_link_libraries(test_serve_processes PRIVATE covey_test_process httplib::httplib nlohmann_json::nlohmann_json)
+add_dependencies(test_serve_processes serve_site peerd)
 
 if(TARGET serve_onnx)
   covey_add_test(test_serve_onnx cluster ${CMAKE_CURRENT_LIST_DIR}/onnx.cpp cluster/process.cpp)
