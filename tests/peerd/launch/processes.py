@@ -46,6 +46,8 @@ class Family:
         return [kind for kind, pid in self.pids.items() if state_of(pid) not in ("", "Z")]
 
     def exit(self):
+        # The kernel sends SIGHUP to a group that loses its leader while a member is stopped.
+        os.kill(self.pids["stopped"], signal.SIGCONT)
         Path(f"{self.name}.exit").touch()
 
     def check_saved(self):

@@ -36,7 +36,7 @@ def fetch(url):
 
 class Dashboard(Process):
     def __init__(self, *arguments, listen="127.0.0.1:0"):
-        super().__init__("dashboard", "--listen", listen, *arguments)
+        super().__init__(PEERD, "dashboard", "--listen", listen, *arguments)
         self.url = "http://127.0.0.1:" + self.expect(r"dashboard at http://[\d.]+:(\d+)/")
 
     def get(self, path):
