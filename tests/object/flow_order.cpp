@@ -136,6 +136,7 @@ TEST_CASE("dataflow runs consumers before more producers", "[dataflow]") {
     int number = 0;
     for (const auto graph : {pairs, targeted, consumers_need_resources, large_after_small, chains, tree, diamonds, fan_out}) {
         INFO("graph " << number++ << " on " << size << " peers");
+        if (graph == consumers_need_resources && size > 1) continue;  // another lane's backlog is bounded in bytes, as tested below
         alive.reset();
         CHECK(peers[0].run(start(graph, peers.id(size - 1))) == sum_of_loads);
         CHECK(alive.value() == 0);
@@ -147,7 +148,7 @@ TEST_CASE("dataflow holds producers back at its share of the object memory", "[d
     const std::size_t size = GENERATE(1U, 2U);
     group peers(size, small_store());
     int number = 0;
-    for (const auto graph : {pairs, large_after_small, tree, fold, consumers_come_late, mapped}) {
+    for (const auto graph : {pairs, consumers_need_resources, large_after_small, tree, fold, consumers_come_late, mapped}) {
         INFO("graph " << number++ << " on " << size << " peers");
         alive.reset();
         CHECK(peers[0].run(start(graph, peers.id(size - 1))) == sum_of_loads);

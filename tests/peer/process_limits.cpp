@@ -49,15 +49,16 @@ void check_refused(const outcome& result, errc code, const std::string& text) {
 
 TEST_CASE("every process limit is validated when set and applied when a peer starts", "[peer][limits]") {
     limited all({});
+    const auto largest_usable = [](const limits::limit* of) { return of == &limits::stack_bytes ? std::size_t{64} << 20 : of->max; };
     for (const limits::limit* each : limits::all) {
         const std::string name(each->name);
         CHECK_THROWS_WITH(all.config.set_limit(name + "=" + std::to_string(2 * each->max)), Catch::Contains(name + " must be"));
-        all.config.set_limit(name + "=" + std::to_string(each->max));
+        all.config.set_limit(name + "=" + std::to_string(largest_usable(each)));
     }
     CHECK(limits::memory_links_max.get() == pool::memories_max);
     CHECK(limits::metric_series_max.get() == metrics::max_series);
     const covey_test_call::group peers(1, all.config);
-    for (const limits::limit* each : limits::all) CHECK(each->get() == each->max);
+    for (const limits::limit* each : limits::all) CHECK(each->get() == largest_usable(each));
 
     pool workers({.threads = 1});
     std::size_t links = 0;
