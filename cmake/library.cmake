@@ -51,7 +51,7 @@ function(covey_add_runtime whole)
       string(REGEX REPLACE "/.*" "" module ${folder})
       covey_folder_sources(source ${folder})
       target_sources(covey_${kind}_objects PRIVATE ${source})
-      if(COVEY_SANITIZE MATCHES "address|thread" AND module MATCHES "^(actor|group|object|place|peer|serve)$")
+      if(COVEY_SANITIZE MATCHES "address|thread" AND module MATCHES "^(actor|call|group|object|place|peer|serve)$")
         # Clang takes twice as long to optimize their instrumented coroutines, and none of them computes much.
         set_source_files_properties(${source} PROPERTIES COMPILE_OPTIONS -O0)
       elseif(covey_${module}_SMALL)
