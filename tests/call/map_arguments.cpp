@@ -69,6 +69,7 @@ TEST_CASE("named map options keep a temporary progress callback, or refuse it", 
     const std::vector<std::string> names(3);
     std::array<std::atomic<int>, 2> calls{};
     std::vector<map_options> options;
+    options.reserve(calls.size());
     for (std::atomic<int>& each : calls) options.push_back({.progress = [&each](std::size_t) { ++each; }});
     for (const map_options& each : options) peers[0].run(map(names, fn<check_name>, each));
     CHECK(calls[0] == 3);

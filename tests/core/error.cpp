@@ -68,7 +68,8 @@ TEST_CASE("any_error catches covey's exceptions, which keep their standard types
             throw thrown;
         } catch (const any_error& e) {
             CHECK(std::string(e.what()) == thrown.what());
-            CHECK(typeid(e.as_exception()) == typeid(thrown));
+            const std::exception& same = e.as_exception();
+            CHECK(typeid(same) == typeid(thrown));
         }
     };
     check(error(errc::timed_out, "too slow"));

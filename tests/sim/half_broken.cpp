@@ -55,7 +55,8 @@ task<object<blob>> make_blob(std::uint32_t size) {
 task<bool> is_intact(object<blob> handle, std::uint32_t size) {
     const object_view<blob> view = co_await handle.get();
     std::uint32_t expected = size;
-    co_return view->size() == size&& std::all_of(view->begin(), view->end(), [&expected](std::uint32_t n) { return n == expected++; });
+    if (view->size() != size) co_return false;
+    co_return std::all_of(view->begin(), view->end(), [&expected](std::uint32_t n) { return n == expected++; });
 }
 
 task<void> rest(duration span) { co_await schedule_after(span); }
@@ -167,12 +168,14 @@ struct workload {
     task<void> use_objects() {
         const std::uint32_t size = s.sim.random().chance(0.1) ? 20'000 : 10;
         std::vector<object<blob>> all;
+        all.reserve(s.ids.size());
         for (const peer_id each : s.ids) all.push_back(co_await remote(on(each), fn<make_blob>, size));
         co_await schedule_after(2s);
         for (const object<blob>& each : all) expect(co_await remote(on(s.ids[any()]), fn<is_intact>, each, size), "an object");
     }
     task<void> use_actors() {
         std::vector<actor<worker>> all;
+        all.reserve(s.ids.size());
         for (const peer_id each : s.ids) all.push_back(co_await spawn_actor<worker>({.target = each, .resources = "actor=1"}));
         for (int n = 1; n <= 3; ++n) {
             for (const actor<worker>& each : all) expect(co_await each.call<&worker::count>() == n, "an actor");
@@ -330,7 +333,7 @@ TEST_CASE("work finishes and reservations return after pauses and one-way faults
         if (!s.wait_for([&s] { return s.agrees(); }, 120s)) work.failure += "no agreement; ";
         s.sim.run_for(net::link_config{}.silence_max);  // until links that stood still are closed
         work.finish();
-        CHECK(work.verify() == "");
+        CHECK_THAT(work.verify(), Catch::Equals(""));
     });
 }
 
@@ -348,7 +351,7 @@ TEST_CASE("all kinds of work run while peers accept no connections", "[sim][peer
         s.sim.run_for(10s);
         workload work(s);
         const closer at_end{s};
-        CHECK(work.verify() == "");
+        CHECK_THAT(work.verify(), Catch::Equals(""));
     });
 }
 
@@ -366,7 +369,7 @@ TEST_CASE("a pool replaces an instance whose peer was paused and has returned", 
     CHECK(live_workers == 2);
     other_handles.clear();
     s.run(0, std::exchange(pool, {}).stop());
-    CHECK(s.held_after(5s) == "");
+    CHECK_THAT(s.held_after(5s), Catch::Equals(""));
 }
 
 TEST_CASE("a service replaces an instance whose peer was paused and has returned", "[sim][serve]") {
@@ -379,7 +382,7 @@ TEST_CASE("a service replaces an instance whose peer was paused and has returned
     CHECK(s.run(0, service.status()).ready == 3);
     CHECK(live_workers == 3);
     s.run(0, service.stop());
-    CHECK(s.held_after(5s) == "");
+    CHECK_THAT(s.held_after(5s), Catch::Equals(""));
 }
 
 TEST_CASE("handles that are dropped while their owner is paused are released on its return", "[sim][object][actor]") {
@@ -395,7 +398,7 @@ TEST_CASE("handles that are dropped while their owner is paused are released on 
     data = {};
     plain = {};
     s.wait_for_return();
-    CHECK(s.held_after(5s) == "");
+    CHECK_THAT(s.held_after(5s), Catch::Equals(""));
 }
 
 TEST_CASE("the handles of a paused peer count again after its return", "[sim][object][actor]") {
@@ -414,7 +417,7 @@ TEST_CASE("the handles of a paused peer count again after its return", "[sim][ob
     s.sim.run_for(60s);
     CHECK(s.run(1, plain.call<&worker::count>()) == 1);
     plain = {};
-    CHECK(s.held_after(5s) == "");
+    CHECK_THAT(s.held_after(5s), Catch::Equals(""));
 }
 
 TEST_CASE("a named actor that is stopped while its peer is paused does not come back", "[sim][actor][names]") {
@@ -426,7 +429,7 @@ TEST_CASE("a named actor that is stopped while its peer is paused does not come 
     s.sim.run_for(GENERATE(2s, 100s));
     CHECK_FALSE(s.run(0, error_of(named.stop())));
     s.wait_for_return();
-    CHECK(s.held_after(10s) == "");
+    CHECK_THAT(s.held_after(10s), Catch::Equals(""));
     CHECK_FALSE(s.run(0, find<worker>("worker")));
     CHECK(s.run(0, s.run(0, spawn_actor<worker>(options)).call<&worker::count>()) == 1);
 }
