@@ -115,8 +115,26 @@ TEST_CASE("a wrong result count, or an exception that forbids a second run, fail
     scene s({.max_batch_size = 2, .max_batch_wait = 1s});
     const std::vector failing{&s.submit(s.service.call<&worker::twice>(1)), &s.submit(s.service.call<&worker::twice>(bad))};
     CHECK(s.run(1, s.service.call<&worker::twice>(2)) == 4);
-    for (auto* each : failing) CHECK_THROWS_WITH(s.finish(*each), Catch::Contains(bad == dropped ? "1 results for 2 inputs" : "broken"));
+    for (auto* each : failing)
+        CHECK_THROWS_WITH(s.finish(*each), Catch::Contains(bad == dropped ? "1 results for 2 inputs" : "batch failed"));
     CHECK(observed.batches == std::vector<std::size_t>{2, 1});
+}
+
+TEST_CASE("only a request that ran alone receives its batch's exception", "[serve]") {
+    const input bad = GENERATE(invalid, throws, overloads);
+    const bool runs_again = GENERATE(false, true);
+    const char* const text = bad == invalid ? "invalid" : "broken";
+    scene s({.max_batch_size = 3, .max_batch_wait = 1s});
+    const auto call = [&s](int x, bool idempotent) {
+        return s.service.call_with<&worker::twice>({.idempotent = idempotent, .at_most_once = !idempotent}, x);
+    };
+    auto& innocent = s.submit(call(1, false));
+    auto& classified = s.submit(error_of(call(2, bad != overloads)));
+    auto& culprit = s.submit(call(bad, runs_again));
+    CHECK_THROWS_WITH(s.finish(innocent), Catch::Contains("batch failed") && !Catch::Contains(text));
+    CHECK(s.finish(classified) == (bad == overloads ? make_error_code(errc::overloaded) : std::error_code()));
+    CHECK_THROWS_WITH(s.finish(culprit), Catch::Contains(runs_again ? text : "batch failed"));
+    CHECK_THROWS_WITH(s.run(1, call(bad, false)), Catch::Contains(text));
 }
 
 /// Takes ten seconds for each batch, whether it is cancelled or not.

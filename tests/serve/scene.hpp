@@ -42,7 +42,7 @@ struct receipt {
 };
 
 /// Inputs of `worker::twice` with a special effect.
-enum input : int { rejected = -1, invalid = -2, throws = -3, dropped = -4 };
+enum input : int { rejected = -1, invalid = -2, throws = -3, dropped = -4, overloads = -5 };
 
 class worker {
 public:
@@ -66,6 +66,7 @@ public:
         for (const int x : batch) {
             if (x == invalid) throw std::invalid_argument("invalid");
             if (x == throws) throw std::runtime_error("broken");
+            if (x == overloads) throw error(errc::overloaded, "broken");
             if (x == rejected) all.emplace_back(std::make_exception_ptr(std::out_of_range("rejected")));
             if (x >= 0) all.emplace_back(2 * x);
         }

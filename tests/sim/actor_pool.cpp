@@ -70,6 +70,16 @@ TEST_CASE("a pool grows from zero, assigns late and returns to zero", "[sim][act
     }
 }
 
+TEST_CASE("an instance finishes its start after the demand has ended, and then idles", "[sim][actor][pool]") {
+    scene s({.min_instances = 0, .idle_timeout = 300ms});
+    CHECK(s.finish(s.submit(0s, {.deadline = 100ms})) == errc::timed_out);
+    REQUIRE(s.sim.run_until([] { return observed.starts == 1; }, 2s));
+    s.sim.run_for(200ms);
+    CHECK(s.pool.statistics().ready == 1);
+    s.sim.run_for(200ms);
+    CHECK(observed.stops == 1);
+}
+
 TEST_CASE("a pool bounds its queue, expires requests in it and drains on stop", "[sim][actor][pool]") {
     scene s({.max_queued = 2});
     auto& running = s.submit(10s);
@@ -144,6 +154,7 @@ TEST_CASE("the pool policy keeps its limits and serves in order, whatever happen
             const std::uint64_t input = random.below(step < 400 ? 12 : 5);  // at the end only progress
             if (input < 4 && !running.empty()) p.release(take(running));
             if (input == 4 && !starting.empty()) p.on_started(*ready.insert(take(starting)).first);
+            if (input == 4 && !starting.empty() && step % 2 == 0) p.on_loading(*starting.begin());
             if (input == 5 && !starting.empty()) p.on_ended(take(starting), now);
             if (input == 6 && !ready.empty()) p.on_ended(take(ready), now);
             if (input == 7 && !queued.empty()) p.cancel(take(queued));

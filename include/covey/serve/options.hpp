@@ -32,8 +32,8 @@ struct options {
     std::uint32_t max_batch_size = 32;                       ///< requests in one call of a batched method
     duration max_batch_wait = std::chrono::milliseconds(2);  ///< how long a request waits for its batch to fill
     bool idempotent = false;                                 ///< any request may run again if its instance is lost
-    duration health_period = std::chrono::seconds(5);        ///< between calls of the class's `check_health`
-    duration health_timeout = std::chrono::seconds(60);      ///< for one check, unless the requests ahead of it advance
+    duration health_period = std::chrono::seconds(5);        ///< between health checks
+    duration health_timeout = std::chrono::seconds(60);      ///< how long one call or check may occupy an instance
     duration start_timeout = std::chrono::minutes(10);       ///< for the constructor and `on_start`
     duration drain_timeout = std::chrono::minutes(10);       ///< how long a stopping instance waits for its requests
     duration rollback_window = std::chrono::seconds(1);      ///< how long an update watches its instances after the last has started

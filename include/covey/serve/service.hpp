@@ -94,8 +94,10 @@ public:
     /// Rejects queued and later requests, waits for those in flight, stops the instances and frees the name.
     task<void> stop() const { return detail::stop_deployment(checked()); }
 
-    /// For readiness probes. Returns false if, when this peer last heard, the deployment had stopped or could start no instance, and
-    /// refreshes that in the background. Call it from a coroutine on a peer.
+    /// For readiness probes. Returns true if an instance accepts requests, or the deployment has scaled to zero and can start one.
+    /// Waits up to a second for the controller if this peer has not used the deployment lately.
+    task<bool> check_ready() const { return detail::probe_afresh(checked()); }
+    /// Returns at once what this peer last heard, and refreshes that in the background. Call it from a coroutine on a peer.
     bool is_ready() const { return detail::probe(checked()); }
     /// Returns the deployment's name.
     const std::string& name() const { return checked()->name; }

@@ -96,7 +96,8 @@ private:
     /// Stops an instance that could not be reached, if its peer returns. Other handles would keep it and its resources.
     static task<void> stop_on_return(std::shared_ptr<pool_driver> self, std::shared_ptr<const pooled_actor> instance);
     task<void> start_and_watch(pool_policy::id number, instance_state* state);
-    task<std::shared_ptr<const pooled_actor>> spawn(instance_state* state);
+    task<std::shared_ptr<const pooled_actor>> spawn(pool_policy::id number, instance_state* state);
+    void on_loading(pool_policy::id number);
     peer_id choose_peer(call_service& calls, const resource_request& request, instance_state& state);
     void close() noexcept;
     /// These require the mutex.

@@ -46,6 +46,8 @@ public:
     bool replace(id instance) noexcept;
     void reset() noexcept;
 
+    /// The instance has its resources. It now finishes its start even if the demand ends, unless the pool exceeds its maximum.
+    void on_loading(id instance);
     void on_started(id instance);
     /// The instance gets no more requests. Its `on_ended` follows.
     void on_lost(id instance) noexcept;
@@ -68,6 +70,7 @@ private:
         state is = state::starting;
         std::size_t reported_load = 0;
         bool is_outdated = false;  // it needs a successor, which does not wait for its end
+        bool is_loading = false;   // it is starting, and has its resources
     };
 
     std::size_t count(state which) const noexcept;

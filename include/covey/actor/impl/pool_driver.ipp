@@ -257,8 +257,13 @@ COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, const resourc
     return state.target;
 }
 
+COVEY_INLINE void pool_driver::on_loading(pool_policy::id number) {
+    const std::lock_guard lock(m_mutex);
+    m_policy.on_loading(number);
+}
+
 /// After a crash no instance starts in the main process. After any other loss, the replacement does so only for lack of a worker.
-COVEY_INLINE task<std::shared_ptr<const pooled_actor>> pool_driver::spawn(instance_state* state) {
+COVEY_INLINE task<std::shared_ptr<const pooled_actor>> pool_driver::spawn(pool_policy::id number, instance_state* state) {
     call_service& calls = calls_of(co_await get_context());
     const crash_log& crashes = calls.records().crashes;
     resource_request request;
@@ -284,13 +289,15 @@ COVEY_INLINE task<std::shared_ptr<const pooled_actor>> pool_driver::spawn(instan
         request.avoids_main = needs_worker;
         if (!options.target) options.target = choose_peer(calls, request, *state);
     }
+    if (options.target) on_loading(number);
     task<std::shared_ptr<const pooled_actor>> spawning = m_make(options, copy_of(options.target ? nullptr : &request));
     co_return co_await std::move(spawning);
 }
 
 COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, instance_state* state) {
     if (state->actor == nullptr) {
-        const std::shared_ptr<const pooled_actor> started = co_await spawn(state);
+        const std::shared_ptr<const pooled_actor> started = co_await spawn(number, state);
+        on_loading(number);
         if (m_hooks.prepare) co_await m_hooks.prepare(number, *started);
         const std::lock_guard lock(m_mutex);
         state->actor = started;

@@ -81,6 +81,11 @@ COVEY_INLINE void pool_policy::reset() noexcept {
     m_retry_at.reset();
 }
 
+COVEY_INLINE void pool_policy::on_loading(id instance) {
+    slot& placed = m_instances.at(instance);
+    placed.is_loading = placed.is == state::starting;
+}
+
 COVEY_INLINE void pool_policy::on_started(id instance) {
     m_failures = 0;
     m_retry_at.reset();
@@ -88,9 +93,13 @@ COVEY_INLINE void pool_policy::on_started(id instance) {
     if (started.is != state::starting) return;
     started.is = state::ready;
     m_requests.add(instance);
-    if (instance != m_successor) return;
-    m_successor = 0;
-    drain_one(true);
+    const bool was_loading = std::exchange(started.is_loading, false);
+    if (instance == m_successor) {
+        m_successor = 0;
+        drain_one(true);
+    } else if (was_loading) {
+        m_peak = std::max(m_peak, count(state::ready));  // its idle_timeout begins now
+    }
 }
 
 COVEY_INLINE void pool_policy::on_lost(id instance) noexcept {
@@ -144,10 +153,12 @@ COVEY_INLINE void pool_policy::grow(std::size_t target, decisions& out) {
 COVEY_INLINE void pool_policy::drain_one(bool only_outdated) {
     // Starting instances go first, then outdated ones, then the least busy; of equals the newest.
     id chosen = 0;
-    std::tuple<state, bool, std::size_t> lowest;
+    std::tuple<state, bool, bool, std::size_t> lowest;
+    const bool keeps_loading = active() <= m_max;
     for (const auto& [number, each] : m_instances) {
         if (each.is > state::ready || number == m_successor || (only_outdated && !each.is_outdated)) continue;
-        const std::tuple rank(each.is, !each.is_outdated, each.reported_load + m_requests.load(number));
+        if (each.is_loading && keeps_loading) continue;
+        const std::tuple rank(each.is, each.is_loading, !each.is_outdated, each.reported_load + m_requests.load(number));
         if (chosen != 0 && rank > lowest) continue;
         chosen = number;
         lowest = rank;
@@ -159,7 +170,12 @@ COVEY_INLINE void pool_policy::drain_one(bool only_outdated) {
 
 COVEY_INLINE void pool_policy::shrink(std::size_t target, decisions& out) {
     if (target == 0) m_successor = 0;
-    for (std::size_t size = active(); size > target; --size) drain_one(false);
+    std::size_t kept = std::min(count(state::ready), target);
+    for (const auto& [number, each] : m_instances) {
+        if (each.is == state::starting && each.is_loading && number != m_successor) ++kept;
+    }
+    kept = std::max(target, std::min(kept, m_max));
+    for (std::size_t size = active(); size > kept; --size) drain_one(false);
     for (auto& [number, each] : m_instances) {
         if (each.is != state::draining || m_requests.load(number) != 0) continue;
         each.is = state::stopping;

@@ -20,7 +20,7 @@ namespace covey::serve::detail {
 struct saved_instance {
     std::uint64_t id = 0;
     std::uint64_t version_number = 0;
-    bool has_health_check = false;
+    bool has_health_check = false;  // controllers of older builds check only these instances
     actor<instance_actor> handle;
 };
 
@@ -96,6 +96,9 @@ private:
     const version& wanted_version() const noexcept { return m_rollout.is_updating() ? m_update->wanted : m_state.committed; }
     std::vector<pool::id> ready() const;
     bool has_outdated() const;
+    bool is_loading() const;
+    /// Returns false if no instance is ready, unless the deployment has scaled to zero or is starting normally from there.
+    bool can_answer(const routing_table& routes);
     void on_failure(pool::id number, const std::exception& cause);
     void apply_load();
     void advance_rollout();
@@ -120,6 +123,9 @@ private:
     std::map<pool::id, member> m_members;
     std::map<peer_id, router_load> m_routers;
     routing_table m_routes;
+    bool m_has_failed_to_start = false;  // since an instance was last ready
+    bool m_needs_successor = false;      // the last instance was unhealthy
+    time_point m_blocked_since = never;  // the first instance waits for resources
     rollout_policy m_rollout;
     std::shared_ptr<update> m_update;  // the last one
     std::shared_ptr<event> m_next_round = std::make_shared<event>();

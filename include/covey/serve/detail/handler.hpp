@@ -1,7 +1,6 @@
 // The typed end of a request on the instance's peer.
 #pragma once
 
-#include <covey/call/crash.hpp>
 #include <covey/core/error.hpp>
 #include <covey/serve/detail/instance.hpp>
 #include <covey/serve/detail/method.hpp>
@@ -15,15 +14,6 @@
 #include <vector>
 
 namespace covey::serve::detail {
-
-/// Returns true for the failures of a later stage that reach the first caller unchanged. A crash is not among them, because every
-/// earlier stage would retry it.
-inline bool is_forwarded(const std::exception& thrown) noexcept {
-    if (const auto* const crash = dynamic_cast<const crash_error*>(&thrown)) return crash->cause() == crash_cause::killed;
-    if (const auto* const own = dynamic_cast<const error*>(&thrown))
-        return error_set(errc::overloaded, errc::timed_out, errc::link_lost, errc::peer_lost).contains(own->code());
-    return as_remote_error(thrown) != nullptr;
-}
 
 template <class T, auto M>
 struct batch_item_of : batch_item {
@@ -176,7 +166,14 @@ stream<reply_of<T, M>> handle_stream(context* about, request_header header, type
     next.outcome = slot.outcome();
     while (next.outcome == verdict::accepted) {
         async_mutex::guard turn;
-        if constexpr (!concurrent_method<T, M>) turn = co_await slot->lock();
+        if constexpr (!concurrent_method<T, M>) {
+            task<async_mutex::guard> locking = self->is_suspended ? slot->lock() : slot->lock_unless_closing();
+            turn = co_await std::move(locking);
+            if (!turn) {
+                next.outcome = verdict::closed;
+                break;
+            }
+        }
         if (!self->is_suspended) {
             if (slot.is_abandoned(*about)) {
                 next.outcome = verdict::busy;

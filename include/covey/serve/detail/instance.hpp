@@ -1,6 +1,8 @@
 // One instance of a deployment: admission, exclusive access, batching and draining.
 #pragma once
 
+#include <covey/call/crash.hpp>
+#include <covey/call/exception.hpp>
 #include <covey/call/service.hpp>
 #include <covey/serve/detail/model.hpp>
 #include <covey/serve/detail/settings.hpp>
@@ -14,18 +16,28 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <span>
 
 namespace covey::serve::detail {
 
 class batcher;
 
+/// Returns true for the failures of a later stage that reach the first caller unchanged. A crash is not among them, because every
+/// earlier stage would retry it.
+inline bool is_forwarded(const std::exception& thrown) noexcept {
+    if (const auto* const crash = dynamic_cast<const crash_error*>(&thrown)) return crash->cause() == crash_cause::killed;
+    if (const auto* const own = dynamic_cast<const error*>(&thrown))
+        return error_set(errc::overloaded, errc::timed_out, errc::link_lost, errc::peer_lost).contains(own->code());
+    return as_remote_error(thrown) != nullptr;
+}
+
 /// One request to a batched method. A derived class has the input and the output.
 struct batch_item {
     time_point deadline = never;
     request_header header;
     std::exception_ptr failure;
-    event done;       // with neither a failure nor an output if it expired in the queue
+    event done;       // with neither a failure nor an output if it has not run
     event cancelled;  // nobody waits for it any more
 };
 using batch_view = std::span<const std::shared_ptr<batch_item>>;
@@ -45,7 +57,9 @@ public:
     /// Valid during an admission.
     model& object() const noexcept { return *m_model; }
     void show_resources(context& about) const noexcept { about.use(m_resources.place()); }
-    /// Throws once `drain_timeout` has passed.
+    bool has_expired() const noexcept { return m_expired.is_set(); }
+    error expiry_error() const;
+    /// Throws that once `drain_timeout` has passed.
     task<void> fail_at_expiry();
     /// Runs user code, and cancels it then.
     template <class R>
@@ -58,20 +72,27 @@ public:
     task<async_mutex::guard> lock();
     /// The same for a request that has not started. Returns an empty guard if the instance closes first.
     task<async_mutex::guard> lock_unless_closing();
-    /// Counts the grants of exclusive access, which tells a busy instance from a stuck one.
-    std::uint64_t progress() const noexcept { return m_unfinished_checks > 1 ? stuck_in_check : m_progress.load(); }
+    /// Returns a number that changes between calls unless the instance is stuck. One that is idle while other work holds the peer's
+    /// workers is not stuck.
+    std::uint64_t progress() noexcept;
     /// The progress once two health checks in a row have started and not finished.
     static constexpr std::uint64_t stuck_in_check = UINT64_MAX;
 
     /// Waits until the item's batch has run, and throws the item's failure.
     task<void> run_batched(batch_function method, std::shared_ptr<batch_item> item);
+    /// Needs a worker and exclusive access, also without the class's own check. Throws if the instance is unhealthy.
     task<void> check_health();
+    /// Refuses new requests and those that have not started. It needs no worker, and does not wait for a method that hangs.
+    void evict();
+    bool is_evicted() const noexcept { return m_is_evicted; }
     /// Refuses new requests, waits for the others, and destroys the user's object.
     task<void> close();
 
 private:
     friend class admission;
     task<async_mutex::guard> drain();
+    /// Throws if cancelled requests have kept running for `health_timeout`, and no other has finished. Needs exclusive access.
+    void check_cancelled_requests();
 
     service_host* m_host;
     settings m_settings;
@@ -81,6 +102,14 @@ private:
     async_mutex m_exclusive;
     std::atomic<std::uint64_t> m_progress{0};
     std::atomic<int> m_unfinished_checks{0};
+    std::atomic<std::size_t> m_admitted{0};
+    std::atomic<std::size_t> m_cancelled{0};  // of those
+    std::atomic<std::uint64_t> m_answers{0};  // rises when a wanted request ends, or the last cancelled one
+    // Exclusive access guards these three.
+    std::uint64_t m_answers_at_progress = 0;
+    std::uint64_t m_answers_at_check = 0;
+    time_point m_cancelled_since = never;
+    std::atomic<bool> m_is_evicted{false};
     event m_closing;
     event m_expired;
     std::mutex m_mutex;
@@ -104,11 +133,19 @@ public:
     instance* operator->() const noexcept { return m_instance.get(); }
 
 private:
+    struct on_cancel {
+        void operator()() const noexcept;
+        admission* self;
+    };
+
     void on_slot() noexcept;
 
     std::shared_ptr<instance> m_instance;
     verdict m_outcome = verdict::closed;
     bool m_has_slot = false;
+    bool m_is_cancelled = false;
+    stop_token m_stop;
+    std::optional<stop_callback<on_cancel>> m_on_cancel;
 };
 
 /// The member of the pool. It holds the resources and decides the lifetime; requests bypass its mailbox.

@@ -71,7 +71,7 @@ struct routing_table {
     std::uint64_t max_requests = 0;
     std::vector<instance_address> instances;
     std::optional<failure> unavailable;  // why requests should not wait for an instance
-    bool is_failing = false;             // no instance has started since `unavailable` was set
+    bool is_failing = false;             // the deployment is not ready
     friend bool operator==(const routing_table&, const routing_table&) = default;
 };
 

@@ -15,6 +15,8 @@ class router;
 
 /// See service::is_ready. Throws errc::no_peer.
 bool probe(const shared_ref& to);
+/// See service::check_ready.
+task<bool> probe_afresh(shared_ref to);
 
 class request {
 public:

@@ -5,6 +5,7 @@
 #include <covey/serve/detail/batch_policy.hpp>
 #include <covey/serve/detail/instance.hpp>
 #include <covey/serve/detail/wait.hpp>
+#include <covey/util/text.hpp>
 
 #include <stdexcept>
 #include <utility>
@@ -18,12 +19,14 @@ public:
     batcher(instance& owner, const settings& config, batch_function method)
         : m_owner(&owner),
           m_method(method),
+          m_name(config.name),
           m_sizes("covey_serve_batch_size", "Requests in each batch.", {{"deployment", config.name}},
                   {1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024}),
           m_policy(config->max_batch_size, config->max_batch_wait) {}
 
     void add(const std::shared_ptr<batch_item>& item) {
         const std::lock_guard lock(m_mutex);
+        if (m_owner->is_evicted()) return item->done.set();
         const time_point before = m_policy.due();
         m_policy.add(item, now(), item->deadline);
         if (m_policy.due() < before) m_changed.set();
@@ -34,6 +37,13 @@ public:
         m_policy.cancel(item);
         item->cancelled.set();
         m_changed.set();
+    }
+    /// Returns the queued requests to their routers.
+    void refuse_queued() {
+        const std::lock_guard lock(m_mutex);
+        while (!m_policy.empty()) {
+            for (const std::shared_ptr<batch_item>& item : m_policy.take()) item->done.set();
+        }
     }
 
 private:
@@ -90,6 +100,7 @@ private:
         }
         // A method may return although it was cancelled, and has then used up its inputs.
         const bool may_isolate = thrown && !has_returned && batch.size() > 1;
+        std::exception_ptr reported = batch.size() == 1 ? thrown : nullptr;
         for (std::size_t i = 0; i < batch.size(); ++i) {
             batch_item& item = *batch[i];
             const bool may_repeat = item.header.is_idempotent || (has_invalid_input && !item.header.is_at_most_once);
@@ -97,9 +108,31 @@ private:
                 co_await run_isolated(batch.subspan(i, 1));
                 continue;
             }
-            if (thrown) item.failure = thrown;
+            if (thrown && !reported) reported = without_details(thrown);
+            if (thrown) item.failure = reported;
             item.done.set();
         }
+    }
+
+    /// Any member may have caused a batch's exception, so its type and text go only to the log. The members learn whether a later stage
+    /// was unavailable.
+    std::exception_ptr without_details(const std::exception_ptr& thrown) const {
+        if (m_owner->has_expired()) return std::make_exception_ptr(m_owner->expiry_error());
+        const std::string text = message(m_name, "the request's batch failed; see the log of its instance");
+        std::exception_ptr neutral = std::make_exception_ptr(basic_error<>(text));
+        std::string cause = "an exception not derived from std::exception";
+        try {
+            std::rethrow_exception(thrown);
+        } catch (const stopped&) {
+            return thrown;
+        } catch (const std::exception& e) {
+            cause = util::printable(e.what(), 2048);
+            const auto* const own = dynamic_cast<const error*>(&e);
+            if (own != nullptr && is_forwarded(e)) neutral = std::make_exception_ptr(error(static_cast<errc>(own->code().value()), text));
+        } catch (...) {}
+        m_owner->host().calls().env().log(log_level::warning,
+                                          message(m_name, "a batch failed: " + cause + "; return covey::result to fail only one request"));
+        return neutral;
     }
 
     task<void> invoke(batch_view batch, bool* has_returned) {
@@ -116,12 +149,20 @@ private:
 
     instance* m_owner;
     batch_function m_method;
+    std::string m_name;
     metrics::histogram m_sizes;
     std::mutex m_mutex;
     batch_policy<std::shared_ptr<batch_item>> m_policy;
     bool m_is_running = false;
     event m_changed;
 };
+
+COVEY_INLINE void instance::evict() {
+    m_is_evicted = true;
+    m_closing.set();
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [method, queue] : m_batchers) queue->refuse_queued();
+}
 
 COVEY_INLINE task<void> instance::run_batched(batch_function method, std::shared_ptr<batch_item> item) {
     batcher* queue = nullptr;

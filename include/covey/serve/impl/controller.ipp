@@ -94,6 +94,10 @@ COVEY_INLINE bool controller::has_outdated() const {
                        [this](pool::id each) { return m_members.at(each).saved.version_number != wanted_version().number; });
 }
 
+COVEY_INLINE bool controller::is_loading() const {
+    return std::any_of(m_members.begin(), m_members.end(), [](const auto& each) { return !each.second.is_loaded; });
+}
+
 COVEY_INLINE void controller::apply_load() {
     std::erase_if(m_routers, [current = now()](const auto& each) { return each.second.expires <= current; });
     std::size_t total = 0;
@@ -104,8 +108,8 @@ COVEY_INLINE void controller::apply_load() {
     }
     std::map<pool::id, std::size_t> running;
     for (const auto& [number, each] : m_members) running[number] = by_id[each.saved.id];
-    // Short requests fall between the samples, and an update needs an instance to try.
-    if (total == 0 && (!m_routers.empty() || m_rollout.is_updating())) total = 1;
+    // Short requests fall between the samples, an update needs an instance to try, and a deployment that is not ready gets no requests.
+    if (total == 0 && (!m_routers.empty() || m_rollout.is_updating() || m_needs_successor)) total = 1;
     if (!m_state.is_stopping) m_pool->set_load(total, running);
 }
 
@@ -121,8 +125,7 @@ COVEY_INLINE void controller::advance_rollout() {
         outdated = each;
     }
     const actor_pool_statistics counts = m_pool->statistics();
-    const bool is_loading = std::any_of(m_members.begin(), m_members.end(), [](const auto& each) { return !each.second.is_loaded; });
-    seen.is_blocked = m_state.config.needs_resources() && counts.starting != 0 && counts.stopping == 0 && !is_loading;
+    seen.is_blocked = m_state.config.needs_resources() && counts.starting != 0 && counts.stopping == 0 && !is_loading();
     seen.expects_more = counts.starting != 0 && !seen.is_blocked;
     if (const std::optional<error> cause = m_pool->failure(); cause && m_rollout.is_updating()) {
         m_update->cause = cause->what();
@@ -147,6 +150,16 @@ COVEY_INLINE void controller::advance_rollout() {
     }
 }
 
+COVEY_INLINE bool controller::can_answer(const routing_table& routes) {
+    const bool is_empty = routes.instances.empty();
+    const bool is_blocked = is_empty && m_pool->statistics().starting != 0 && !is_loading();
+    m_blocked_since = is_blocked ? std::min(m_blocked_since, now()) : never;
+    m_has_failed_to_start = is_empty && (m_has_failed_to_start || routes.unavailable);
+    m_needs_successor = is_empty && m_needs_successor;
+    return !is_empty || (m_state.config->min_instances == 0 && !m_has_failed_to_start && !m_needs_successor &&
+                         now() < after(m_blocked_since, rollout_policy::resource_wait));
+}
+
 COVEY_INLINE void controller::publish() {
     routing_table routes{m_routes.epoch, m_state.config.max_requests(), {}, {}};
     std::vector<saved_instance> instances;
@@ -157,7 +170,7 @@ COVEY_INLINE void controller::publish() {
     }
     if (const std::optional<error> cause = m_pool->failure()) routes.unavailable = failure_of(m_name, "cannot start an instance: ", *cause);
     if (m_state.is_stopping) routes.unavailable = was_stopped(m_name);
-    routes.is_failing = instances.empty() && (routes.unavailable || m_routes.is_failing);
+    routes.is_failing = !can_answer(routes);
     if (routes == m_routes) return;
     m_routes = std::move(routes);
     m_routes.epoch = m_host->calls().env().random() | 1U;
@@ -274,6 +287,21 @@ inline task<std::uint64_t> read_progress(std::uint64_t id) {
     co_return found != nullptr ? found->progress() : 0;
 }
 
+inline task<void> evict_instance(std::uint64_t id) {
+    const task_context& here = co_await get_context();
+    const std::shared_ptr<instance> found = instance::find(here, id);
+    if (found != nullptr) found->evict();
+}
+
+inline task<void> evict_at(instance_address at, duration limit) {
+    const call_options there{.deadline = limit, .target = at.peer};
+    try {
+        co_await remote(there, control_fn<evict_instance>(), at.id);
+    } catch (const std::exception&) {
+        // Its peer is gone or has an older build. The instance closes when its actor stops.
+    }
+}
+
 /// A check that times out behind requests does not count while those advance.
 inline task<void> check_unless_busy(instance_address at, duration limit) {
     const call_options there{.deadline = limit, .target = at.peer};
@@ -285,7 +313,8 @@ inline task<void> check_unless_busy(instance_address at, duration limit) {
         if (e.code() != errc::timed_out) throw;
     }
     const std::uint64_t since = co_await remote(there, control_fn<read_progress>(), at.id);
-    if (since == before || since == instance::stuck_in_check) throw error(errc::timed_out, "no progress within health_timeout");
+    if (since == before || since == instance::stuck_in_check)
+        throw error(errc::timed_out, "no progress within health_timeout; raise it if one call takes longer");
 }
 
 COVEY_INLINE void controller::start_health_checks() {
@@ -293,7 +322,7 @@ COVEY_INLINE void controller::start_health_checks() {
     const time_point current = now();
     for (const pool::id number : ready()) {
         member& each = m_members.at(number);
-        if (!each.saved.has_health_check || each.is_checking) continue;
+        if (each.is_checking) continue;
         if (m_rollout.is_updating()) each.next_check = std::min(each.next_check, after(current, period_in_update));
         if (current < each.next_check) continue;
         each.is_checking = true;
@@ -303,6 +332,7 @@ COVEY_INLINE void controller::start_health_checks() {
 }
 
 COVEY_INLINE task<void> controller::check_health(std::shared_ptr<controller> self, pool::id number, instance_address at, duration limit) {
+    bool is_removed = false;
     try {
         co_await check_unless_busy(at, limit);
     } catch (const std::exception& e) {
@@ -311,8 +341,10 @@ COVEY_INLINE task<void> controller::check_health(std::shared_ptr<controller> sel
             self->m_host->calls().env().log(log_level::warning, message(self->m_name, "replacing an unhealthy instance: ") + e.what());
             self->on_failure(number, e);
             self->m_pool->remove(number);
+            self->m_needs_successor = is_removed = true;
         }
     }
+    if (is_removed) co_await evict_at(at, limit);
     const std::lock_guard lock(self->m_mutex);
     if (const auto checked = self->m_members.find(number); checked != self->m_members.end()) {
         checked->second.is_checking = false;

@@ -5,6 +5,7 @@
 #include <covey/serve/detail/wait.hpp>
 #include <covey/task/timeout.hpp>
 
+#include <algorithm>
 #include <utility>
 
 namespace covey::serve::detail {
@@ -26,9 +27,13 @@ COVEY_INLINE std::shared_ptr<instance> instance::find(const task_context& here, 
     return service_host::of(here).get<instance_directory>()->find(id);
 }
 
+COVEY_INLINE error instance::expiry_error() const {
+    return error(errc::timed_out, message(m_settings.name, "the request outlasted its instance; raise drain_timeout"));
+}
+
 COVEY_INLINE task<void> instance::fail_at_expiry() {
     co_await m_expired.wait();
-    throw error(errc::timed_out, message(m_settings.name, "the request outlasted its instance; raise drain_timeout"));
+    throw expiry_error();
 }
 
 COVEY_INLINE task<async_mutex::guard> instance::lock() {
@@ -47,8 +52,28 @@ COVEY_INLINE task<async_mutex::guard> instance::lock_unless_closing() {
     co_return std::get<0>(std::move(first));
 }
 
+COVEY_INLINE std::uint64_t instance::progress() noexcept {
+    if (m_unfinished_checks > 1) return stuck_in_check;
+    if (m_unfinished_checks == 0 && m_exclusive.try_lock()) {
+        const std::uint64_t answers = m_answers;
+        if (std::exchange(m_answers_at_progress, answers) != answers || m_admitted == 0) ++m_progress;
+        m_exclusive.unlock();
+    }
+    return m_progress;
+}
+
+COVEY_INLINE void instance::check_cancelled_requests() {
+    const time_point now = m_host->calls().env().now();
+    const std::uint64_t answers = m_answers;
+    if (std::exchange(m_answers_at_check, answers) != answers) m_cancelled_since = never;
+    m_cancelled_since = m_cancelled == 0 ? never : std::min(m_cancelled_since, now);
+    if (now >= after(m_cancelled_since, m_settings->health_timeout))
+        throw basic_error<>("a cancelled request has not ended within health_timeout");
+}
+
 COVEY_INLINE task<void> instance::check_health() {
     const async_mutex::guard turn = co_await m_exclusive.lock();
+    check_cancelled_requests();
     ++m_unfinished_checks;
     if (!m_closing.is_set()) co_await m_model->check_health();
     m_unfinished_checks = 0;
@@ -74,7 +99,7 @@ COVEY_INLINE task<void> instance::close() {
 }
 
 COVEY_INLINE admission::admission(const task_context& here, const request_header& header, context& about)
-    : m_instance(instance::find(here, header.instance)) {
+    : m_instance(instance::find(here, header.instance)), m_stop(about.stop_token()) {
     if (m_instance == nullptr || m_instance->m_closing.is_set()) return;
     m_instance->show_resources(about);
     m_outcome = verdict::busy;
@@ -82,11 +107,22 @@ COVEY_INLINE admission::admission(const task_context& here, const request_header
 }
 
 COVEY_INLINE admission::~admission() {
-    if (m_has_slot) m_instance->m_slots.release();
+    if (!m_has_slot) return;
+    m_on_cancel.reset();
+    if (!m_is_cancelled || --m_instance->m_cancelled == 0) ++m_instance->m_answers;
+    --m_instance->m_admitted;
+    m_instance->m_slots.release();
+}
+
+COVEY_INLINE void admission::on_cancel::operator()() const noexcept {
+    self->m_is_cancelled = true;
+    ++self->m_instance->m_cancelled;
 }
 
 COVEY_INLINE void admission::on_slot() noexcept {
     m_has_slot = true;
+    ++m_instance->m_admitted;
+    m_on_cancel.emplace(m_stop, on_cancel{this});
     m_outcome = m_instance->m_closing.is_set() ? verdict::closed : verdict::accepted;
 }
 

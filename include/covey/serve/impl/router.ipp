@@ -43,7 +43,14 @@ public:
     bool probe() {
         const std::lock_guard lock(m_mutex);
         activate();
+        m_was_probed = true;
         return m_is_ready;
+    }
+    task<bool> probe_afresh() {
+        probe();
+        if (!m_has_heard.is_set()) co_await wait_for(&m_has_heard, std::chrono::seconds(1));
+        const std::lock_guard lock(m_mutex);
+        co_return m_is_ready && (m_has_heard.is_set() || !m_instances.empty());
     }
 
     void submit(request& r) {
@@ -146,7 +153,8 @@ private:
         for (bool is_active = true; is_active;) {
             co_await when_any(self->report_load(), self->follow_routes(), self->maintain_until_idle());
             const std::lock_guard lock(self->m_mutex);
-            is_active = self->m_is_active = self->m_requests != 0;
+            is_active = self->m_is_active = self->m_requests != 0 || self->m_was_probed;
+            self->m_has_heard.reset();
             self->m_unavailable.reset();
         }
     }
@@ -156,7 +164,8 @@ private:
         for (duration idle{}; idle < idle_after;) {
             co_await schedule_after(report_period);
             const std::lock_guard lock(m_mutex);
-            const bool is_idle = std::exchange(last_seen, m_last_id) == m_last_id && m_requests == 0;
+            const bool was_probed = std::exchange(m_was_probed, false);
+            const bool is_idle = std::exchange(last_seen, m_last_id) == m_last_id && m_requests == 0 && !was_probed;
             idle = is_idle ? idle + report_period : duration::zero();
             const time_point current = now();
             for (const auto& [id, each] : m_instances) {
@@ -191,6 +200,7 @@ private:
         const std::lock_guard lock(m_mutex);
         m_unavailable = said.failed ? said.failed : said.routes.unavailable;
         m_is_ready = said.failed ? said.failed != was_stopped(name()) && !m_instances.empty() : !said.routes.is_failing;
+        m_has_heard.set();
         if (!said.failed) {
             m_max_requests = said.routes.max_requests;
             std::map<std::uint64_t, destination> before = std::exchange(m_instances, {});
@@ -249,6 +259,8 @@ private:
     bool m_is_ready = true;
     bool m_is_active = false;  // `run` is running
     bool m_was_used = false;   // since the last report
+    bool m_was_probed = false;
+    event m_has_heard;  // from the controller, while it is active
     event m_load_rose;
 };
 
@@ -256,6 +268,12 @@ COVEY_INLINE bool probe(const shared_ref& to) {
     const call_service* const calls = call_service::receiving();
     if (calls == nullptr) throw error(errc::no_peer, "service::is_ready() must be called from a coroutine running on a peer");
     return router::of(calls->root_context(), to)->probe();
+}
+
+COVEY_INLINE task<bool> probe_afresh(shared_ref to) {
+    const task_context& here = co_await get_context();
+    const std::shared_ptr<router> own = router::of(here, to);
+    co_return co_await own->probe_afresh();
 }
 
 COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, std::uint64_t key, const call_options& options)
