@@ -41,7 +41,7 @@ def check_curl(shop, models):
     assert curl(f"{shop}/orders/2", "-w", "%{http_code}") == '{"error":"no such order"}404'
     assert curl(f"{shop}/hello", f"{shop}/hello?name=you", "-w", "%{num_connects}") == '"hello world"1"hello you"0'
     assert curl("-I", f"{shop}/hello").endswith("Content-Length: 13\n\n")
-    events = curl(f"{models}/v2/models/parrot/generate_stream", "-d", '{"text_input":"a","parameters":{"max_tokens":3,"top_p":1}}')
+    events = curl(f"{models}/v2/models/parrot/generate_stream", "-d", '{"text_input":"a","parameters":{"max_tokens":3}}')
     assert events.count('"text_output":"a"') == 3
 
 

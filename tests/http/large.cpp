@@ -124,4 +124,15 @@ TEST_CASE("a generator takes and returns a large text", "[http]") {
         CHECK(client.call(start, json{{"text_input", text}}.dump()).body.find(text) != std::string::npos);
 }
 
+TEST_CASE("the first readiness probe already knows that a deployment has stopped", "[http]") {
+    const bool is_stopped = GENERATE(false, true);
+    covey_test::http_site site;
+    const auto service = site.peers[0].run(covey::serve::deploy<repeater>({}));
+    http::add_generator<&repeater::generate>(site.routes, "m", service);
+    if (is_stopped) site.peers[0].run(service.stop());
+    http_client client = site.start();
+    for (const char* const start : {"GET /v2/health/ready", "GET /v2/models/m/ready"})
+        CHECK(client.call(start).status == (is_stopped ? 503 : 200));
+}
+
 }  // namespace http_large

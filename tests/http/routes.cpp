@@ -1,4 +1,6 @@
 // Typed routes, OpenAPI, the Open Inference Protocol, and servers on every peer.
+#include <covey/core/random.hpp>
+
 #include <cluster/process.hpp>
 #include <http/site.hpp>
 
@@ -27,6 +29,10 @@ std::string search(int id, std::string_view name, std::optional<bool> exact, con
     return std::to_string(id).append(name).append(exact ? "!" : "").append(json(tags).dump());
 }
 
+struct sampling {
+    int count = 1;
+};
+
 struct backend {
     void fail(int how) const {
         if (how == 400) throw std::invalid_argument("too small");
@@ -40,6 +46,9 @@ struct backend {
             if (c == '!') throw std::invalid_argument("too loud");
             co_yield std::string(1, c);
         }
+    }
+    covey::stream<std::string> repeat(std::string text, sampling given) const {
+        for (int i = 0; i < given.count; ++i) co_yield text;
     }
     http::tensors infer(http::tensors inputs) const { return inputs; }
 };
@@ -56,7 +65,9 @@ TEST_CASE("path and query parameters become arguments", "[http]") {
     site.routes.get("/required?id&name&exact&tag", search);
     http_client client = site.start();
     CHECK(client.call("GET /items/-3/a%2Fb+c/").body == R"("-3a/b+c[]")");
-    CHECK(client.call("GET /items/1/x?tag=4&exact=true&tag=5&other").body == R"("1x![4,5]")");
+    CHECK(client.call("GET /items/1/x?tag=4&exact=true&tag=5").body == R"("1x![4,5]")");
+    CHECK_THAT(failure_of(client.call("GET /items/1/x?tags=4")), StartsWith("400 tags: unknown query parameter"));
+    CHECK(client.call("GET /items/1/x?id=4").status == 400);
     CHECK(client.call("GET /items/1/first").body == R"("literal")");
     CHECK(failure_of(client.call("GET /items/one/x")) == "400 id: expected an integer, got string");
     CHECK(failure_of(client.call("GET /required?id=1")) == "400 name: missing query parameter");
@@ -78,7 +89,7 @@ TEST_CASE("bad JSON gets 400 with the field, and OpenAPI describes the good", "[
     const auto refusal = [&](const std::string& body) { return failure_of(client.call("POST /tree", body)); };
     const std::string good = R"({"children":[],"label":"\")" + std::string(100, '[') + R"(","size":1})";
     CHECK(client.call("POST /tree", good).body == good);
-    CHECK(client.call("PUT /tree", R"({"other":1})").body == R"({"children":[],"label":null,"size":7})");
+    CHECK(client.call("PUT /tree?other", R"({"other":1})").body == R"({"children":[],"label":null,"size":7})");
     CHECK(refusal(R"({"size":1,"children":[{"size":256}]})") == "400 body: children[0].size: expected an integer from 0 to 255, got 256");
     CHECK(refusal("{}") == "400 body: size: missing field");
     CHECK_THAT(refusal("{\"\xff"), StartsWith("400 body: invalid JSON"));
@@ -87,7 +98,11 @@ TEST_CASE("bad JSON gets 400 with the field, and OpenAPI describes the good", "[
     std::string wide = "[";
     for (int i = 0; i < 1'000'000; ++i) wide += "{},";
     CHECK_THAT(refusal(wide), StartsWith("413 body: more than a million"));
-    CHECK(client.call("POST /tree", good, "Content-Encoding: gzip\r\n").status == 415);
+    CHECK(client.call("POST /tree", good, "Content-Encoding: br\r\n").status == 415);
+    const std::string latin = "Content-Type: application/json; Charset=\"ISO-8859-1\"\r\n";
+    CHECK(client.call("POST /tree", good, latin).status == 200);
+    CHECK(client.call("PUT /tree", R"({"label":"é"})", latin).status == 415);
+    CHECK(client.call("PUT /tree", R"({"label":"é"})", "Content-Type: application/json;charset=UTF-8\r\n").status == 200);
 
     json document = json::parse(client.call("GET /openapi.json").body);
     json& schema = document["components"]["schemas"]["tree"];
@@ -110,6 +125,8 @@ http::routes backend_routes(const covey::actor<backend>& instance) {
     http::add_model<&backend::infer>(routes, {"same", both, both}, instance);
     http::add_model<&backend::infer>(routes, {"wrong", {}, both}, instance);
     http::add_generator<&backend::spell>(routes, "letters", instance);
+    http::add_generator<&backend::repeat>(routes, "parrot", instance);
+    http::add_generator<&backend::repeat>(routes, "lenient", instance, {.allow_unknown_fields = true});
     return routes;
 }
 
@@ -165,10 +182,79 @@ TEST_CASE("inference requests and results are checked against the model", "[http
     CHECK(infer(binary, {2, 0, 0, 0, 'a'}).status == 400);
     CHECK(infer(binary, "abc").status == 400);
     CHECK(infer(with("{", R"({"parameters":{"binary_data_output":true},)")).body.ends_with("}\1\2\3\4"));
+    CHECK(infer(with(R"("data":["a"])", R"("data":["a"],"parameters":{"binary_data_size":5})"), {1, 0, 0, 0, 'a'}).status == 400);
+    const std::string returns_bytes = std::string(binary).replace(binary.find("\"x\""), 3, "\"s\"");
+    CHECK_THAT(failure_of(infer(returns_bytes, {1, 0, 0, 0, '\x89'})), StartsWith("500 output s is not UTF-8"));
+
+    const auto adding = [&](const std::string& before, const std::string& member) { return infer(with(before, member + "," + before)); };
+    CHECK(adding("\"id\"", R"("model_name":"same")").body == expected);
+    CHECK(adding("\"id\"", R"("model_name":"other")").status == 400);
+    CHECK_THAT(failure_of(adding("\"id\"", R"("output":[])")), StartsWith("400 output: not supported"));
+    CHECK_THAT(failure_of(adding("\"id\"", R"("parameters":{"sequence_id":1})")), StartsWith("400 parameters.sequence_id: not"));
+    CHECK_THAT(failure_of(adding("\"name\"", R"("parameters":{"classification":1})")), StartsWith("400 outputs[0].parameters.class"));
+    CHECK_THAT(failure_of(adding("\"name\"", R"("parameters":{"binary_data_output":true})")), StartsWith("400 outputs[0].parameters"));
+    CHECK_THAT(failure_of(adding("\"shape\"", R"("parameters":{"shared_memory_region":"a"})")), StartsWith("400 inputs[0].parameters"));
 
     const std::string answer = R"({"model_name":"letters","model_version":"1","text_output":"€"})";  // three tokens
     CHECK(client.call("POST /v2/models/letters/generate", R"({"text_input":"€"})").body == answer);
     CHECK(client.call("POST /v2/models/letters/generate_stream", R"({"text_input":"€"})").body == "data: " + answer + "\n\n");
+}
+
+TEST_CASE("a generator's parameters reach the model or are refused", "[http]") {
+    http_site site;
+    site.routes = backend_routes(site.peers[0].run(covey::spawn_actor<backend>()));
+    http_client client = site.start();
+    const auto generate = [&](const std::string& model, const std::string& members) {
+        const auto reply = client.call("POST /v2/models/" + model + "/generate", R"({"text_input":"a",)" + members + "}");
+        return reply.status == 200 ? reply.body : failure_of(reply);
+    };
+    CHECK_THAT(generate("parrot", R"("count":3)"), Contains("\"aaa\""));
+    CHECK_THAT(generate("parrot", R"("id":"7","parameters":{"count":2})"), Contains("\"aa\"") && Contains(R"("id":"7")"));
+    CHECK_THAT(generate("lenient", R"("count":2,"top_p":1)"), Contains("\"aa\""));
+    CHECK_THAT(generate("parrot", R"("count":3,"parameters":{"count":2})"), StartsWith("400 count: is also"));
+    for (const char* const model : {"parrot", "letters"}) {
+        for (const char* const unknown : {R"("top_p":1)", R"("parameters":{"top_p":1})"})
+            CHECK_THAT(generate(model, unknown), StartsWith("400 parameters") && Contains("top_p"));
+        CHECK_THAT(generate(model, R"("parameters":[1])"), StartsWith("400 parameters"));
+    }
+}
+
+/// Yields the body in pieces of one to five bytes.
+template <class Item>
+covey::stream<Item> in_pieces(http::bytes body) {
+    covey::random_source random(body.data.size());
+    for (std::size_t at = 0, size = 0; at < body.data.size(); at += size) {
+        size = 1 + random.below(5);
+        Item item{body.data.substr(at, size)};
+        co_yield item;
+    }
+}
+
+TEST_CASE("text arrives unchanged or is refused", "[http]") {
+    http_site site;
+    site.routes.post("/tokens", in_pieces<std::string>);
+    site.routes.post("/events", in_pieces<http::server_event>);
+    site.routes.post("/json", [](const http::bytes& body) { return std::map<std::string, int>{{body.data, 1}}; });
+    http_client client = site.start();
+    const std::string characters[] = {"a", "\r", "\n", "é", "€", "\xF0\x9F\x99\x82", "\xC2\x85", "\xE2\x80\xA8"};
+    covey::random_source random(1);
+    for (std::string text; text.size() < 100; text += characters[random.below(std::size(characters))]) {
+        const covey_test::http_reply reply = client.call("POST /tokens", text);
+        REQUIRE_THAT(reply.head, Contains("text/event-stream; charset=utf-8"));
+        REQUIRE_THAT(reply.body, !Contains(characters[6]) && !Contains(characters[7]));
+        std::string joined;
+        for (std::size_t at = 0, end = 0; at < reply.body.size(); at = end + 2) {
+            end = reply.body.find('\n', at);
+            joined += json::parse(reply.body.substr(at + 6, end - at - 6)).get<std::string>();
+        }
+        REQUIRE(joined == text);
+    }
+    for (const char* const start : {"POST /tokens", "POST /events", "POST /json"}) {
+        for (const char* const invalid : {"\xC3", "\x89", "\xFF"})
+            CHECK_THAT(failure_of(client.call(start, invalid)), StartsWith("500") && Contains("UTF-8"));
+        CHECK(client.call(start, "a", "Content-Encoding: identity\r\nContent-Encoding: zstd\r\n").status == 415);
+    }
+    CHECK_THAT(failure_of(client.call("POST /events", "\r")), Contains("carriage return"));
 }
 
 TEST_CASE("every peer serves, including one that joins later", "[http]") {

@@ -13,16 +13,28 @@ struct model {
     model_info info;
     unique_function<task<tensors>(tensors&&)> infer;
     unique_function<stream<std::string>(std::string&&, const json& parameters)> generate;
-    unique_function<bool()> is_ready;
+    unique_function<task<bool>()> is_ready;
     bool is_control_safe = false;
 };
+
+template <class Handle>
+task<bool> last_known_readiness(Handle handle) {
+    co_return handle.is_ready();
+}
+
+/// Throws status_error if the JSON object has a key other than these.
+void refuse_other_keys(const json& object, std::initializer_list<std::string_view> known, std::string_view where);
 
 template <class Handle>
 model model_of(const model_info& info, const Handle& handle) {
     model made;
     made.info = info;
     made.is_control_safe = control_safe<Handle>;
-    if constexpr (requires { handle.is_ready(); }) made.is_ready = [handle] { return handle.is_ready(); };
+    if constexpr (requires { handle.check_ready(); }) {
+        made.is_ready = [handle] { return handle.check_ready(); };
+    } else if constexpr (requires { handle.is_ready(); }) {
+        made.is_ready = [handle] { return last_known_readiness(handle); };
+    }
     return made;
 }
 
@@ -41,18 +53,20 @@ void add_model(routes& table, const model_info& info, const Handle& handle, cons
 }
 
 /// Serves a method `stream<std::string> M(std::string prompt)` at /v2/models/NAME/generate and generate_stream. An optional second
-/// parameter is a struct that takes the request's `parameters`; missing fields keep their defaults. Throws as `add_model`.
+/// parameter is a struct that takes the request's `parameters` and its other members. Missing fields keep their defaults, and unknown
+/// ones get status 400 unless the options allow them. Throws as `add_model`.
 template <auto M, method_handle<M> Handle>
     requires std::same_as<typename detail::method_binding<M, Handle>::result, stream<std::string>>
 void add_generator(routes& table, std::string_view name, const Handle& handle, const route_options& options = {}) {
     using arguments = typename detail::method_arguments<Handle, M>::type;
     detail::model added = detail::model_of({std::string(name), {{"text_input", "BYTES", {1}}}, {{"text_output", "BYTES", {1}}}}, handle);
     const detail::bound_method<M, Handle> method{handle, options.idempotent};
-    added.generate = [method](std::string&& prompt, [[maybe_unused]] const detail::json& parameters) {
+    const wire::json_options lenient{.allow_missing = true, .allow_unknown = options.allow_unknown_fields};
+    added.generate = [method, lenient](std::string&& prompt, const detail::json& parameters) {
         if constexpr (std::tuple_size_v<arguments> == 1) {
+            if (!lenient.allow_unknown) detail::refuse_other_keys(parameters, {}, "parameters.");
             return method(std::move(prompt));
         } else {
-            const wire::json_options lenient{.allow_missing = true, .allow_unknown = true};
             return method(std::move(prompt), detail::convert<std::tuple_element_t<1, arguments>>(parameters, "parameters", lenient));
         }
     };

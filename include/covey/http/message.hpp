@@ -46,7 +46,7 @@ struct bytes {
 
 /// As the item of a stream, an event that is not converted to JSON. Serializable.
 struct server_event {
-    std::string data{};  ///< Any text. Clients receive each line break as a line feed.
+    std::string data{};  ///< UTF-8 text. Other bytes and carriage returns fail the stream.
     std::string name{};  ///< The optional event type. A control character fails the stream.
     std::string id{};    ///< The optional event id. A control character fails the stream.
 };

@@ -20,7 +20,7 @@ struct route_options {
     bool never_blocks = false;
     /// Missing JSON fields keep their defaults. Otherwise only optional fields may be missing.
     bool allow_missing_fields = false;
-    /// JSON keys that name no field are ignored.
+    /// JSON keys that name no field, and query parameters that the pattern does not name, are ignored.
     bool allow_unknown_fields = false;
     /// A description for the OpenAPI document.
     option_text summary{};

@@ -123,8 +123,22 @@ T read_argument(exchange& current, std::size_t& next_index) {
 
 // ---- results
 
-/// Replaces invalid UTF-8.
+/// Throws status_error for text that is not UTF-8.
 std::string json_text(const json& value);
+/// The same with escapes for the Unicode line breaks, at which some clients split an event.
+std::string event_text(const json& value);
+
+/// Rejoins the characters that a stream of tokens splits.
+class token_joiner {
+public:
+    /// Moves an unfinished character to the next token. Returns false if that was all of this one.
+    bool complete(std::string& token);
+    /// Throws status_error if the last character is unfinished.
+    void finish() const;
+
+private:
+    std::string m_unfinished;
+};
 
 template <class T>
 response to_response(T& value) {
@@ -144,7 +158,7 @@ server_event to_event(T& value) {
     if constexpr (std::same_as<T, server_event>) {
         return std::move(value);
     } else {
-        return {.data = json_text(wire::to_json(value))};
+        return {.data = event_text(wire::to_json(value))};
     }
 }
 
@@ -203,6 +217,7 @@ public:
 
     static route attach(route to, F function) {
         to.check_arity(sizeof...(Args) - count_of<request_ref>, count_of<request_ref> != 0, count_of<bytes> != 0);
+        to.reads_request = count_of<request_ref> != 0;
         to.handler = binding(std::move(function));
         to.describe = &describe<result, Args...>;
         return to;
@@ -260,7 +275,11 @@ private:
     /// Owns the arguments, which the function may take by reference.
     stream<server_event> events(const exchange* current, std::tuple<Args...> arguments) const {
         result items = call(arguments);
+        token_joiner tokens;
         while (auto item = co_await items.next()) {
+            if constexpr (std::same_as<typename result::value_type, std::string>) {
+                if (!tokens.complete(*item)) continue;
+            }
             server_event converted;
             if (detail::must_offload(*current, *item)) {
                 task<void> encoding = offload(current, [&] { converted = detail::to_event(*item); });
@@ -270,6 +289,7 @@ private:
             }
             co_yield covey::moved(converted);
         }
+        tokens.finish();
     }
 
     F m_function;

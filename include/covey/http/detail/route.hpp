@@ -28,14 +28,17 @@ struct route {
     std::vector<segment> segments;
     std::vector<std::string> names;  // path parameters, then query parameters
     std::size_t path_names = 0;
+    bool reads_request = false;
     bool is_probe = false;  // exempt from max_in_flight
     unique_function<task<response>(exchange*)> handler;
     void (*describe)(operation&) = nullptr;  // null: not in the OpenAPI document
-    unique_function<bool()> is_ready;        // of a model; may be empty
+    unique_function<task<bool>()> is_ready;  // of a model; may be empty
 };
 
 /// Sets the route and the path parameters, or returns 404 or 405.
 std::optional<response> find_route(const routes& table, exchange& incoming);
+/// Returns 400 if the request has a query parameter that its route cannot read.
+std::optional<response> check_query(const exchange& incoming);
 bool has_route(const routes& table, std::string_view method, std::string_view path);
 void add_openapi_route(routes& table);
 

@@ -1,7 +1,7 @@
 #pragma once
 
 #include <covey/http/detail/binding.hpp>
-#include <covey/http/impl/text.hpp>
+#include <covey/http/impl/header_value.hpp>
 #include <covey/sched/blocking.hpp>
 
 namespace covey::http::detail {
@@ -27,9 +27,18 @@ inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
     }
 }
 
+/// Some clients name another charset for text that is plain ASCII.
+inline void check_charset(const request& message, std::string_view text) {
+    const std::string_view type = message.header("content-type").value_or("");
+    if (type.find(';') == std::string_view::npos) return;
+    const std::optional<header_value> parsed = header_value::parse(type);
+    const std::string charset = parsed ? lower_case(parsed->find("charset").value_or("utf-8")) : "";
+    if (charset != "utf-8" && charset != "utf8" && !is_ascii(text))
+        throw status_error(415, "Content-Type: the only supported charset is utf-8");
+}
+
 COVEY_INLINE json parse_body(const exchange& current, std::string_view text) {
-    if (!equal_ignoring_case(current.message.header("content-encoding").value_or("identity"), "identity"))
-        throw status_error(415, "Content-Encoding is not supported; send the body uncompressed");
+    check_charset(current.message, text);
     if (text.empty()) throw status_error(400, "body: expected JSON, got nothing");
     check_json_depth(text, current.max_json_depth);
     try {
@@ -67,7 +76,40 @@ COVEY_INLINE void throw_wrong_count(std::string_view name, std::size_t count) {
     throw status_error(400, concat({name, count == 0 ? ": missing query parameter" : ": repeated query parameter"}));
 }
 
-COVEY_INLINE std::string json_text(const json& value) { return value.dump(-1, ' ', false, json::error_handler_t::replace); }
+COVEY_INLINE std::string json_text(const json& value) {
+    try {
+        return value.dump();
+    } catch (const json::type_error&) {
+        throw status_error(500, "the result has a string that is not UTF-8, which JSON requires; encode it, or return http::bytes");
+    }
+}
+
+COVEY_INLINE std::string event_text(const json& value) {
+    const std::string plain = json_text(value);
+    std::string escaped;
+    escaped.reserve(plain.size());
+    char32_t code = 0;
+    for (std::string_view left = plain; const std::size_t length = util::decode_utf8(left, code); left.remove_prefix(length)) {
+        if (code == 0x85 || code == 0x2028 || code == 0x2029) {
+            escaped.append("\\u").append(util::to_hex(code, 4));
+        } else {
+            escaped.append(left.substr(0, length));
+        }
+    }
+    return escaped;
+}
+
+COVEY_INLINE bool token_joiner::complete(std::string& token) {
+    token.insert(0, m_unfinished);
+    const std::size_t length = complete_length(token);
+    m_unfinished = token.substr(length);
+    token.resize(length);
+    return length != 0 || m_unfinished.empty();
+}
+
+COVEY_INLINE void token_joiner::finish() const {
+    if (!m_unfinished.empty()) throw status_error(500, "the stream ended inside a UTF-8 character");
+}
 
 COVEY_INLINE task<void> offload(const exchange* current, unique_function<void()> conversion) {
     co_await current->offload_slots->acquire();

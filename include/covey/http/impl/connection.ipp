@@ -219,16 +219,23 @@ COVEY_INLINE task<std::optional<response>> connection::produce(exchange* current
     co_return std::nullopt;
 }
 
+/// Refuses what clients would receive changed.
+inline std::string encode_unchanged(const server_event& item) {
+    if (!is_utf8(item.data) || !is_utf8(item.name) || !is_utf8(item.id) || item.data.find('\r') != std::string::npos)
+        throw status_error(500, "an event has a carriage return or is not UTF-8; encode it, or yield it as a std::string");
+    return encode_event(item);
+}
+
 COVEY_INLINE task<void> connection::send_events(const exchange* current, stream<server_event> events) {
     for (unsigned count = 1;; ++count) {
         const std::optional<server_event> item = co_await events.next();
         if (!item) co_return;
         std::string encoded;
         if (must_offload(*current, item->data)) {
-            task<void> encoding = offload(current, [&] { encoded = encode_event(*item); });
+            task<void> encoding = offload(current, [&] { encoded = encode_unchanged(*item); });
             co_await std::move(encoding);
         } else {
-            encoded = encode_event(*item);
+            encoded = encode_unchanged(*item);
         }
         bool must_wait = false;
         update([&](protocol& state, time_point now) {

@@ -27,13 +27,30 @@ struct inference_output {
 };
 struct inference_request {
     std::optional<std::string> id;
+    std::optional<std::string> model_name;  // KServe's client sends it
     std::optional<inference_parameters> parameters;
     std::vector<inference_input> inputs;
     std::optional<std::vector<inference_output>> outputs;
 };
 struct generate_request {
     std::string text_input;
+    std::optional<std::string> id;
 };
+
+COVEY_INLINE void refuse_other_keys(const json& object, std::initializer_list<std::string_view> known, std::string_view where) {
+    if (!object.is_object()) return;
+    for (auto at = object.begin(); at != object.end(); ++at) {
+        if (std::find(known.begin(), known.end(), at.key()) == known.end())
+            throw status_error(400, concat({where, at.key(), ": not supported by this model; leave it out"}));
+    }
+}
+
+/// Checks a request, an input or an output, each of which supports one parameter.
+inline void check_members(const json& object, std::initializer_list<std::string_view> known, std::string_view parameter,
+                          const std::string& where) {
+    refuse_other_keys(object, known, where);
+    if (const auto at = object.find("parameters"); at != object.end()) refuse_other_keys(*at, {parameter}, where + "parameters.");
+}
 
 /// Returns the size of the list if the name is not in it.
 template <class Named>
@@ -66,6 +83,11 @@ public:
         m_binary = body.substr(length);
         const json document = parse_body(current, body.substr(0, length));
         m_request = convert<inference_request>(document, "body", {.allow_unknown = true});
+        if (!current.matched->options.allow_unknown_fields)
+            check_members(document, {"id", "model_name", "parameters", "inputs", "outputs"}, "binary_data_output", "");
+        if (m_request.model_name.value_or(m_info.name) != m_info.name) throw status_error(400, "model_name: differs from the URL");
+        for (std::size_t i = 0; m_request.outputs && i < m_request.outputs->size(); ++i)
+            check_members(document["outputs"][i], {"name", "parameters"}, "binary_data", concat({"outputs[", i, "]."}));
         select_outputs();
         check_names(m_request.inputs, m_info.inputs, "inputs");
         for (const tensor_info& each : m_info.inputs) {
@@ -122,10 +144,13 @@ private:
     }
 
     tensor read_input(const inference_input& given, const json& entry, const tensor_info& declared, const std::string& where) {
+        check_members(entry, {"name", "shape", "datatype", "parameters", "data"}, "binary_data_size", where);
         if (given.datatype != declared.datatype)
             throw status_error(400, concat({where, "datatype: expected ", declared.datatype, ", got ", given.datatype}));
         tensor input{given.name, given.shape, *empty_data(declared.datatype)};
         if (given.parameters && given.parameters->binary_data_size) {
+            if (const auto data = entry.find("data"); data != entry.end() && !data->empty())
+                throw status_error(400, where + "data: send either this or binary data");
             const std::size_t size = *given.parameters->binary_data_size;
             if (size > m_binary.size()) throw status_error(400, where + "parameters.binary_data_size: longer than the body");
             try {
@@ -175,21 +200,19 @@ inline task<response> infer(const model* served, exchange* current) {
     co_return std::move(answer);
 }
 
-/// Returns the length without an unfinished UTF-8 character at the end.
-inline std::size_t complete_length(std::string_view text) noexcept {
-    for (std::size_t back = 1; back <= std::min<std::size_t>(3, text.size()); ++back) {
-        const auto length = static_cast<std::size_t>(std::countl_one(static_cast<unsigned char>(text[text.size() - back])));
-        if (length != 1) return length > back ? text.size() - back : text.size();
-    }
-    return text.size();
-}
-
 /// Fills `asked`, which must outlive the stream.
 inline stream<std::string> read_generation(const model& served, const exchange& current, generate_request& asked) {
     json document = parse_body(current, current.message.body);
     asked = convert<generate_request>(document, "body", {.allow_unknown = true});
-    if (document["parameters"].is_null()) document["parameters"] = json::object();
-    return served.generate(std::move(asked.text_input), document["parameters"]);
+    json parameters = std::move(document["parameters"]);
+    if (parameters.is_null()) parameters = json::object();
+    if (!parameters.is_object()) throw status_error(400, "parameters: expected an object");
+    for (const char* const own : {"text_input", "id", "parameters"}) document.erase(own);
+    for (auto at = document.begin(); at != document.end(); ++at) {
+        if (parameters.contains(at.key())) throw status_error(400, concat({at.key(), ": is also in parameters; send it once"}));
+        parameters[at.key()] = std::move(*at);
+    }
+    return served.generate(std::move(asked.text_input), parameters);
 }
 
 /// Yields the answer in pieces, or once as a whole. Tokens may split a character, which JSON cannot.
@@ -204,6 +227,7 @@ inline stream<server_event> generate_text(const model* served, exchange* current
         tokens = read_generation(*served, *current, asked);
     }
     json answer = inference_call::answer_of(served->info);
+    if (asked.id) answer["id"] = *asked.id;
     std::string text;
     for (bool has_ended = false; !has_ended;) {
         const std::optional<std::string> token = co_await tokens.next();
@@ -216,10 +240,10 @@ inline stream<server_event> generate_text(const model* served, exchange* current
         text.erase(0, length);
         server_event piece;
         if (must_offload(*current, answer)) {
-            task<void> encoding = offload(current, [&] { piece.data = json_text(answer); });
+            task<void> encoding = offload(current, [&] { piece.data = event_text(answer); });
             co_await std::move(encoding);
         } else {
-            piece.data = json_text(answer);
+            piece.data = event_text(answer);
         }
         co_yield covey::moved(piece);
     }
@@ -237,18 +261,25 @@ inline task<response> generate_stream(const model* served, exchange* current) {
     return at_once(response(generate_text(served, current, true)));
 }
 
-inline task<response> readiness(json document, bool is_ready) {
+inline response readiness(const char* key, const json& value, bool is_ready) {
+    json document;
+    document[key] = value;
     document["ready"] = is_ready;
-    return at_once(response(is_ready ? 200 : 503, json_text(document), json_type));
+    return response(is_ready ? 200 : 503, json_text(document), json_type);
 }
 
 inline task<response> model_ready(const model* served, exchange*) {
-    return readiness({{"name", served->info.name}}, !served->is_ready || served->is_ready());
+    bool is_ready = true;
+    if (served->is_ready) is_ready = co_await served->is_ready();
+    co_return readiness("name", served->info.name, is_ready);
 }
 
 inline task<response> server_ready(const model*, exchange* current) {
-    const auto is_ready = [](const auto& each) { return !each->is_ready || each->is_ready(); };
-    return readiness({{"live", true}}, std::all_of(current->table->all().begin(), current->table->all().end(), is_ready));
+    bool is_ready = true;
+    for (const auto& each : current->table->all()) {
+        if (is_ready && each->is_ready) is_ready = co_await each->is_ready();
+    }
+    co_return readiness("live", true, is_ready);
 }
 
 inline task<response> server_live(const model*, exchange*) { return at_once(response(200, R"({"live":true})", json_type)); }
@@ -284,21 +315,21 @@ COVEY_INLINE void add_model_routes(routes& table, model added, route_options opt
     check_description(added.info);
     if (added.is_control_safe) options.never_blocks = true;
     const auto shared = std::make_shared<const model>(std::move(added));
+    const std::string base = "/v2/models/" + shared->info.name;
     using handler = task<response> (*)(const model*, exchange*);
     const auto add = [&](route made, handler run, void (*described)(operation&)) {
         made.handler = [shared, run](exchange* current) { return run(shared.get(), current); };
         made.describe = described;
         made.is_probe = made.method == "GET";
-        if (run == &model_ready && shared->is_ready) made.is_ready = [shared] { return shared->is_ready(); };
+        if (made.path == base + "/ready" && shared->is_ready) made.is_ready = [shared] { return shared->is_ready(); };
         table.add(std::move(made));
     };
     const auto get = [&](const std::string& path, handler run, bool is_public) {
-        add({"GET", path, {.is_public = is_public, .never_blocks = true}}, run, &describe<json>);
+        add({"GET", path, {.is_public = is_public, .never_blocks = true, .allow_unknown_fields = true}}, run, &describe<json>);
     };
     if (!has_route(table, "GET", "/v2")) get("/v2", &server_metadata, false);
     if (!has_route(table, "GET", "/v2/health/live")) get("/v2/health/live", &server_live, true);
     if (!has_route(table, "GET", "/v2/health/ready")) get("/v2/health/ready", &server_ready, true);
-    const std::string base = "/v2/models/" + shared->info.name;
     for (const std::string& path : {base, concat({base, "/versions/", shared->info.version})}) {
         get(path, &model_metadata, options.is_public);
         get(path + "/ready", &model_ready, options.is_public);

@@ -30,7 +30,9 @@ COVEY_INLINE response::response(int status, std::string body, std::string_view c
 }
 
 COVEY_INLINE response::response(stream<server_event> events)
-    : m_status(200), m_header_lines("Content-Type: text/event-stream\r\nCache-Control: no-cache\r\n"), m_events(std::move(events)) {}
+    : m_status(200),
+      m_header_lines("Content-Type: text/event-stream; charset=utf-8\r\nCache-Control: no-cache\r\n"),
+      m_events(std::move(events)) {}
 
 COVEY_INLINE void response::add_header(std::string_view name, std::string_view value) {
     if (!detail::is_token(name)) throw error(errc::bad_argument, "http::response: invalid header name; use letters, digits and hyphens");
@@ -49,7 +51,8 @@ COVEY_INLINE void response::append_header(std::string_view name, std::string_vie
 }
 
 COVEY_INLINE std::string detail::error_body(std::string_view message) {
-    const nlohmann::json text = std::string(message.substr(0, 2048));
+    if (message.size() > 2048) message = message.substr(0, complete_length(message.substr(0, 2048)));
+    const nlohmann::json text = std::string(message);
     return concat({"{\"error\":", text.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace), "}"});
 }
 

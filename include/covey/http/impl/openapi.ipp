@@ -116,7 +116,7 @@ inline task<response> send_openapi(exchange* current) { co_return response(200, 
 
 COVEY_INLINE void add_openapi_route(routes& table) {
     if (has_route(table, "GET", "/openapi.json")) return;
-    route added("GET", "/openapi.json", {});
+    route added("GET", "/openapi.json", {.allow_unknown_fields = true});
     added.handler = &send_openapi;
     table.add(std::move(added));
 }

@@ -80,6 +80,17 @@ COVEY_INLINE std::optional<response> find_route(const routes& table, exchange& i
     return refusal;
 }
 
+COVEY_INLINE std::optional<response> check_query(const exchange& incoming) {
+    const route& matched = *incoming.matched;
+    if (matched.reads_request || matched.options.allow_unknown_fields) return std::nullopt;
+    const auto first = matched.names.begin() + static_cast<std::ptrdiff_t>(matched.path_names);
+    for (const auto& [name, value] : incoming.message.query_parameters) {
+        if (std::find(first, matched.names.end(), name) == matched.names.end())
+            return error_response(400, concat({name, ": unknown query parameter; see /openapi.json"}));
+    }
+    return std::nullopt;
+}
+
 COVEY_INLINE bool has_route(const routes& table, std::string_view method, std::string_view path) {
     const route wanted(method, path, {});
     const auto is_same = [&](const auto& each) { return each->method == method && each->segments == wanted.segments; };

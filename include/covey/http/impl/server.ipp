@@ -112,10 +112,16 @@ public:
     std::optional<response> admit(exchange& incoming) const override {
         std::optional<response> no_route = find_route(m_routes, incoming);
         if (auto refusal = m_access.check(incoming.message, !no_route && incoming.matched->options.is_public)) return refusal;
+        if (no_route) return no_route;
+        if (auto refusal = check_query(incoming)) return refusal;
+        for (const auto& [name, value] : incoming.message.headers) {
+            if (name == "content-encoding" && !equal_ignoring_case(value, "identity"))
+                return error_response(415, "Content-Encoding is not supported; send the body uncompressed");
+        }
         // A handler that honours its stop token answers first, and keeps its connection.
-        const duration limit = no_route ? duration::zero() : incoming.matched->options.timeout;
+        const duration limit = incoming.matched->options.timeout;
         if (limit > duration::zero()) incoming.timeout = after(time_point(limit), std::chrono::milliseconds(100)).time_since_epoch();
-        return no_route;
+        return std::nullopt;
     }
 
     std::string_view date() const override {

@@ -58,6 +58,10 @@ inline json json_elements(const tensor& from) {
             if (!std::all_of(all.begin(), all.end(), [](T each) { return std::isfinite(each); }))
                 throw status_error(500, concat({"output ", from.name, " has NaN or infinity, which JSON lacks; request binary data"}));
         }
+        if constexpr (std::same_as<T, std::string>) {
+            if (!std::all_of(all.begin(), all.end(), is_utf8))
+                throw status_error(500, concat({"output ", from.name, " is not UTF-8, which JSON requires; request binary data"}));
+        }
         return json(all);
     };
     return std::visit(write, from.data);

@@ -3,8 +3,10 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/util/hex.hpp>
+#include <covey/util/text.hpp>
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 #include <string>
 #include <string_view>
@@ -43,6 +45,31 @@ inline std::string_view take_until(std::string_view& text, char separator) noexc
     const std::string_view first = text.substr(0, text.find(separator));
     text.remove_prefix(std::min(text.size(), first.size() + 1));
     return first;
+}
+
+/// Returns the text without spaces and tabs at its ends.
+inline std::string_view trimmed(std::string_view text) noexcept {
+    text.remove_prefix(std::min(text.size(), text.find_first_not_of(" \t")));
+    return text.substr(0, text.find_last_not_of(" \t") + 1);
+}
+
+inline bool is_ascii(std::string_view text) noexcept {
+    return std::all_of(text.begin(), text.end(), [](char c) { return static_cast<unsigned char>(c) < 0x80; });
+}
+
+inline bool is_utf8(std::string_view text) noexcept {
+    char32_t code = 0;
+    while (const std::size_t length = util::decode_utf8(text, code)) text.remove_prefix(length);
+    return text.empty();
+}
+
+/// Returns the length without an unfinished UTF-8 character at the end.
+inline std::size_t complete_length(std::string_view text) noexcept {
+    for (std::size_t back = 1; back <= std::min<std::size_t>(3, text.size()); ++back) {
+        const auto length = static_cast<std::size_t>(std::countl_one(static_cast<unsigned char>(text[text.size() - back])));
+        if (length != 1) return length > back ? text.size() - back : text.size();
+    }
+    return text.size();
 }
 
 inline void append_number(std::string& out, std::size_t number, int base = 10) {
