@@ -10,6 +10,8 @@
 #include <covey/http/impl/access.ipp>
 #include <covey/http/impl/binding.ipp>
 #include <covey/http/impl/connection.ipp>
+#include <covey/http/impl/content_coding.ipp>
+#include <covey/http/impl/form_data.ipp>
 #include <covey/http/impl/inference.ipp>
 #include <covey/http/impl/ingress.ipp>
 #include <covey/http/impl/message.ipp>

@@ -54,12 +54,15 @@ def check_triton(_shop, models):
         assert not client.is_model_ready("absent")
         assert client.get_server_metadata()["name"] == "covey"
         assert client.get_model_metadata("twice")["inputs"] == [{"name": "x", "datatype": "FP32", "shape": [-1, 2]}]
+        assert client.get_model_config("twice")["input"] == [{"name": "x", "data_type": "TYPE_FP32", "dims": [-1, 2]}]
         values = numpy.random.default_rng(1).random((500, 2), dtype=numpy.float32)
         for binary in (False, True):
             given = triton.InferInput("x", list(values.shape), "FP32")
             given.set_data_from_numpy(values, binary_data=binary)
             for outputs in (None, [triton.InferRequestedOutput("y", binary_data=binary)]):
                 assert numpy.array_equal(client.infer("twice", [given], outputs=outputs).as_numpy("y"), 2 * values)
+            for coding in ("gzip", "deflate"):
+                assert numpy.array_equal(client.infer("twice", [given], request_compression_algorithm=coding).as_numpy("y"), 2 * values)
 
 
 def check_schemas(shop, models):

@@ -245,6 +245,67 @@ TEST_CASE("without a token, foreign host names and origins are refused", "[http]
     CHECK(status_for("a.test:80") == 204);
 }
 
+TEST_CASE("only pages of allowed origins may read responses", "[http]") {
+    const bool has_token = GENERATE(false, true);
+    const std::string token = has_token ? "0123456789abcdef" : "", authorized = "Authorization: Bearer " + token + "\r\n";
+    const std::string page = "Origin: https://a.test\r\nSec-Fetch-Site: cross-site\r\n", other = "Origin: https://a.test:8\r\n";
+    const std::string preflight = "Access-Control-Request-Method: PUT\r\nAccess-Control-Request-Headers: authorization\r\n";
+    const auto allowed = Contains("Access-Control-Allow-Origin: https://a.test\r\n");
+    fixture site;
+    CHECK_THAT(site.start({.token = token}).call("OPTIONS /echo", "", page + preflight).head, !Contains("Access-Control"));
+    site.routes.allowed_origins = "http://b.test:3000, https://A.test";
+    http_client client = site.start({.token = token, .limits = {.max_body_bytes = 10}});
+    CHECK_THAT(client.call("OPTIONS /echo", "", page + preflight).head,
+               Contains(" 204 ") && allowed && Contains("Allow-Methods: PUT\r\n") && Contains("Allow-Headers: authorization\r\n"));
+    CHECK_THAT(client.call("POST /echo", "a", page + authorized).head, Contains(" 200 ") && allowed);
+    CHECK_THAT(client.call("POST /echo", "a", page).head, Contains(has_token ? " 401 " : " 200 ") && allowed);
+    CHECK_THAT(client.call("GET /hold/briefly", "", page + authorized).head, Contains(" 504 ") && allowed);
+    for (const std::string& headers : {other, other + preflight}) {
+        CHECK_THAT(client.call("OPTIONS /echo", "", headers).head,
+                   Contains(has_token ? " 401 " : " 403 ") && Contains("Vary: Origin") && !Contains("Access-Control"));
+    }
+    CHECK_THAT(client.call("POST /echo", std::string(11, 'x'), page).head, Contains(" 413 ") && allowed);
+    http_client streaming = site.connect();
+    streaming.send("GET /flood", "", page + authorized);
+    CHECK_THAT(streaming.read_through("\r\n\r\n"), Contains("event-stream") && allowed);
+    streaming.close();
+
+    site.routes.allowed_origins = "*";
+    CHECK_THAT(site.start({.allow_unauthenticated = true}).call("POST /echo", "", page).head, Contains(" 200 ") && allowed);
+    for (const char* const wrong : {"*", "a.test", "https://a.test/", "https://*.a.test", "https://a.test:443", "null"}) {
+        site.routes.allowed_origins = wrong;
+        CHECK_THROWS_WITH(site.start(), Contains("origin"));
+    }
+}
+
+TEST_CASE("each request is counted once, by route and status", "[http]") {
+    const auto count = [](const char* route, int status) {
+        return covey::metrics::counter("covey_http_responses_total", "", {{"route", route}, {"status", std::to_string(status)}}).value();
+    };
+    const std::pair<const char*, int> outcomes[] = {{"GET /status/{code}", 200},
+                                                    {"GET /status/{code}", 599},
+                                                    {"GET /status/{code}", 400},
+                                                    {"GET /hold/briefly", 504},
+                                                    {"none", 404},
+                                                    {"none", 400},
+                                                    {"GET /hold", 499}};
+    std::vector<double> before;
+    for (const auto& [route, status] : outcomes) before.push_back(count(route, status));
+    fixture site;
+    site.routes.get("/status/{code}", [](int code) { return http::response(code); });
+    http_client client = site.start(), gone = site.connect();
+    gone.send("GET /hold");
+    REQUIRE(site.begun.reaches(1));
+    gone.close();
+    for (const char* const path : {"/status/200", "/status/599", "/status/x", "/hold/briefly", "/nothing"})
+        site.connect().call(std::string("GET ") + path);
+    CHECK(client.call("GET /%").status == 400);
+    client.close();
+    site.peers[0].run(site.server->stop());
+    for (std::size_t i = 0; i < before.size(); ++i) CHECK(count(outcomes[i].first, outcomes[i].second) == before[i] + 1);
+    CHECK(covey::metrics::remove("covey_http_request_seconds", {{"route", "GET /status/{code}"}}));
+}
+
 TEST_CASE("unsafe or invalid options are refused", "[http]") {
     const auto on_all_addresses = [](const http::server_options& options) {  // opens no socket
         return http::detail::access_policy(http::detail::settings(options), covey::endpoint::v4(0, 0, 0, 0, 0));

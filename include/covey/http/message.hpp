@@ -29,7 +29,7 @@ struct request {
     fields path_parameters;   ///< The decoded values of the route's placeholders.
     fields query_parameters;  ///< Decoded.
     fields headers;           ///< The names are in lower case.
-    std::string body;         ///< Without chunk framing.
+    std::string body;         ///< Without chunk framing, and decompressed.
     endpoint client;          ///< The other end of the connection.
 
     /// Returns the first header with this name, ignoring case.

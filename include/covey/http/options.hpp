@@ -16,7 +16,7 @@ namespace covey::http {
 struct server_limits {
     std::uint32_t max_header_bytes = 16 * 1024;               ///< The request line (414) and the headers (431) together.
     std::uint32_t max_headers = 100;                          ///< Headers per request (431).
-    std::size_t max_body_bytes = std::size_t{16} << 20;       ///< One request's body (413).
+    std::size_t max_body_bytes = std::size_t{16} << 20;       ///< One request's body, also after decompression (413).
     std::size_t max_total_body_bytes = std::size_t{1} << 30;  ///< All requests and unsent responses in memory (503).
     std::uint32_t max_json_depth = 64;                        ///< Nested arrays and objects (400). At most 256.
     std::uint32_t max_connections = 16'384;                   ///< Open connections (429).

@@ -20,8 +20,8 @@ concept method_handle = std::is_class_v<Handle> && std::copy_constructible<Handl
 
 /// Maps requests to functions. Copies share the functions, which run on many threads at once.
 ///
-/// A pattern such as `/items/{id}?limit&tag` names the function's leading parameters in order. One more parameter takes the body, as JSON
-/// or as `bytes`. The result is sent as JSON, unless it is void, `bytes`, a `response` or a stream, which becomes server-sent events.
+/// A pattern such as `/items/{id}?limit&tag` names the function's leading parameters in order. One more parameter takes the body, as JSON,
+/// `bytes` or `form_data`. The result is sent as JSON, unless it is void, `bytes`, a `response` or a stream, which becomes server-sent events.
 /// Adding a route throws errc::bad_argument if its pattern is invalid, is taken or does not fit the parameters.
 class routes {
 public:
@@ -88,6 +88,9 @@ public:
 
     std::string title = "covey";  ///< The API's name in the OpenAPI document.
     std::string version = "1";    ///< The API's version in the OpenAPI document.
+    /// Comma-separated origins, such as `https://app.example`, whose pages may call these routes and read the responses (CORS).
+    /// `*` allows all, and needs a server with `token` or `allow_unauthenticated`. `start` throws errc::bad_argument otherwise.
+    std::string allowed_origins{};
 
 private:
     std::vector<std::shared_ptr<const detail::route>> m_routes;  // literal segments sort before placeholders

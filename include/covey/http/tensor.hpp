@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/http/half.hpp>
 
 #include <concepts>
 #include <cstdint>
@@ -13,6 +14,7 @@
 namespace covey::http {
 
 /// The elements of a tensor in row-major order: BOOL, UINT8 to UINT64, INT8 to INT64, FP32, FP64 or BYTES.
+/// FP16 and BF16 elements are their bits as std::uint16_t; see `to_fp16` and `from_fp16`.
 using tensor_data = std::variant<std::vector<bool>, std::vector<std::uint8_t>, std::vector<std::uint16_t>, std::vector<std::uint32_t>,
                                  std::vector<std::uint64_t>, std::vector<std::int8_t>, std::vector<std::int16_t>, std::vector<std::int32_t>,
                                  std::vector<std::int64_t>, std::vector<float>, std::vector<double>, std::vector<std::string>>;

@@ -5,6 +5,7 @@
 #include <covey/call/options.hpp>
 #include <covey/http/detail/offload.hpp>
 #include <covey/http/detail/schema.hpp>
+#include <covey/http/form_data.hpp>
 #include <covey/wire/held_view.hpp>
 
 #include <tuple>
@@ -112,6 +113,8 @@ T read_argument(exchange& current, std::size_t& next_index) {
         return {&message};
     } else if constexpr (std::same_as<T, bytes>) {
         return {KeepsBody ? message.body : std::move(message.body), std::string(message.header("content-type").value_or(""))};
+    } else if constexpr (std::same_as<T, form_data>) {
+        return parse_form(message.header("content-type").value_or(""), message.body);
     } else {
         const route& matched = *current.matched;
         const std::size_t index = next_index++;
@@ -168,6 +171,8 @@ template <class T>
 void describe_input(operation& out) {
     if constexpr (std::same_as<T, bytes>) {
         out.add_input(any_type, json::object(), true);
+    } else if constexpr (std::same_as<T, form_data>) {
+        out.add_input("multipart/form-data", schema_set::simple("object"), false);
     } else if constexpr (!std::same_as<T, request_ref>) {
         out.add_input(json_type, out.schemas.of<T>(), wire::detail::nullable<T>);
     }
@@ -216,7 +221,7 @@ public:
     using result = std::decay_t<std::invoke_result_t<const F&, Args...>>;
 
     static route attach(route to, F function) {
-        to.check_arity(sizeof...(Args) - count_of<request_ref>, count_of<request_ref> != 0, count_of<bytes> != 0);
+        to.check_arity(sizeof...(Args) - count_of<request_ref>, count_of<request_ref> != 0, count_of<bytes> + count_of<form_data> != 0);
         to.reads_request = count_of<request_ref> != 0;
         to.handler = binding(std::move(function));
         to.describe = &describe<result, Args...>;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/time.hpp>
+#include <covey/http/detail/content_coding.hpp>
 #include <covey/http/message.hpp>
 #include <covey/task/semaphore.hpp>
 
@@ -21,6 +22,8 @@ struct exchange {
     const route* matched = nullptr;
     duration timeout{};  // after which the server answers in place of the handler
     std::uint32_t max_json_depth = 0;
+    content_coding coding = content_coding::identity;
+    std::size_t expanded_bytes = 0;      // what decompression has added to the server's total
     semaphore* offload_slots = nullptr;  // set if the handler runs as control work
 };
 

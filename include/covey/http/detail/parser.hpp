@@ -1,4 +1,4 @@
-// Parses one request. Its implementation is the only file that includes Boost.
+// Parses one request. Only its implementation includes Boost.
 #pragma once
 
 #include <covey/http/message.hpp>

@@ -19,6 +19,11 @@ public:
     virtual std::optional<response> admit(exchange& incoming) const = 0;
     /// Returns the value of the Date header.
     virtual std::string_view date() const = 0;
+    /// Returns header lines for any response to the request, whose head may be incomplete.
+    virtual std::string common_headers(const request&) const { return {}; }
+    /// Gets each request's route, if any, its status and its duration. A stream that fails has the status of its failure. A request whose
+    /// connection closes first has `protocol::abandoned`, and no duration.
+    virtual void on_outcome(const route*, int, std::optional<duration>) const noexcept {}
 };
 
 /// Handles one request at a time: the next one is parsed when the last response has been written. Not thread-safe.
@@ -26,6 +31,7 @@ class protocol {
 public:
     /// Reading pauses at this many bytes of pipelined requests, and a stream at this many unsent bytes.
     static constexpr std::size_t max_backlog = std::size_t{16} * 1024;
+    static constexpr int abandoned = 499;
 
     /// The host and the limits must outlive the protocol.
     protocol(const protocol_host& host, const server_limits& limits, time_point now);
@@ -93,7 +99,7 @@ private:
     void write_head(int status, std::string_view lines, std::optional<std::size_t> length, time_point now);
     void write_response(const response& answer, time_point now);
     void write_chunk(std::string_view data, time_point now);
-    void finish_response(time_point now);
+    void finish_response(int status, time_point now);
 
     const protocol_host& m_host;
     const server_limits& m_limits;
@@ -102,7 +108,9 @@ private:
     std::unique_ptr<exchange> m_exchange;
     std::unique_ptr<parser> m_parser;
     std::optional<response> m_refusal;
-    std::string m_input, m_output, m_stream_headers;
+    std::string m_input, m_output, m_stream_headers, m_common_headers;
+    const route* m_route = nullptr;
+    time_point m_request_since;
     std::size_t m_sent = 0;
     std::size_t m_body_bytes = 0;
     time_point m_idle_since;

@@ -29,7 +29,8 @@ struct route {
     std::vector<std::string> names;  // path parameters, then query parameters
     std::size_t path_names = 0;
     bool reads_request = false;
-    bool is_probe = false;  // exempt from max_in_flight
+    bool is_default = false;  // a later route with its method and path replaces it
+    bool is_probe = false;    // exempt from max_in_flight
     unique_function<task<response>(exchange*)> handler;
     void (*describe)(operation&) = nullptr;  // null: not in the OpenAPI document
     unique_function<task<bool>()> is_ready;  // of a model; may be empty

@@ -55,6 +55,7 @@ private:
 
     static task<void> handle(std::shared_ptr<connection> self, std::unique_ptr<exchange> current, std::size_t accounted);
     task<std::optional<response>> produce(exchange* current);
+    void expand(exchange& current);
     task<void> send_events(const exchange* current, stream<server_event> events);
 
     connection_set& m_set;

@@ -194,6 +194,7 @@ COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std
     } catch (...) {
         failure = current_failure(*current->matched, self->m_set.calls.env());
     }
+    accounted += current->expanded_bytes;
     current.reset();
     self->m_set.body_bytes -= accounted;
     // The client's next request must not count this one. From here on only an open socket keeps the set alive.
@@ -205,9 +206,23 @@ COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std
     });
 }
 
+COVEY_INLINE void connection::expand(exchange& current) {
+    expand_body(current.message, current.coding, m_set.limits.max_body_bytes, [&](std::size_t count) {
+        current.expanded_bytes += count;
+        if ((m_set.body_bytes += count) > m_set.limits.max_total_body_bytes)
+            throw status_error(503, "too many large requests (max_total_body_bytes); retry later");
+    });
+}
+
 /// Returns the handler's response, or nothing if it was a stream whose events have been sent.
 COVEY_INLINE task<std::optional<response>> connection::produce(exchange* current) {
     if (m_stop.stop_requested()) throw stopped{};
+    if (current->coding != content_coding::identity && current->offload_slots != nullptr) {
+        task<void> expanding = offload(current, [this, current] { expand(*current); });
+        co_await std::move(expanding);
+    } else if (current->coding != content_coding::identity) {
+        expand(*current);
+    }
     response answer = co_await current->matched->handler(current);
     if (!answer.m_events) co_return std::move(answer);
     if (current->message.method == "HEAD") {

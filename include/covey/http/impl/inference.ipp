@@ -111,13 +111,14 @@ public:
         std::optional<std::string> binary;
         for (const inference_output& wanted : *m_request.outputs) {
             const tensor& found = checked_output(outputs, wanted.name);
-            json entry = wire::to_json(tensor_info{found.name, std::string(datatypes[found.data.index()]), found.shape});
+            const std::string& datatype = m_info.outputs[index_of(m_info.outputs, wanted.name)].datatype;
+            json entry = wire::to_json(tensor_info{found.name, datatype, found.shape});
             if (wanted.parameters ? wanted.parameters->binary_data.value_or(all_binary) : all_binary) {
                 const std::size_t before = (binary ? *binary : binary.emplace()).size();
                 append_binary_elements(found.data, *binary);
                 entry["parameters"]["binary_data_size"] = binary->size() - before;
             } else {
-                entry["data"] = json_elements(found);
+                entry["data"] = json_elements(found, datatype);
             }
             list.push_back(std::move(entry));
         }
@@ -161,7 +162,7 @@ private:
             m_binary.remove_prefix(size);
         } else {
             if (!entry.contains("data")) throw status_error(400, where + "data: missing field");
-            read_json_elements(entry["data"], input.data, where + "data");
+            read_json_elements(entry["data"], declared.datatype, input.data, where + "data");
         }
         if (const std::string problem = mismatch(input, declared); !problem.empty()) throw status_error(400, where + problem);
         return input;
@@ -285,13 +286,36 @@ inline task<response> server_ready(const model*, exchange* current) {
 inline task<response> server_live(const model*, exchange*) { return at_once(response(200, R"({"live":true})", json_type)); }
 
 inline task<response> server_metadata(const model*, exchange*) {
-    return at_once(response(200, R"({"name":"covey","version":")" COVEY_VERSION R"(","extensions":["binary_tensor_data"]})", json_type));
+    return at_once(response(
+        200, R"({"name":"covey","version":")" COVEY_VERSION R"(","extensions":["binary_tensor_data","model_configuration"]})", json_type));
 }
 
 inline task<response> model_metadata(const model* served, exchange*) {
     json document = wire::to_json(served->info);
     document.erase("version");
     document["versions"].push_back(served->info.version);
+    return at_once(response(200, json_text(document), json_type));
+}
+
+inline json configured_tensors(const std::vector<tensor_info>& declared) {
+    json all = json::array();
+    for (const tensor_info& each : declared) {
+        json& entry = all.emplace_back();
+        entry["name"] = each.name;
+        entry["data_type"] = "TYPE_" + (each.datatype == "BYTES" ? std::string("STRING") : each.datatype);
+        entry["dims"] = each.shape;
+    }
+    return all;
+}
+
+inline task<response> model_configuration(const model* served, exchange*) {
+    json document;
+    document["name"] = served->info.name;
+    document["platform"] = document["backend"] = served->info.platform;
+    document["max_batch_size"] = 0;  // to Triton's clients, this means that `dims` is the whole shape
+    document["input"] = configured_tensors(served->info.inputs);
+    document["output"] = configured_tensors(served->info.outputs);
+    document["model_transaction_policy"]["decoupled"] = static_cast<bool>(served->generate);
     return at_once(response(200, json_text(document), json_type));
 }
 
@@ -305,7 +329,8 @@ inline void check_description(const model_info& info) {
     for (const std::vector<tensor_info>* const list : {&info.inputs, &info.outputs}) {
         for (const tensor_info& each : *list) {
             require(&(*list)[index_of(*list, each.name)] == &each, "give its tensors distinct names");
-            require(empty_data(each.datatype).has_value(), "use the datatypes BOOL, UINT8 to UINT64, INT8 to INT64, FP32, FP64 and BYTES");
+            require(empty_data(each.datatype).has_value(),
+                    "use the datatypes BOOL, UINT8 to UINT64, INT8 to INT64, FP16, BF16, FP32, FP64 and BYTES");
             for (const std::int64_t size : each.shape) require(size >= -1, "write -1 for a dimension of any size");
         }
     }
@@ -320,6 +345,7 @@ COVEY_INLINE void add_model_routes(routes& table, model added, route_options opt
     const auto add = [&](route made, handler run, void (*described)(operation&)) {
         made.handler = [shared, run](exchange* current) { return run(shared.get(), current); };
         made.describe = described;
+        made.is_default = run == &model_configuration;
         made.is_probe = made.method == "GET";
         if (made.path == base + "/ready" && shared->is_ready) made.is_ready = [shared] { return shared->is_ready(); };
         table.add(std::move(made));
@@ -333,6 +359,7 @@ COVEY_INLINE void add_model_routes(routes& table, model added, route_options opt
     for (const std::string& path : {base, concat({base, "/versions/", shared->info.version})}) {
         get(path, &model_metadata, options.is_public);
         get(path + "/ready", &model_ready, options.is_public);
+        if (!has_route(table, "GET", path + "/config")) get(path + "/config", &model_configuration, options.is_public);
         if (shared->infer) {
             add({"POST", path + "/infer", options}, &infer, &describe<json, json>);
         } else {

@@ -64,6 +64,7 @@ COVEY_INLINE void protocol::parse(std::string_view& input, time_point now) {
         if (m_phase == phase::head) read_head(input, now);
         if (m_phase == phase::body) read_body(input, now);
     } catch (const status_error& e) {
+        if (m_phase == phase::head) m_common_headers = m_host.common_headers(m_exchange->message);
         reject(e.status(), e.what(), now);
     }
 }
@@ -71,6 +72,7 @@ COVEY_INLINE void protocol::parse(std::string_view& input, time_point now) {
 COVEY_INLINE void protocol::begin_request(std::string_view& input, time_point now) {
     input.remove_prefix(std::min(input.size(), input.find_first_not_of("\r\n")));
     if (input.empty()) return;
+    m_request_since = now;
     m_exchange = std::make_unique<exchange>();
     m_exchange->timeout = m_limits.request_timeout;
     m_exchange->max_json_depth = m_limits.max_json_depth;
@@ -82,7 +84,9 @@ COVEY_INLINE void protocol::read_head(std::string_view& input, time_point now) {
     const std::optional<framing> head = m_parser->read_head(input);
     if (!head) return;
     m_framing = *head;
+    m_common_headers = m_host.common_headers(m_exchange->message);
     m_refusal = m_host.admit(*m_exchange);
+    m_route = m_exchange->matched;
     // A refused request's body is read only if that is cheaper than a new connection.
     if (m_refusal && (head->expects_continue || head->is_chunked || head->content_length > max_backlog)) {
         m_framing.keep_alive = false;
@@ -133,6 +137,7 @@ COVEY_INLINE void protocol::write_head(int status, std::string_view lines, std::
     out += std::string_view("HTTP/1.1 ").substr(std::exchange(m_has_probed, false) ? 1 : 0);
     append_number(out, static_cast<std::size_t>(status));
     out.append(" ").append(reason_phrase(status)).append("\r\nDate: ").append(m_host.date()).append("\r\n").append(lines);
+    out += m_common_headers;
     if (!m_framing.keep_alive) out += "Connection: close\r\n";
     if (m_framing.keep_alive && !m_framing.is_http_11) out += "Connection: keep-alive\r\n";
     if (!length && m_framing.is_http_11) out += "Transfer-Encoding: chunked\r\n";
@@ -146,7 +151,7 @@ COVEY_INLINE void protocol::write_head(int status, std::string_view lines, std::
 COVEY_INLINE void protocol::write_response(const response& answer, time_point now) {
     write_head(answer.m_status, answer.m_header_lines, answer.m_events ? std::nullopt : std::optional(answer.m_body.size()), now);
     if (!m_framing.is_head && answer.m_status != 204 && answer.m_status != 304) m_output += answer.m_body;
-    finish_response(now);
+    finish_response(answer.m_status, now);
 }
 
 COVEY_INLINE void protocol::write_chunk(std::string_view data, time_point now) {
@@ -162,7 +167,9 @@ COVEY_INLINE void protocol::write_chunk(std::string_view data, time_point now) {
     }
 }
 
-COVEY_INLINE void protocol::finish_response(time_point now) {
+COVEY_INLINE void protocol::finish_response(int status, time_point now) {
+    m_host.on_outcome(std::exchange(m_route, nullptr), status, now - m_request_since);
+    release(m_common_headers);
     m_parser.reset();
     m_exchange.reset();
     m_refusal.reset();
@@ -210,7 +217,7 @@ COVEY_INLINE void protocol::send_event(std::string_view encoded, time_point now)
 COVEY_INLINE void protocol::end_events(time_point now) {
     if (!has_handler()) return;
     write_chunk({}, now);
-    finish_response(now);
+    finish_response(200, now);
 }
 
 COVEY_INLINE void protocol::fail(int status, std::string_view message, time_point now) {
@@ -219,7 +226,7 @@ COVEY_INLINE void protocol::fail(int status, std::string_view message, time_poin
     // Without the last chunk, clients that ignore the event see a failure too.
     write_chunk(encode_event({.data = error_body(message), .name = "error"}), now);
     m_framing.keep_alive = false;
-    finish_response(now);
+    finish_response(status, now);
 }
 
 // ---- time and shutdown
@@ -249,6 +256,7 @@ COVEY_INLINE void protocol::drain() {
 }
 
 COVEY_INLINE void protocol::close() noexcept {
+    if (m_phase == phase::body || has_handler()) m_host.on_outcome(m_route, abandoned, std::nullopt);
     m_is_cancelled = true;
     m_parser.reset();
     m_exchange.reset();

@@ -100,6 +100,8 @@ COVEY_INLINE bool has_route(const routes& table, std::string_view method, std::s
 }  // namespace detail
 
 COVEY_INLINE void routes::add(detail::route added) {
+    std::erase_if(m_routes,
+                  [&](const auto& each) { return each->is_default && each->method == added.method && each->segments == added.segments; });
     if (detail::has_route(*this, added.method, added.path)) added.refuse("another route has this method and path");
     const auto next = std::find_if(m_routes.begin(), m_routes.end(), [&](const auto& each) { return added.segments < each->segments; });
     m_routes.insert(next, std::make_shared<const detail::route>(std::move(added)));

@@ -5,6 +5,7 @@
 #include <covey/http/impl/connection.hpp>
 #include <covey/http/impl/lifetime.hpp>
 #include <covey/http/impl/listener.hpp>
+#include <covey/http/impl/response_metrics.hpp>
 #include <covey/http/routes.hpp>
 #include <covey/http/server.hpp>
 
@@ -99,7 +100,7 @@ public:
 
     server_state(call_service& calls, const settings& from, routes table)
         : m_routes(std::move(table)),
-          m_access(from, listener::address_of(from)),
+          m_access(from, listener::address_of(from), m_routes.allowed_origins),
           m_set(calls, *this, from),
           m_max_connections(reserve_descriptors(from.limits.max_connections)),
           m_listener(from) {
@@ -107,6 +108,7 @@ public:
         if (workers == nullptr) throw error(errc::bad_argument, "http::start: a simulated peer has no sockets; use a real one");
         while (m_pollers.size() < std::min(workers->concurrency(), 16U)) m_pollers.push_back(std::make_shared<poller>(*workers));
         add_openapi_route(m_routes);
+        m_metrics = std::make_unique<response_metrics>(m_routes);
     }
 
     std::optional<response> admit(exchange& incoming) const override {
@@ -114,14 +116,27 @@ public:
         if (auto refusal = m_access.check(incoming.message, !no_route && incoming.matched->options.is_public)) return refusal;
         if (no_route) return no_route;
         if (auto refusal = check_query(incoming)) return refusal;
-        for (const auto& [name, value] : incoming.message.headers) {
-            if (name == "content-encoding" && !equal_ignoring_case(value, "identity"))
-                return error_response(415, "Content-Encoding is not supported; send the body uncompressed");
+        const std::optional<content_coding> coding = coding_of(incoming.message);
+        if (!coding) {
+            response refusal = error_response(415, "this Content-Encoding is not supported; use gzip, deflate or none");
+            refusal.add_header("Accept-Encoding", "gzip, deflate");
+            return refusal;
         }
+        incoming.coding = *coding;
         // A handler that honours its stop token answers first, and keeps its connection.
         const duration limit = incoming.matched->options.timeout;
         if (limit > duration::zero()) incoming.timeout = after(time_point(limit), std::chrono::milliseconds(100)).time_since_epoch();
         return std::nullopt;
+    }
+
+    std::string common_headers(const request& message) const override { return m_access.cors_headers(message); }
+
+    void on_outcome(const route* matched, int status, std::optional<duration> time) const noexcept override {
+        try {
+            m_metrics->record(matched, status, time);
+        } catch (const std::exception&) {
+            // The registry has refused the series, which must not fail the request.
+        }
     }
 
     std::string_view date() const override {
@@ -203,6 +218,7 @@ private:
 
     routes m_routes;
     const access_policy m_access;
+    std::unique_ptr<response_metrics> m_metrics;
     connection_set m_set;
     const std::size_t m_max_connections;
     listener m_listener;

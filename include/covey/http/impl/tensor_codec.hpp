@@ -13,13 +13,19 @@ namespace covey::http::detail {
 inline constexpr std::array<std::string_view, std::variant_size_v<tensor_data>> datatypes{
     "BOOL", "UINT8", "UINT16", "UINT32", "UINT64", "INT8", "INT16", "INT32", "INT64", "FP32", "FP64", "BYTES"};
 
+inline bool is_half(std::string_view datatype) noexcept { return datatype == "FP16" || datatype == "BF16"; }
+inline std::string_view stored_type(std::string_view datatype) noexcept { return is_half(datatype) ? "UINT16" : datatype; }
+inline float from_half(std::uint16_t bits, std::string_view datatype) noexcept {
+    return datatype == "FP16" ? from_fp16(bits) : from_bf16(bits);
+}
+
 /// Returns no elements of a datatype, or nothing if the datatype is unknown.
 template <std::size_t Index = 0>
 std::optional<tensor_data> empty_data(std::string_view datatype) {
     if constexpr (Index == datatypes.size()) {
         return std::nullopt;
     } else {
-        if (datatype == datatypes[Index]) return tensor_data(std::in_place_index<Index>);
+        if (stored_type(datatype) == datatypes[Index]) return tensor_data(std::in_place_index<Index>);
         return empty_data<Index + 1>(datatype);
     }
 }
@@ -27,7 +33,7 @@ std::optional<tensor_data> empty_data(std::string_view datatype) {
 /// Returns how a tensor differs from its declaration or its own shape, or an empty string.
 inline std::string mismatch(const tensor& given, const tensor_info& declared) {
     const std::string_view datatype = datatypes[given.data.index()];
-    if (datatype != declared.datatype) return concat({"datatype: expected ", declared.datatype, ", got ", datatype});
+    if (datatype != stored_type(declared.datatype)) return concat({"datatype: expected ", declared.datatype, ", got ", datatype});
     const auto fits = [](std::int64_t size, std::int64_t wanted) { return size >= 0 && (wanted == -1 || size == wanted); };
     if (!std::equal(given.shape.begin(), given.shape.end(), declared.shape.begin(), declared.shape.end(), fits))
         return concat({"shape: expected ", json_text(declared.shape), ", got ", json_text(given.shape)});
@@ -45,14 +51,23 @@ inline void for_each_leaf(const json& data, function_ref<void(const json&)> visi
     for (const json& each : data) for_each_leaf(each, visit);
 }
 
-inline void read_json_elements(const json& data, tensor_data& into, std::string_view where) {
+inline void read_json_elements(const json& data, std::string_view datatype, tensor_data& into, std::string_view where) {
+    if (is_half(datatype)) {
+        return for_each_leaf(data, [&](const json& each) {
+            const auto value = convert<double>(each, where);
+            const std::uint16_t bits = datatype == "FP16" ? to_fp16(value) : to_bf16(value);
+            if (std::isinf(from_half(bits, datatype)))
+                throw status_error(400, concat({where, ": ", each.dump(), " is outside the range of ", datatype}));
+            std::get<std::vector<std::uint16_t>>(into).push_back(bits);
+        });
+    }
     const auto read = [&]<class T>(std::vector<T>& all) {
         for_each_leaf(data, [&](const json& each) { all.push_back(convert<T>(each, where)); });
     };
     std::visit(read, into);
 }
 
-inline json json_elements(const tensor& from) {
+inline json json_elements(const tensor& from, std::string_view datatype) {
     const auto write = [&]<class T>(const std::vector<T>& all) {
         if constexpr (std::is_floating_point_v<T>) {
             if (!std::all_of(all.begin(), all.end(), [](T each) { return std::isfinite(each); }))
@@ -64,7 +79,10 @@ inline json json_elements(const tensor& from) {
         }
         return json(all);
     };
-    return std::visit(write, from.data);
+    if (!is_half(datatype)) return std::visit(write, from.data);
+    std::vector<float> values;
+    for (const std::uint16_t bits : from.values<std::uint16_t>()) values.push_back(from_half(bits, datatype));
+    return write(values);
 }
 
 /// Throws errc::bad_message if the data ends inside an element.
