@@ -96,6 +96,13 @@ if(TARGET hello)
   endforeach()
 endif()
 
+# ---- The relay of apps, as clients and programs see it.
+
+foreach(case disconnects drain timeout)
+  add_test(NAME relay.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/apps/relay.py ${case})
+  set_tests_properties(relay.${case} PROPERTIES LABELS "cluster;test_apps" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
+endforeach()
+
 # ---- test_pinned: the commands, flags, JSON keys and remote functions of the last release are still there.
 
 add_custom_target(test_pinned)

@@ -65,8 +65,17 @@ void app_connection::end_server() {
     detach();
 }
 
+void app_connection::drop() {
+    const linger reset{1, 0};  // an orderly close would look like a client that has only finished sending
+    if (m_server) setsockopt(m_server.get(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+    detach();
+    m_to_server.clear();
+    m_client.reset();
+}
+
 app_connection::clock::time_point app_connection::watch(std::vector<pollfd>& fds) const {
     fds.push_back(watch_relayed(m_client, !m_has_client_ended && m_to_server.empty(), !m_to_client.empty()));
+    fds.back().fd = m_client.get();  // a reset is reported without any requested event
     fds.push_back(watch_relayed(m_server, m_to_client.empty(), !m_to_server.empty()));
     // The program limits all other waits. After its end, closing at once could reset the connection before the response is read.
     if (m_has_server_ended && m_to_client.empty()) return m_last_progress + std::chrono::seconds(2);
@@ -75,10 +84,13 @@ app_connection::clock::time_point app_connection::watch(std::vector<pollfd>& fds
 }
 
 void app_connection::update(const pollfd& client, const pollfd& server) {
-    if (client.revents == 0 && server.revents == 0) return m_client.reset();  // its deadline has passed
+    if (client.revents == 0 && server.revents == 0) return drop();  // its deadline has passed
+    if ((client.revents & POLLERR) != 0 || ((client.revents & POLLHUP) != 0 && (client.events & POLLIN) == 0)) return drop();
     if (server.revents != 0 || (client.revents & POLLOUT) != 0) m_last_progress = clock::now();
     if (client.revents != 0 && (client.events & POLLIN) != 0) {
+        errno = 0;
         m_has_client_ended = !receive_relayed(m_client, m_to_server);
+        if (m_has_client_ended && errno != 0) return drop();
         m_http.from_client(m_to_server);
         if (m_has_client_ended && m_server) shutdown(m_server.get(), SHUT_WR);
         if (m_has_client_ended && !m_server) m_has_server_ended = true;
@@ -93,7 +105,7 @@ void app_connection::update(const pollfd& client, const pollfd& server) {
 void app_connection::flush() {
     // A server that rejects a body stops reading, but its response still counts.
     if (m_has_server_ended || (m_server && !send_relayed(m_server, m_to_server))) m_to_server.clear();
-    if (!send_relayed(m_client, m_to_client)) return m_client.reset();
+    if (!send_relayed(m_client, m_to_client)) return drop();
     if (!m_has_server_ended || !m_to_client.empty()) return;
     shutdown(m_client.get(), SHUT_WR);
     if (m_has_client_ended) m_client.reset();

@@ -35,6 +35,8 @@ public:
 
 private:
     void end_server();
+    /// Closes the connection, and lets the program see that the client has gone.
+    void drop();
     void flush();
 
     descriptor m_client;

@@ -118,20 +118,22 @@ public:
     app_host(job_files& files, const secret_store& secrets, covey::scope& tasks) : m_files(files), m_secrets(secrets), m_tasks(tasks) {}
 
     covey::task<void> run() {
-        try {
-            for (unsigned tick = 0;; ++tick) {
-                // Another daemon removes an app's record if it cannot reach this one.
-                if (m_is_stale.exchange(false) || (tick % 30 == 0 && !all().empty())) co_await reconcile();
-                co_await covey::schedule_after(std::chrono::seconds(1));
-            }
-        } catch (const covey::stopped&) {
-            // The daemon is leaving.
+        for (unsigned tick = 0; !m_is_closed; ++tick) {
+            // Another daemon removes an app's record if it cannot reach this one.
+            if (m_is_stale.exchange(false) || (tick % 30 == 0 && !all().empty())) co_await reconcile();
+            co_await covey::schedule_after(std::chrono::seconds(1));
         }
-        for (const auto& each : all()) each.second.server->close();
-        const std::lock_guard lock(m_mutex);
+    }
+
+    void close_all() {
         m_is_closed = true;
+        for (const auto& each : all()) each.second.server->close();
+    }
+
+    void wait_for_all() {
+        for (const auto& each : all()) each.second.server->wait();
+        const std::lock_guard lock(m_mutex);
         m_apps.clear();
-        throw covey::stopped{};
     }
 
     /// Nothing as `build` rolls back.
@@ -296,10 +298,10 @@ private:
     covey::scope& m_tasks;
     covey::async_mutex m_changing;
     std::atomic<bool> m_is_stale{true};
+    std::atomic<bool> m_is_closed{false};
     mutable std::mutex m_mutex;  // guards what follows
     std::map<std::string, served_app> m_apps;
     std::map<std::string, std::string> m_reported;  // the last failure of each app
-    bool m_is_closed = false;
 };
 
 std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& secrets, covey::scope& tasks) {
@@ -307,6 +309,10 @@ std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& se
 }
 
 covey::task<void> serve_apps(app_host& apps) { return apps.run(); }
+
+void close_apps(app_host& apps) { apps.close_all(); }
+
+void wait_for_apps(app_host& apps) { apps.wait_for_all(); }
 
 covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated) {
     return for_deployer<app_host>(ctx).roll(std::move(name), std::move(listen), std::move(build), allow_unauthenticated);

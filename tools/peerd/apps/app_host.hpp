@@ -20,6 +20,10 @@ class secret_store;
 std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& secrets, covey::scope& tasks);
 /// Serves this daemon's apps until it is asked to stop. Run it in those `tasks`.
 covey::task<void> serve_apps(app_host& apps);
+/// Closes the ports, and returns at once. Requests in progress continue.
+void close_apps(app_host& apps);
+/// After that, blocks until the apps' processes have ended.
+void wait_for_apps(app_host& apps);
 
 // ---- Remote functions. They need the deploy role, and are called on the app's daemon unless stated otherwise.
 

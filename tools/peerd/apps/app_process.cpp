@@ -2,6 +2,7 @@
 
 #include <covey/net/key.hpp>
 
+#include <algorithm>
 #include <cerrno>
 #include <system_error>
 
@@ -90,9 +91,12 @@ bool app_process::is_listening() const {
 }
 
 void app_process::retire() {
-    if (m_phase >= phase::retiring) return;
-    m_phase = phase::retiring;
-    m_since = clock::now();
+    if (m_phase < phase::retiring) retire_within(app_drain_limit);
+}
+
+void app_process::retire_within(clock::duration limit) {
+    m_phase = std::max(m_phase, phase::retiring);
+    m_requests_deadline = clock::now() + limit;
 }
 
 app_process::clock::time_point app_process::watch(std::vector<pollfd>& fds) const {
@@ -123,7 +127,9 @@ void app_process::update(std::string& log, bool has_requests) {
     read_output(log);
     const clock::duration elapsed = clock::now() - m_since;
     if (m_phase == phase::retiring) {
-        if (!has_requests || elapsed > app_drain_limit) m_child->stop();
+        const bool is_late = clock::now() >= m_requests_deadline;
+        if (has_requests && is_late) m_has_dropped_requests = true;
+        if (!has_requests || is_late) m_child->stop();
     } else if (has_exited) {
         fail("the program ended with " + describe_status(m_child->status()));
     } else if (m_phase == phase::starting && is_listening()) {

@@ -42,6 +42,10 @@ public:
     descriptor connect() const;
     /// Asks the process to end once it has no requests, because SIGTERM cancels them. It then has some seconds before it is killed.
     void retire();
+    /// Retires it, and replaces the usual time limit for its requests.
+    void retire_within(clock::duration limit);
+    /// Returns true if it was stopped with requests in progress.
+    bool has_dropped_requests() const noexcept { return m_has_dropped_requests; }
     /// Adds the descriptors to wait for, and returns when to call `update` at the latest.
     clock::time_point watch(std::vector<pollfd>& fds) const;
     /// Appends new output to `log`.
@@ -63,6 +67,8 @@ private:
     std::optional<process_group> m_child;
     phase m_phase = phase::starting;
     clock::time_point m_since = clock::now();  // of the phase
+    clock::time_point m_requests_deadline;     // while it retires
+    bool m_has_dropped_requests = false;
     std::string m_last_errors;
     std::string m_failure;
 };

@@ -1,5 +1,7 @@
 #include <peerd/apps/app_server.hpp>
 
+#include <peerd/remote/drain.hpp>
+
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
@@ -89,7 +91,7 @@ void app_server::prepare(app_launch launch) {
     retire(m_candidate);
     m_candidate_launch = std::move(launch);
     wake();
-    m_changed.wait(lock, [this] { return m_close_deadline || (m_candidate && m_candidate->state() != app_process::phase::starting); });
+    m_changed.wait(lock, [this] { return m_is_closed || (m_candidate && m_candidate->state() != app_process::phase::starting); });
     if (m_candidate && m_candidate->state() == app_process::phase::serving) return;
     m_candidate_launch.reset();
     throw std::runtime_error(m_candidate ? std::exchange(m_candidate, nullptr)->failure() : "this machine's peerd is shutting down");
@@ -132,12 +134,19 @@ void app_server::refuse(std::string why) {
 
 void app_server::close() {
     const std::lock_guard lock(m_mutex);
-    if (!m_close_deadline) m_close_deadline = clock::now() + 1s + grace;
+    if (std::exchange(m_is_closed, true)) return;
     shutdown(m_listener.get(), SHUT_RD);
+    const std::chrono::milliseconds limit = std::max<std::chrono::milliseconds>(worker_grace(), 1s + grace);
+    for (const process_ptr& each : m_processes) each->retire_within(limit);
     retire(m_current);
     retire(m_candidate);
     m_changed.notify_all();
     wake();
+}
+
+void app_server::wait() {
+    std::unique_lock lock(m_mutex);
+    m_changed.wait(lock, [this] { return m_processes.empty(); });
 }
 
 app_status app_server::status() const {
@@ -153,7 +162,7 @@ std::string app_server::log() const {
 
 void app_server::run() {
     std::unique_lock lock(m_mutex);
-    while (!m_close_deadline || !m_processes.empty()) {
+    while (!m_is_closed || !m_processes.empty()) {
         try {
             update_processes();
             route();
@@ -179,7 +188,7 @@ bool app_server::has_requests(const process_ptr& process) const {
 
 void app_server::update_processes() {
     const clock::time_point now = clock::now();
-    if (!m_close_deadline) {
+    if (!m_is_closed) {
         const bool is_wanted = m_launch && (m_launch->idle_limit == 0ms || std::any_of(m_connections.begin(), m_connections.end(),
                                                                                        [](const auto& each) { return each.is_waiting(); }));
         if (is_wanted && !m_current && now >= m_next_start) m_current = start(*m_launch);
@@ -189,8 +198,10 @@ void app_server::update_processes() {
     if (m_current && m_launch->idle_limit != 0ms && now >= m_last_busy + m_launch->idle_limit) retire(m_current);
 
     const bool was_starting = m_current && m_current->state() != app_process::phase::serving;
-    const bool waits_for_requests = !m_close_deadline || now < *m_close_deadline;
-    for (const process_ptr& each : m_processes) each->update(m_log, waits_for_requests && has_requests(each));
+    for (const process_ptr& each : m_processes) {
+        each->update(m_log, has_requests(each));
+        if (each->state() == app_process::phase::ended && each->has_dropped_requests()) count_killed(1);
+    }
     std::erase_if(m_processes, [](const process_ptr& each) { return each->state() == app_process::phase::ended; });
     if (m_current && m_current->state() == app_process::phase::ended) {
         m_failure = std::exchange(m_current, nullptr)->failure();
@@ -200,7 +211,7 @@ void app_server::update_processes() {
         m_failure.clear();
     }
     if (m_log.size() > max_app_log_bytes) m_log.erase(0, m_log.size() - max_app_log_bytes);
-    if (m_candidate) m_changed.notify_all();
+    if (m_candidate || m_is_closed) m_changed.notify_all();
 }
 
 void app_server::route() {
@@ -209,7 +220,7 @@ void app_server::route() {
         if (!each.is_waiting()) continue;
         if (m_current && m_current->state() == app_process::phase::serving) {
             each.attach(m_current);
-        } else if (!m_current && (m_close_deadline || !m_launch || clock::now() < m_next_start)) {
+        } else if (!m_current && (m_is_closed || !m_launch || clock::now() < m_next_start)) {
             each.refuse();
         } else if (!m_current) {
             wake();  // its process has just ended
@@ -220,16 +231,15 @@ void app_server::route() {
 
 void app_server::wait_and_relay(std::unique_lock<std::mutex>& lock) {
     clock::time_point now = clock::now();
-    const bool accepts = !m_close_deadline && (m_launch || !m_failure.empty()) && now >= m_next_accept;
+    const bool accepts = !m_is_closed && (m_launch || !m_failure.empty()) && now >= m_next_accept;
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}, {accepts ? m_listener.get() : -1, POLLIN, 0}};
     std::vector<clock::time_point> deadlines;
     deadlines.reserve(m_connections.size());
-    clock::time_point wake_at = now + (m_close_deadline ? 10ms : 60s);
+    clock::time_point wake_at = now + (m_is_closed ? 10ms : 60s);
     for (const app_connection& each : m_connections) wake_at = std::min(wake_at, deadlines.emplace_back(each.watch(fds)));
     for (const process_ptr& each : m_processes) wake_at = std::min(wake_at, each->watch(fds));
     if (m_current && m_launch->idle_limit != 0ms) wake_at = std::min(wake_at, m_last_busy + m_launch->idle_limit);
-    if (!m_current && m_launch && m_launch->idle_limit == 0ms && !m_close_deadline)
-        wake_at = std::min(wake_at, std::max(now, m_next_start));
+    if (!m_current && m_launch && m_launch->idle_limit == 0ms && !m_is_closed) wake_at = std::min(wake_at, std::max(now, m_next_start));
     if (m_next_accept > now) wake_at = std::min(wake_at, m_next_accept);
 
     lock.unlock();

@@ -38,8 +38,10 @@ public:
     void restore(app_launch launch);
     /// Until there is a build, answers requests with status 503 and reports `why`.
     void refuse(std::string why);
-    /// Closes the port and retires all processes, which the destructor awaits for some seconds.
+    /// Closes the port and retires all processes. Their requests get some seconds, or the time of a drain.
     void close();
+    /// After `close`, blocks until the processes have ended.
+    void wait();
 
     app_status status() const;
     /// Returns the last 64 KiB of output.
@@ -74,7 +76,7 @@ private:
     clock::time_point m_last_busy = clock::now();
     clock::time_point m_next_start{};
     clock::time_point m_next_accept{};
-    std::optional<clock::time_point> m_close_deadline;
+    bool m_is_closed = false;
     std::uint64_t m_starts = 0;
     std::string m_failure;
     std::string m_log;

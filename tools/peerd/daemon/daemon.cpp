@@ -151,7 +151,9 @@ public:
     /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
     void close() {
         m_runner->begin_closing();
+        close_apps(*m_apps);
         m_host.close();
+        wait_for_apps(*m_apps);
         m_records.self().run(shut_down());
     }
 
