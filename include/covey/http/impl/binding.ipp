@@ -3,6 +3,7 @@
 #include <covey/http/detail/binding.hpp>
 #include <covey/http/impl/header_value.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/util/assert.hpp>
 
 namespace covey::http::detail {
 
@@ -89,12 +90,15 @@ COVEY_INLINE std::string event_text(const json& value) {
     std::string escaped;
     escaped.reserve(plain.size());
     char32_t code = 0;
-    for (std::string_view left = plain; const std::size_t length = util::decode_utf8(left, code); left.remove_prefix(length)) {
+    for (std::string_view left = plain; !left.empty();) {
+        const std::size_t length = util::decode_utf8(left, code);
+        COVEY_ASSERT(length != 0);
         if (code == 0x85 || code == 0x2028 || code == 0x2029) {
             escaped.append("\\u").append(util::to_hex(code, 4));
         } else {
             escaped.append(left.substr(0, length));
         }
+        left.remove_prefix(length);
     }
     return escaped;
 }

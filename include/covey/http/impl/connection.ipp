@@ -209,7 +209,8 @@ COVEY_INLINE task<void> connection::handle(std::shared_ptr<connection> self, std
 COVEY_INLINE void connection::expand(exchange& current) {
     expand_body(current.message, current.coding, m_set.limits.max_body_bytes, [&](std::size_t count) {
         current.expanded_bytes += count;
-        if ((m_set.body_bytes += count) > m_set.limits.max_total_body_bytes)
+        const std::size_t total = m_set.body_bytes += count;
+        if (total > m_set.limits.max_total_body_bytes)
             throw status_error(503, "too many large requests (max_total_body_bytes); retry later");
     });
 }
