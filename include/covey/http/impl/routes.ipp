@@ -80,6 +80,17 @@ COVEY_INLINE std::optional<response> find_route(const routes& table, exchange& i
     return refusal;
 }
 
+COVEY_INLINE std::optional<response> check_query(const exchange& incoming) {
+    const route& matched = *incoming.matched;
+    if (matched.reads_request || matched.options.allow_unknown_fields) return std::nullopt;
+    const auto first = matched.names.begin() + static_cast<std::ptrdiff_t>(matched.path_names);
+    for (const auto& [name, value] : incoming.message.query_parameters) {
+        if (std::find(first, matched.names.end(), name) == matched.names.end())
+            return error_response(400, concat({name, ": unknown query parameter; see /openapi.json"}));
+    }
+    return std::nullopt;
+}
+
 COVEY_INLINE bool has_route(const routes& table, std::string_view method, std::string_view path) {
     const route wanted(method, path, {});
     const auto is_same = [&](const auto& each) { return each->method == method && each->segments == wanted.segments; };
@@ -89,6 +100,8 @@ COVEY_INLINE bool has_route(const routes& table, std::string_view method, std::s
 }  // namespace detail
 
 COVEY_INLINE void routes::add(detail::route added) {
+    std::erase_if(m_routes,
+                  [&](const auto& each) { return each->is_default && each->method == added.method && each->segments == added.segments; });
     if (detail::has_route(*this, added.method, added.path)) added.refuse("another route has this method and path");
     const auto next = std::find_if(m_routes.begin(), m_routes.end(), [&](const auto& each) { return added.segments < each->segments; });
     m_routes.insert(next, std::make_shared<const detail::route>(std::move(added)));
