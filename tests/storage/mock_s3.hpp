@@ -19,7 +19,7 @@ struct mock_reply {
 
     int status = 200;
     std::string body{};
-    std::string headers{};    ///< "$writer" stands for the writer token of the first request
+    std::string headers{};    ///< "$writer" stands for the writer token of the first request that has one
     std::size_t missing = 0;  ///< bytes that are announced but not sent
 };
 
@@ -79,9 +79,10 @@ private:
     mock_reply reply_to(std::string request) {
         const std::lock_guard lock(m_mutex);
         mock_reply reply = m_script[std::min(m_requests.size(), m_script.size() - 1)];
+        if (m_writer.empty()) m_writer = header_of(request, "x-amz-meta-covey-writer");
         m_requests.push_back(std::move(request));
         const std::size_t at = reply.headers.find("$writer");
-        if (at != std::string::npos) reply.headers.replace(at, 7, header_of(m_requests[0], "x-amz-meta-covey-writer"));
+        if (at != std::string::npos) reply.headers.replace(at, 7, m_writer);
         return reply;
     }
 
@@ -106,6 +107,7 @@ private:
     int m_listener;
     std::mutex m_mutex;
     std::vector<std::string> m_requests;
+    std::string m_writer;
     std::thread m_thread;
 };
 

@@ -14,6 +14,12 @@ using script = std::vector<mock_reply>;
 
 store bucket() { return store::open("s3://bucket/run/"); }
 
+/// Two servers may get the same port.
+store unprobed_bucket() {
+    static int count = 0;
+    return store::open("s3://bucket/new-" + std::to_string(++count));
+}
+
 mock_reply failure(int status, const std::string& code, const std::string& message = "") {
     return {status, "<Error><Code>" + code + "</Code><Message>" + message + "</Message></Error>"};
 }
@@ -72,11 +78,37 @@ TEST_CASE("S3 retries are bounded", "[storage][s3]") {
 TEST_CASE("create recognizes its own object after a lost response", "[storage][s3]") {
     const bool own = GENERATE(true, false);
     const std::string writer = own ? "X-Amz-Meta-Covey-Writer: $writer\r\n" : "x-amz-meta-covey-writer: another\r\n";
-    mock_s3 server(
-        script{{mock_reply::drop}, failure(409, "ConditionalRequestConflict"), failure(412, "PreconditionFailed"), {200, "", writer}});
-    CHECK(create(bucket(), "a", "value") == own);
-    REQUIRE(server.requests().size() == 4);
-    CHECK_THAT(server.requests()[2], Contains("If-None-Match: *"));
+    const mock_reply taken = failure(412, "PreconditionFailed");
+    mock_s3 server(script{{200}, taken, {204}, {mock_reply::drop}, failure(409, "ConditionalRequestConflict"), taken, {200, "", writer}});
+    CHECK(create(unprobed_bucket(), "a", "value") == own);
+    REQUIRE(server.requests().size() == 7);
+    CHECK_THAT(server.requests()[5], Contains("If-None-Match: *"));
+}
+
+TEST_CASE("a server without conditional writes is refused before a key is written", "[storage][s3]") {
+    mock_s3 server(script{GENERATE(mock_reply{200}, failure(501, "NotImplemented"))});
+    const store blobs = unprobed_bucket();
+    for (int i = 0; i < 2; ++i) CHECK_THROWS_WITH(create(blobs, "a", "value"), Contains("does not honour \"If-None-Match"));
+    for (const std::string& request : server.requests()) CHECK_THAT(request, Contains("/.covey-tmp-"));
+    CHECK_THAT(server.requests().back(), StartsWith("DELETE "));
+}
+
+TEST_CASE("a location is probed once", "[storage][s3]") {
+    mock_s3 server(script{{200}, failure(412, "PreconditionFailed"), {200}});
+    const std::string location = unprobed_bucket().location();
+    for (const char* const key : {"a", "b"}) CHECK(create(store::open(location), key, "value"));
+    CHECK(server.requests().size() == 5);
+}
+
+TEST_CASE("a key is absent only from a bucket that exists", "[storage][s3]") {
+    for (const mock_reply& reply : {failure(404, "NoSuchBucket"), mock_reply{404, "not an S3 server"}}) {
+        const mock_s3 server(script{{404}, reply});
+        CHECK_THROWS_WITH(sync_wait(bucket().exists("a")), StartsWith("cannot look for s3://bucket/run/a: HTTP 404"));
+    }
+    mock_s3 server(script{{404}, failure(404, "NoSuchKey"), {404}});
+    const store blobs = bucket();
+    for (const char* const key : {"a", "b"}) CHECK_FALSE(sync_wait(blobs.exists(key)));
+    CHECK(server.requests().size() == 3);
 }
 
 TEST_CASE("S3 listings follow continuation tokens", "[storage][s3]") {

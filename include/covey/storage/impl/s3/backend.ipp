@@ -1,11 +1,36 @@
 #include <covey/storage/detail/backends.hpp>
 #include <covey/storage/impl/s3/client.hpp>
 
+#include <atomic>
+#include <mutex>
 #include <set>
 #include <utility>
 
 namespace covey::storage::detail::s3 {
 namespace {
+
+/// The locations at which this process has seen a server refuse a conditional write. A store is opened anew by each call that takes one.
+class probed_locations {
+public:
+    static probed_locations& get() {
+        static auto* const all = new probed_locations();  // blocking threads may outlive static objects
+        return *all;
+    }
+    bool contains(const std::string& url) {
+        const std::lock_guard lock(m_mutex);
+        return m_urls.contains(url);
+    }
+    void add(const std::string& url) {
+        constexpr std::size_t max_urls = 1024;
+        const std::lock_guard lock(m_mutex);
+        if (m_urls.size() >= max_urls) m_urls.clear();
+        m_urls.insert(url);
+    }
+
+private:
+    std::mutex m_mutex;
+    std::set<std::string> m_urls;
+};
 
 class bucket_backend final : public backend {
 public:
@@ -19,6 +44,7 @@ public:
         if (head.size() + body.size() > object_bytes_max) {
             throw storage_error("cannot " + action + ": a blob in S3 is limited to 5 GiB; split it into several blobs");
         }
+        if (mode == write_mode::if_absent) require_conditional_writes(action);
         request upload{.verb = method::put, .url = url_of(key), .head = head, .body = body};
         const std::string token = random_token();
         if (mode == write_mode::if_absent) upload.headers = {"If-None-Match: *", writer_header + (": " + token)};
@@ -41,7 +67,12 @@ public:
         return std::move(reply.body);
     }
 
-    bool exists(const std::string& key) override { return inspect(key, "look for " + uri_of(key)).status == 200; }
+    bool exists(const std::string& key) override {
+        const std::string action = "look for " + uri_of(key);
+        if (inspect(key, action).status == 200) return true;
+        require_bucket(action);
+        return false;
+    }
 
     std::vector<std::string> list(const std::string& prefix) override {
         const std::string action = "list " + uri_of(prefix);
@@ -89,6 +120,34 @@ private:
                "list-type=2&prefix=" + util::percent_encoded(m_prefix + prefix);
     }
 
+    /// Returns a key that no store can name or list.
+    static std::string unused_key() { return std::string(temporary_prefix) + random_token(); }
+
+    /// The response to HEAD has no body that could tell a missing key from a missing bucket.
+    void require_bucket(const std::string& action) {
+        if (m_has_bucket) return;
+        const response reply = m_client.send({.url = url_of(unused_key())}, action);
+        if (!is_missing_key(reply)) m_client.fail(reply, action);
+        m_has_bucket = true;
+    }
+
+    /// Some servers ignore the condition and overwrite. This creates an object of its own twice, and expects a refusal.
+    void require_conditional_writes(const std::string& action) {
+        if (probed_locations::get().contains(url_of({}))) return;
+        const std::string url = url_of(unused_key());
+        const request upload{.verb = method::put, .url = url, .headers = {"If-None-Match: *"}, .body = as_bytes_view("probe")};
+        response reply = m_client.send(upload, action);
+        if (reply.status / 100 == 2) reply = m_client.send(upload, action);
+        if (reply.status / 100 != 2 && reply.status != 412 && reply.status != 501) m_client.fail(reply, action);
+        m_client.send({.verb = method::remove, .url = url}, action);  // a refusal only leaves the object behind
+        if (reply.status != 412) {
+            throw storage_error("cannot " + action +
+                                ": the server does not honour \"If-None-Match: *\" on writes, so writers would overwrite each other; "
+                                "use a server with conditional writes, or a shared directory");
+        }
+        probed_locations::get().add(url_of({}));
+    }
+
     response inspect(const std::string& key, const std::string& action) {
         response reply = m_client.send({.verb = method::head, .url = url_of(key)}, action);
         if (reply.status != 200 && reply.status != 404) m_client.fail(reply, action);
@@ -99,6 +158,7 @@ private:
     std::string m_bucket;
     std::string m_prefix;  // empty, or ends with a slash
     std::string m_url;
+    std::atomic<bool> m_has_bucket{false};
 };
 
 }  // namespace
