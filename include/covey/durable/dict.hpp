@@ -3,6 +3,7 @@
 
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/collection.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
@@ -15,7 +16,8 @@
 
 namespace covey::durable {
 
-/// A handle to a dictionary. Thread-safe, cheap to copy and serializable. Keys and values are compared by their serialized bytes.
+/// A handle to a dictionary. Thread-safe, cheap to copy and serializable. Keys and values are compared member by member, and a
+/// class with its own serialization by the bytes that it writes.
 ///
 /// Each operation is atomic, and durable when it returns. One that throws may have taken effect. Operations throw `fenced` if the token
 /// is outdated, and storage::storage_error.
@@ -27,12 +29,12 @@ public:
 
     /// Opens the dictionary, or creates it. Throws `suspended` if it holds other types.
     static task<dict> open(std::string_view name, const open_options& options = {}) {
-        return wrap(detail::collection::open("dicts", name, options, wire::signature_schema<Key, Value>()));
+        return wrap(detail::collection::open("dicts", name, options, wire::signature_schema<Key, Value>(), detail::names_of<Key, Value>()));
     }
 
     /// Returns the value, or nothing if the key is absent.
     task<std::optional<Value>> get(checked_argument<Key> key) const {
-        return value_of(m_items.call({.what = op::get, .key = detail::encode<Key>(key)}));
+        return value_of(call({.what = op::get, .key = detail::encode<Key>(key)}));
     }
     /// Sets the value, replacing any other.
     task<void> put(checked_argument<Key> key, checked_argument<Value> value) const {
@@ -48,7 +50,7 @@ public:
     }
     /// Removes the key, and returns whether it was present.
     task<bool> erase(checked_argument<Key> key) const {
-        return detail::reply_ok(m_items.call({.what = op::erase, .key = detail::encode<Key>(key)}));
+        return detail::reply_ok(call({.what = op::erase, .key = detail::encode<Key>(key)}));
     }
     /// Returns the number of keys.
     task<std::uint64_t> size() const { return detail::reply_number(m_items.call({.what = op::size})); }
@@ -64,8 +66,12 @@ public:
 private:
     using op = detail::operation;
 
+    task<detail::reply> call(detail::request asked) const {
+        return m_items.call(std::move(asked), detail::canonicalizer_of<Key>(), detail::canonicalizer_of<Value>());
+    }
+
     task<detail::reply> write(op what, const Key& key, const Value& value, std::optional<std::string>&& expected) const {
-        return m_items.call({.what = what, .key = detail::encode(key), .value = detail::encode(value), .expected = std::move(expected)});
+        return call({.what = what, .key = detail::encode(key), .value = detail::encode(value), .expected = std::move(expected)});
     }
 
     static task<dict> wrap(task<detail::collection> opening) {

@@ -3,6 +3,7 @@
 
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/collection.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
@@ -37,7 +38,7 @@ public:
 
     /// Opens the queue, or creates it. Throws `suspended` if it holds another type. `capacity` limits pushes through this handle.
     static task<queue> open(std::string_view name, const open_options& options = {}, std::uint64_t capacity = 1'000'000) {
-        return wrap(detail::collection::open("queues", name, options, wire::type_schema<T>()), capacity);
+        return wrap(detail::collection::open("queues", name, options, wire::type_schema<T>(), detail::names_of<T>()), capacity);
     }
 
     /// Appends an item. Throws errc::overloaded if the queue has reached its capacity.

@@ -3,6 +3,7 @@
 
 #include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/location.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
@@ -24,14 +25,16 @@ class journal;
 class cell {
 public:
     cell() = default;
-    cell(journal_place place, std::uint64_t schema) : m_place(std::move(place)), m_schema(schema) {}
+    cell(journal_address address, std::uint64_t schema, std::string_view names)
+        : m_address(std::move(address)), m_schema(schema), m_names(names) {}
 
     task<std::optional<std::string>> open();
     task<void> save(const std::string& value) const;
 
 private:
-    journal_place m_place;
+    journal_address m_address;
     std::uint64_t m_schema = 0;
+    std::string_view m_names;
     std::shared_ptr<journal> m_journal;
 };
 
@@ -45,7 +48,7 @@ public:
     /// A default value that cannot be committed.
     state() = default;
 
-    /// Loads the last committed value, or else `initial`. Throws `suspended` if the value was stored as another type. @{
+    /// Loads the last committed value, or else `initial`. Throws `suspended` if it was stored as another type, or a field has moved. @{
     template <std::convertible_to<T> Initial = T>
     static task<state> open(std::string_view name, const open_options& options, Initial&& initial) {
         static_assert(check_arguments<Initial>());
@@ -70,7 +73,7 @@ private:
     state(detail::cell cell, T value) : m_cell(std::move(cell)), m_value(std::move(value)) {}
 
     static detail::cell cell_of(std::string_view name, const open_options& options) {
-        return detail::cell(detail::locate(options, detail::folder_of("states", name)), wire::type_schema<T>());
+        return detail::cell(detail::locate(options, detail::folder_of("states", name)), wire::type_schema<T>(), detail::names_of<T>());
     }
     static task<state> load(state result) {
         const std::optional<std::string> stored = co_await result.m_cell.open();

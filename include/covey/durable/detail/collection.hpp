@@ -1,6 +1,7 @@
 // The untyped handle of a dictionary or a queue.
 #pragma once
 
+#include <covey/durable/detail/canonical.hpp>
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/operations.hpp>
 #include <covey/task/task.hpp>
@@ -17,9 +18,12 @@ class collection {
 public:
     collection();
 
-    /// Throws `suspended` if the collection was created with another schema.
-    static task<collection> open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema);
+    /// Throws `suspended` if the collection was created with another schema, or one of its `names` has moved.
+    static task<collection> open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema,
+                                 std::string_view names);
     task<reply> call(request asked) const;
+    /// The same for a request with a key. It compares keys and expected values in their canonical encodings, where they have one.
+    task<reply> call(request asked, canonicalizer of_keys, canonicalizer of_values) const;
 
     template <class Archive>
     void serialize(Archive& archive) {
@@ -28,8 +32,9 @@ public:
 
 private:
     struct connection;
-    static task<collection> connect(collection self, std::uint64_t schema);
+    static task<collection> connect(journal_address address, std::uint64_t schema, std::string_view names);
     static task<reply> send(collection self, std::shared_ptr<request> asked);
+    static task<reply> send_by_value(collection self, request asked, canonicalizer of_keys, canonicalizer of_values);
 
     journal_place m_place;
     std::shared_ptr<connection> m_connection;

@@ -61,6 +61,9 @@ private:
     std::exception_ptr m_failure;
 };
 
+/// Returns the highest fencing token that has opened the journal, or 0. Changes nothing, and skips what is damaged.
+task<std::uint64_t> highest_token(std::shared_ptr<journal_io> io);
+
 /// Writes a record unless the slot is taken, and returns whether the slot now holds that record.
 task<bool> write_slot(journal_io* io, std::uint64_t slot, bytes_view record, unsigned retries);
 

@@ -44,6 +44,12 @@ struct manifest {
     byte_buffer encode() const;
     /// Throws storage::corrupt or storage::unsupported_version, with `name` in the message.
     static manifest decode(bytes_view stored, const std::string& name);
+
+    /// Returns a delta: a version that holds only the changes since `before`, and the job that was admitted for them.
+    byte_buffer encode_delta(const manifest& before, const std::string& job, std::uint64_t token) const;
+    static bool is_delta(bytes_view stored) noexcept;
+    /// Advances by a delta. Throws as `decode`.
+    void apply_delta(bytes_view stored, const std::string& name);
 };
 
 }  // namespace covey::durable::detail

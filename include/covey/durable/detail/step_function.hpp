@@ -3,7 +3,9 @@
 
 #include <covey/call/remote.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/durable/detail/canonical.hpp>
 #include <covey/durable/detail/codec.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/detail/steps.hpp>
 #include <covey/durable/step_context.hpp>
 
@@ -37,6 +39,8 @@ struct basic_step_signature {
     static constexpr std::size_t arity = sizeof...(Ps);
 
     static std::uint64_t schema() { return wire::signature_schema<result, std::decay_t<Ps>...>(); }
+    static std::string_view names() { return names_of<result, std::decay_t<Ps>...>(); }
+    static constexpr canonicalizer canonical_arguments() { return canonicalizer_of<std::decay_t<Ps>...>(); }
     static std::string encode_arguments(const std::decay_t<Ps>&... arguments) { return encode(arguments...); }
     static values decode_arguments(const std::string& bytes) { return wire::decode_tuple<std::decay_t<Ps>...>(as_bytes_view(bytes)); }
 };
@@ -61,7 +65,10 @@ struct step_function : step_signature<decltype(F)> {
 
     static step_request request(std::string_view name, const step_options& options) {
         static const std::uint64_t hash = hash_combine(fnv1a(typeid(function_name<F>).name()), signature::schema());
-        return step_request(name, options, hash, &start);
+        step_request made(name, options, hash, &start);
+        made.names = signature::names();
+        made.canonical = signature::canonical_arguments();
+        return made;
     }
 
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the context outlives the call

@@ -36,6 +36,9 @@ public:
     std::uint64_t function;
     step_call call;
     std::vector<std::string> inputs;  ///< the encoded arguments of each call
+    std::string_view names;           ///< of the fields and enumerators in its signature
+    /// Returns the encoding that equal arguments share. Null: they have only one.
+    std::string (*canonical)(std::string_view input) = nullptr;
 };
 
 /// Thread-safe. It must outlive its tasks.
@@ -58,6 +61,10 @@ private:
     task<void> record(std::string key, std::string value);
     /// Returns what follows the fingerprint in a recorded value. Throws `suspended` if the fingerprint differs.
     std::optional<std::string> replay(const std::string& name, const std::string& fingerprint);
+    /// Returns the fingerprint to replay or record the request with. Throws `suspended` if a field or enumerator has moved.
+    std::string identify(char kind, const step_request& request);
+    void note_names(const step_request& request, bool is_recorded);
+    [[noreturn]] void suspend(std::string why);
     task<std::string> execute(const step_request* request, std::optional<std::size_t> index, semaphore* calls);
     task<void> run_lane(map_run* run);
 

@@ -2,6 +2,7 @@
 #include <covey/call/service_host.hpp>
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/detail/collection_server.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
 
@@ -15,7 +16,10 @@ namespace {
 
 constexpr const char* schema_key = "schema";
 constexpr std::string_view schema_magic = "CVYT";
+constexpr const char* names_key = "names";
+constexpr std::string_view names_magic = "CVYN";
 constexpr int host_attempts = 3;
+constexpr int exchange_attempts = 100;
 
 std::uint64_t nanoseconds_of(duration length) { return static_cast<std::uint64_t>(std::max<duration::rep>(length.count(), 0)); }
 
@@ -35,6 +39,33 @@ task<void> check_schema(storage::store store, std::uint64_t schema) {
         throw storage::corrupt(store.location() + "/schema is corrupt: " + e.what());
     }
     throw suspended(store.location() + " holds other types: restore the types, or use another name");
+}
+
+byte_buffer names_blob(std::string_view names) {
+    byte_buffer blob;
+    byte_writer out(blob);
+    write_header(out, names_magic);
+    out.raw(as_bytes_view(names));
+    return blob;
+}
+
+/// A collection without names takes those of this program.
+task<void> check_names(storage::store store, std::string_view names) {
+    if (names.empty()) co_return;
+    const byte_buffer own = names_blob(names);
+    const bool is_new = co_await store.create(names_key, own.view());
+    if (is_new) co_return;
+    const std::optional<storage::bytes> stored = co_await store.get(names_key);
+    byte_reader in(stored ? bytes_view(*stored) : bytes_view());
+    try {
+        read_header(in, names_magic, store.location());
+    } catch (const error& e) {
+        throw storage::corrupt(store.location() + "/names is corrupt: " + e.what());
+    }
+    const std::string_view recorded = as_text(in.raw(in.left()));
+    const std::string merged = reconcile_names(recorded, names, store.location());
+    const byte_buffer blob = names_blob(merged);
+    if (merged != recorded) co_await store.put(names_key, blob.view());
 }
 
 task<void> check_pushed(task<reply> pending, std::uint64_t capacity) {
@@ -90,20 +121,47 @@ struct collection::connection {
 
 collection::collection() : m_connection(std::make_shared<connection>()) {}
 
-task<collection> collection::open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema) {
-    collection self;
-    self.m_place = locate(options, folder_of(kind, name));
-    return connect(std::move(self), schema);
+task<collection> collection::open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema,
+                                  std::string_view names) {
+    return connect(locate(options, folder_of(kind, name)), schema, names);
 }
 
-task<collection> collection::connect(collection self, std::uint64_t schema) {
+task<collection> collection::connect(journal_address address, std::uint64_t schema, std::string_view names) {
+    collection self;
+    self.m_place = co_await resolve(&address);
     co_await check_schema(self.m_place.store, schema);
+    co_await check_names(self.m_place.store, names);
     task<reply> first = self.call({});  // takes over from the previous writer
     co_await std::move(first);
     co_return self;
 }
 
 task<reply> collection::call(request asked) const { return send(*this, std::make_shared<request>(std::move(asked))); }
+
+task<reply> collection::call(request asked, canonicalizer of_keys, canonicalizer of_values) const {
+    if (of_keys == nullptr && (of_values == nullptr || !asked.expected)) return call(std::move(asked));
+    return send_by_value(*this, std::move(asked), of_keys, of_values);
+}
+
+task<reply> collection::send_by_value(collection self, request asked, canonicalizer of_keys, canonicalizer of_values) {
+    request lookup{.what = operation::get, .key = asked.key};
+    if (std::string key = of_keys != nullptr ? of_keys(asked.key) : asked.key; key != asked.key) {
+        // Earlier versions stored a key as it was encoded.
+        task<reply> reading = self.call(lookup);
+        const reply as_encoded = co_await std::move(reading);
+        if (!as_encoded.ok) asked.key = lookup.key = std::move(key);
+    }
+    for (int attempt = 0; attempt < exchange_attempts; ++attempt) {
+        task<reply> sending = self.call(asked);
+        reply given = co_await std::move(sending);
+        if (given.ok || !asked.expected || of_values == nullptr) co_return given;
+        task<reply> reading = self.call(lookup);
+        reply stored = co_await std::move(reading);
+        if (!stored.ok || of_values(stored.values.at(0)) != of_values(*asked.expected)) co_return given;
+        asked.expected = std::move(stored.values[0]);
+    }
+    throw error(errc::overloaded, "cannot replace a value in " + self.m_place.store.location() + ": others keep rewriting it; try again");
+}
 
 task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
     if (!self.m_place.store) throw error(errc::bad_argument, "empty handle: get one from the open() function of the dictionary or queue");

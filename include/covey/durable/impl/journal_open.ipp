@@ -34,6 +34,17 @@ public:
         co_return is_claimed && !is_outdated;
     }
 
+    task<std::uint64_t> peek_token() {
+        co_await survey();
+        if (m_listed_last == 0) co_return 0;
+        try {
+            co_await load_snapshot();
+            co_await read_to_end();
+        } catch (const storage::corrupt&) {  // NOLINT(bugprone-empty-catch): whoever opens the journal reports the damage
+        }
+        co_return m_history.token;
+    }
+
     history take() { return std::move(m_history); }
 
 private:
@@ -143,6 +154,12 @@ private:
 };
 
 }  // namespace
+
+task<std::uint64_t> highest_token(std::shared_ptr<journal_io> io) {
+    const journal_options options;
+    opener reader(*io, options);
+    co_return co_await reader.peek_token();
+}
 
 task<std::shared_ptr<journal>> journal::open(std::shared_ptr<journal_io> io, journal_options options) {
     for (int attempt = 0; attempt < open_attempts; ++attempt) {

@@ -1,4 +1,5 @@
 #include <covey/core/error.hpp>
+#include <covey/durable/detail/journal.hpp>
 #include <covey/durable/detail/location.hpp>
 
 #include <algorithm>
@@ -30,7 +31,16 @@ job_identity current_job() {
     if (location.empty() || id.empty()) {
         throw error(errc::bad_argument, "no durable location: set `location` in the options, or start the program with `peerd submit`");
     }
-    job_identity job{storage::store::open(location), std::string(id), 0};
+    if (location.starts_with("/dev/null/")) {
+        throw error(errc::bad_argument,
+                    "no durable location: this job runs on a worker, whose disk is lost with it; start all daemons with the same "
+                    "`peerd up --storage`, or set `location` in the options");
+    }
+    job_identity job{storage::store::open(location), std::string(id), 0, 0, std::string(id)};
+    if (const std::string_view instance = variable("COVEY_JOB_INSTANCE"); !instance.empty()) {
+        std::from_chars(instance.data(), instance.data() + instance.size(), job.min_token);
+        job.unique_name.append("@").append(instance);
+    }
     if (token.empty()) return job;
     const auto [end, fault] = std::from_chars(token.data(), token.data() + token.size(), job.token);
     if (fault != std::errc() || end != token.data() + token.size()) {
@@ -39,12 +49,29 @@ job_identity current_job() {
     return job;
 }
 
-journal_place locate(const open_options& options, std::string_view folder) {
-    journal_options resolved{options.token, options.write_retries, options.compact_bytes, options.discard_damaged_tail};
-    if (!options.location.empty()) return {storage::store::open(options.location).sub(folder), resolved};
+journal_address locate(const open_options& options, std::string_view folder) {
+    journal_address address;
+    address.place.options = {options.token, options.write_retries, options.compact_bytes, options.discard_damaged_tail};
+    if (!options.location.empty()) {
+        address.place.store = storage::store::open(options.location).sub(folder);
+        return address;
+    }
     const job_identity job = current_job();
-    if (resolved.token == 0) resolved.token = job.token;
-    return {job.cluster.sub(folder_of("jobs", job.id)).sub(folder), resolved};
+    if (options.token == 0) address.place.options.token = job.token;
+    address.place.store = job.cluster.sub(folder_of("jobs", job.unique_name)).sub(folder);
+    if (job.min_token != 0) address.shared_by_id = job.cluster.sub(folder_of("jobs", job.id)).sub(folder);
+    address.min_token = job.min_token;
+    return address;
+}
+
+task<journal_place> resolve(const journal_address* address) {
+    journal_place place = address->place;
+    if (!address->shared_by_id) co_return place;
+    const std::vector<std::string> own = co_await place.store.list();
+    if (!own.empty()) co_return place;
+    const std::uint64_t token = co_await highest_token(io_of(address->shared_by_id));
+    if (token >= address->min_token) place.store = address->shared_by_id;
+    co_return place;
 }
 
 }  // namespace covey::durable::detail

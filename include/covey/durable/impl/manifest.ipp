@@ -9,6 +9,31 @@ namespace {
 
 constexpr std::string_view manifest_magic = "CVYV";
 constexpr std::size_t hash_bytes = 32, path_bytes_max = 4000, writers_max = 256;
+/// It begins as format 2 of a manifest, so that a reader of format 1 asks for an upgrade.
+constexpr std::string_view delta_header("CVYV\2\0\0\0DIFF", 12);
+
+void write_files(byte_writer& out, const file_set& files) {
+    out.varint(files.size());
+    for (const auto& [path, entry] : files) {
+        out.text(path);
+        out.number(entry.is_executable);
+        out.varint(entry.chunks.size());
+        for (const std::string& hash : entry.chunks) out.raw(as_bytes_view(hash));
+    }
+}
+
+/// The files are the last part of a version.
+void read_files(byte_reader& in, file_set& files) {
+    for (std::uint64_t count = in.varint(); count > 0; --count) {
+        std::string path(in.text(path_bytes_max));
+        if (!is_contained(path)) throw error(errc::bad_message, "a path leaves the folder of the volume");
+        file_entry entry;
+        entry.is_executable = in.number<bool>();
+        for (std::uint64_t chunks = in.varint(); chunks > 0; --chunks) entry.chunks.emplace_back(as_text(in.raw(hash_bytes)));
+        files.insert_or_assign(std::move(path), std::move(entry));
+    }
+    if (!in.empty()) throw error(errc::bad_message, "it has trailing bytes");
+}
 
 }  // namespace
 
@@ -69,13 +94,7 @@ byte_buffer manifest::encode() const {
         out.text(job);
         out.number(token);
     }
-    out.varint(files.size());
-    for (const auto& [path, entry] : files) {
-        out.text(path);
-        out.number(entry.is_executable);
-        out.varint(entry.chunks.size());
-        for (const std::string& hash : entry.chunks) out.raw(as_bytes_view(hash));
-    }
+    write_files(out, files);
     return stored;
 }
 
@@ -87,16 +106,42 @@ manifest manifest::decode(bytes_view stored, const std::string& name) try {
         std::string job(in.text(in.left()));
         result.writers.emplace_back(std::move(job), in.number<std::uint64_t>());
     }
-    for (std::uint64_t count = in.varint(); count > 0; --count) {
-        std::string path(in.text(path_bytes_max));
-        if (!is_contained(path)) throw error(errc::bad_message, "a path leaves the folder of the volume");
-        file_entry entry;
-        entry.is_executable = in.number<bool>();
-        for (std::uint64_t chunks = in.varint(); chunks > 0; --chunks) entry.chunks.emplace_back(as_text(in.raw(hash_bytes)));
-        result.files.emplace(std::move(path), std::move(entry));
-    }
-    if (!in.empty()) throw error(errc::bad_message, "it has trailing bytes");
+    read_files(in, result.files);
     return result;
+} catch (const error& e) {
+    throw storage::corrupt(name + " is corrupt: " + e.what());
+}
+
+byte_buffer manifest::encode_delta(const manifest& before, const std::string& job, std::uint64_t token) const {
+    std::vector<std::string> removed;
+    file_set written;
+    for (std::string& path : changed_paths(before.files, files)) {
+        if (const file_entry* const entry = find_file(files, path)) {
+            written.emplace(std::move(path), *entry);
+        } else {
+            removed.push_back(std::move(path));
+        }
+    }
+    byte_buffer stored;
+    byte_writer out(stored);
+    out.raw(as_bytes_view(delta_header));
+    out.text(job);
+    out.number(token);
+    out.varint(removed.size());
+    for (const std::string& path : removed) out.text(path);
+    write_files(out, written);
+    return stored;
+}
+
+bool manifest::is_delta(bytes_view stored) noexcept { return as_text(stored).starts_with(delta_header); }
+
+void manifest::apply_delta(bytes_view stored, const std::string& name) try {
+    byte_reader in(stored);
+    in.raw(delta_header.size());
+    const std::string job(in.text(in.left()));
+    admit(job, in.number<std::uint64_t>());
+    for (std::uint64_t count = in.varint(); count > 0; --count) files.erase(std::string(in.text(path_bytes_max)));
+    read_files(in, files);
 } catch (const error& e) {
     throw storage::corrupt(name + " is corrupt: " + e.what());
 }

@@ -6,7 +6,7 @@
 namespace covey::durable::detail {
 namespace {
 
-constexpr std::string_view state_key = "value";
+constexpr std::string_view state_key = "value", state_names_key = "names";
 
 task<void> save_cell(std::shared_ptr<journal> log, std::string value) {
     if (log == nullptr) throw error(errc::bad_argument, "this state is not open: get one from durable::state<T>::open()");
@@ -17,15 +17,19 @@ task<void> save_cell(std::shared_ptr<journal> log, std::string value) {
 }  // namespace
 
 task<std::optional<std::string>> cell::open() {
-    m_journal = co_await journal::open(io_of(m_place.store), m_place.options);
+    const journal_place place = co_await resolve(&m_address);
+    m_journal = co_await journal::open(io_of(place.store), place.options);
     std::optional<std::string> value;
-    m_journal->access([&](const table& contents) {
+    m_journal->access([&](table& contents) {
         const std::string* const stored = contents.find(state_key);
-        if (stored == nullptr) return;
-        if (sortable_at(*stored) != m_schema) {
-            throw suspended(m_place.store.location() + " holds another type: restore the type, or use another name");
+        if (stored != nullptr && sortable_at(*stored) != m_schema) {
+            throw suspended(place.store.location() + " holds another type: restore the type, or use another name");
         }
-        value = stored->substr(sizeof m_schema);
+        if (stored != nullptr) value = stored->substr(sizeof m_schema);
+        const std::string* const old_names = contents.find(state_names_key);
+        const std::string recorded = old_names != nullptr ? *old_names : "";
+        std::string names = reconcile_names(recorded, m_names, place.store.location());
+        if (names != recorded) contents.put(state_names_key, std::move(names));  // the next commit includes it
     });
     co_return value;
 }

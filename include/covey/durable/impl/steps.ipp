@@ -1,6 +1,7 @@
 #include <covey/call/map.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/durable/detail/journal.hpp>
+#include <covey/durable/detail/names.hpp>
 #include <covey/durable/detail/steps.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
@@ -29,11 +30,11 @@ std::string fingerprint_of(char kind, std::uint64_t function, std::string_view a
     return kind + sortable(function) + sha256(as_bytes_view(arguments)).substr(0, fingerprint_end - function_end);
 }
 
-std::string fingerprint_of(char kind, const step_request& request) {
-    if (kind == step_kind) return fingerprint_of(kind, request.function, request.inputs.front());
+std::string fingerprint_of(char kind, std::uint64_t function, const std::vector<std::string>& inputs) {
+    if (kind == step_kind) return fingerprint_of(kind, function, inputs.front());
     byte_buffer all;
-    for (const std::string& input : request.inputs) byte_writer(all).text(input);
-    return fingerprint_of(kind, request.function, as_text(all));
+    for (const std::string& input : inputs) byte_writer(all).text(input);
+    return fingerprint_of(kind, function, as_text(all));
 }
 
 const char* difference(std::string_view recorded, std::string_view now) {
@@ -44,6 +45,10 @@ const char* difference(std::string_view recorded, std::string_view now) {
 
 /// Names have no control characters, so these cannot collide with one.
 std::string item_key(const std::string& name, std::size_t index) { return name + '\0' + sortable(index); }
+/// Many steps have the same names of fields, so a step holds only their hash. @{
+std::string names_hash_key(const std::string& name) { return name + '\1'; }
+std::string names_text_key(const std::string& hash) { return '\2' + hash; }
+/// @}
 
 std::string result_of(std::string outcome) {
     if (!outcome.starts_with(succeeded)) throw step_failed(outcome.erase(0, 1));
@@ -138,10 +143,46 @@ std::optional<std::string> steps::replay(const std::string& name, const std::str
     std::optional<std::string> value = find(name);
     if (!value) return std::nullopt;
     if (value->starts_with(fingerprint)) return std::move(value->erase(0, fingerprint.size()));
+    suspend("the step \"" + name + "\" was recorded in " + m_journal->io().location() + " " + difference(*value, fingerprint) +
+            ": restore the program and its arguments, or rename the step to run it again");
+}
+
+void steps::suspend(std::string why) {
     const std::lock_guard lock(m_mutex);
-    m_suspension = "the step \"" + name + "\" was recorded in " + m_journal->io().location() + " " + difference(*value, fingerprint) +
-                   ": restore the program and its arguments, or rename the step to run it again";
+    m_suspension = std::move(why);
     throw suspended(m_suspension);
+}
+
+/// The names are committed with the step's record or before it. A record without names takes those of this program.
+void steps::note_names(const step_request& request, bool is_recorded) {
+    if (request.names.empty()) return;
+    const std::string key = names_hash_key(request.name);
+    const std::optional<std::string> old_hash = is_recorded ? find(key) : std::nullopt;
+    const std::string recorded = old_hash ? find(names_text_key(*old_hash)).value_or("") : "";
+    if (recorded == request.names) return;
+    std::string text;
+    try {
+        text = reconcile_names(recorded, request.names, "the step \"" + request.name + "\" in " + m_journal->io().location());
+    } catch (const suspended& e) {
+        suspend(e.what());
+    }
+    const std::string hash = sha256(as_bytes_view(text)).substr(0, 12);
+    m_journal->access([&](table& contents) {
+        if (contents.find(names_text_key(hash)) == nullptr) contents.put(names_text_key(hash), text);
+        if (old_hash != hash) contents.put(key, hash);
+    });
+}
+
+std::string steps::identify(char kind, const step_request& request) {
+    std::string fingerprint = fingerprint_of(kind, request.function, request.inputs);
+    const std::optional<std::string> recorded = find(request.name);
+    // Another function suspends the job by itself, and must not leave its names.
+    if (!recorded || recorded->starts_with(fingerprint.substr(0, function_end))) note_names(request, recorded.has_value());
+    // Earlier versions recorded the arguments as they were encoded.
+    if (request.canonical == nullptr || (recorded && recorded->starts_with(fingerprint))) return fingerprint;
+    std::vector<std::string> inputs(request.inputs.size());
+    std::transform(request.inputs.begin(), request.inputs.end(), inputs.begin(), request.canonical);
+    return fingerprint_of(kind, request.function, inputs);
 }
 
 /// Returns the outcome to record.
@@ -181,7 +222,7 @@ task<std::string> steps::execute(const step_request* request, std::optional<std:
 
 task<std::string> steps::step(step_request request) {
     reservation name(*this, request.name);
-    const std::string fingerprint = fingerprint_of(step_kind, request);
+    const std::string fingerprint = identify(step_kind, request);
     std::optional<std::string> outcome = replay(request.name, fingerprint);
     if (!outcome) {
         // As control work, so that the result is recorded at once even if other steps hold every worker.
@@ -209,7 +250,7 @@ task<void> steps::run_lane(map_run* run) {
 
 task<std::vector<std::string>> steps::map(step_request request) {
     reservation name(*this, request.name);
-    const std::string fingerprint = fingerprint_of(map_kind, request);
+    const std::string fingerprint = identify(map_kind, request);
     // The fingerprint is committed with the first result.
     if (!replay(request.name, fingerprint)) m_journal->access([&](table& contents) { contents.put(request.name, fingerprint); });
 

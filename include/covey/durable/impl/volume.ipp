@@ -20,9 +20,13 @@ constexpr unsigned commit_attempts = 100;
 
 std::string chunk_key(const std::string& hash) { return "chunks/" + util::to_hex(hash); }
 
+/// A delta counts as at least 1 KiB, which bounds the requests that read a version.
+std::uint64_t cost_of_delta(bytes_view delta) { return std::max<std::uint64_t>(delta.size(), 1024); }
+
 }  // namespace
 
-/// Versions are numbered from 1 without gaps, and never removed. Whoever creates the next one has committed.
+/// Versions are numbered from 1 without gaps, and never removed. Whoever creates the next one has committed. A version is a delta until the
+/// deltas since the last whole manifest would cost more than a new one, so all versions together grow with what the commits change.
 class mount_state {
 public:
     mount_state(storage::store store, std::string job, std::uint64_t token, std::string_view scratch)
@@ -78,11 +82,33 @@ private:
             stride = exists ? 2 * stride : stride / 2;
         }
         if (present == m_version) co_return;
-        const std::string key = numbered_key(version_prefix, present), name = m_store.location() + "/" + key;
-        const std::optional<storage::bytes> stored = co_await m_store.get(key);
-        if (!stored) throw storage::corrupt(name + " is missing");
-        m_latest = manifest::decode(*stored, name);
-        m_version = present;
+        co_await advance_to(present);
+    }
+
+    std::string name_of(std::uint64_t version) const { return m_store.location() + "/" + numbered_key(version_prefix, version); }
+
+    /// Reads back to a whole manifest or the known version, and applies the deltas from there.
+    task<void> advance_to(std::uint64_t version) {
+        manifest next = m_latest;
+        std::uint64_t cost = m_delta_cost, at = version;
+        std::vector<storage::bytes> deltas;
+        for (; at > m_version; --at) {
+            std::optional<storage::bytes> stored = co_await m_store.get(numbered_key(version_prefix, at));
+            if (!stored) throw storage::corrupt(name_of(at) + " is missing");
+            if (!manifest::is_delta(*stored)) {
+                next = manifest::decode(*stored, name_of(at));
+                cost = 0;
+                break;
+            }
+            deltas.push_back(std::move(*stored));
+        }
+        for (auto delta = deltas.rbegin(); delta != deltas.rend(); ++delta) {
+            next.apply_delta(*delta, name_of(++at));
+            cost += cost_of_delta(*delta);
+        }
+        m_latest = std::move(next);
+        m_delta_cost = cost;
+        m_version = version;
     }
 
     task<void> upload(const file_set* local) {
@@ -111,10 +137,13 @@ private:
             throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
         if (m_base == *local) co_return true;
         next.merge(m_base, *local);
-        const byte_buffer encoded = next.encode();
+        const byte_buffer whole = next.encode(), delta = next.encode_delta(m_latest, m_job, m_token);
+        const bool is_whole = m_delta_cost + cost_of_delta(delta) >= whole.size();
+        const byte_buffer& encoded = is_whole ? whole : delta;
         const bool is_created = co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view());
         if (!is_created) co_return false;
         m_latest = std::move(next);
+        m_delta_cost = is_whole ? 0 : m_delta_cost + cost_of_delta(delta);
         ++m_version;
         co_return true;
     }
@@ -154,15 +183,16 @@ private:
     file_set m_base;  // each file as it was last downloaded or committed
     manifest m_latest;
     std::uint64_t m_version = 0;
+    std::uint64_t m_delta_cost = 0;  // since the last whole manifest
 };
 
 }  // namespace detail
 
 task<volume> volume::mount(std::string_view name, const volume_options& options) {
     const detail::job_identity job =
-        options.location.empty() ? detail::current_job() : detail::job_identity{storage::store::open(options.location), {}, 0};
-    return load(
-        std::make_shared<detail::mount_state>(job.cluster.sub(detail::folder_of("volumes", name)), job.id, job.token, options.scratch));
+        options.location.empty() ? detail::current_job() : detail::job_identity{storage::store::open(options.location), {}, 0, 0, {}};
+    return load(std::make_shared<detail::mount_state>(job.cluster.sub(detail::folder_of("volumes", name)), job.unique_name, job.token,
+                                                      options.scratch));
 }
 
 task<volume> volume::load(std::shared_ptr<detail::mount_state> state) {

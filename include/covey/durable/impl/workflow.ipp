@@ -6,8 +6,9 @@
 namespace covey::durable {
 namespace {
 
-task<workflow> open_workflow(storage::store store, detail::journal_options options) {
-    std::shared_ptr<detail::journal> log = co_await detail::journal::open(detail::io_of(store), options);
+task<workflow> open_workflow(detail::journal_address address) {
+    const detail::journal_place place = co_await detail::resolve(&address);
+    std::shared_ptr<detail::journal> log = co_await detail::journal::open(detail::io_of(place.store), place.options);
     co_return workflow(std::make_shared<detail::steps>(std::move(log)));
 }
 
@@ -17,10 +18,7 @@ task<void> run_sleep(std::shared_ptr<detail::steps> steps, std::string name, dur
 
 }  // namespace
 
-task<workflow> workflow::open(const open_options& options) {
-    const detail::journal_place place = detail::locate(options, "steps");
-    return open_workflow(place.store, place.options);
-}
+task<workflow> workflow::open(const open_options& options) { return open_workflow(detail::locate(options, "steps")); }
 
 task<void> workflow::sleep(std::string_view name, duration length) const { return run_sleep(m_steps, std::string(name), length); }
 
