@@ -62,6 +62,10 @@ TEST_CASE("cron expressions follow crontab(5)") {
     CHECK(next_firing("0 0 */2 * fri", "2026-01-01 00:00") == utc("2026-01-09 00:00"));
     CHECK(next_firing("0 0 29 feb *", "2096-03-01 00:00") == utc("2104-02-29 00:00"));
     CHECK(next_firing("@yearly", "2026-01-01 00:00") == utc("2027-01-01 00:00"));
+    CHECK(next_firing("0 */24 * * *", "2026-01-01 00:00") == utc("2026-01-02 00:00"));
+    CHECK(next_firing("*/60 * * * *", "2026-01-01 00:00") == utc("2026-01-01 01:00"));
+    CHECK(next_firing("0 0 */31 */12 *", "2026-01-01 00:00") == utc("2027-01-01 00:00"));
+    CHECK_THROWS_WITH(peerd::cron_expression("*/90 * * * *"), Contains("it takes 1 to 60"));
     for (const char* const bad :
          {"", "* * * *", "* * * * * *", "60 * * * *", "* 24 * * *", "* * 0 * *", "* * * 13 *", "* * * * 8", "5-1 * * * *", "*/0 * * * *",
           "1, * * * *", "-1 * * * *", "0 0 30 2 *", "@reboot", "99999999999 * * * *"}) {
@@ -163,6 +167,21 @@ TEST_CASE("missed and overlapping runs follow their policies") {
     CHECK(step(missed_policy::skip, overlap_policy::queue, waiting, noon + day, false).next.started == noon);
     CHECK(step(missed_policy::skip, overlap_policy::allow, waiting, noon, true).submits);
     CHECK(peerd::scheduled_job_id("n", noon) == "n-20260101T1200Z");
+}
+
+TEST_CASE("a schedule follows a clock that was set back far") {
+    const std::int64_t noon = utc("2026-01-01 12:00");
+    const auto handled_after = [noon](const char* cron, std::int64_t setback) {
+        const peerd::schedule_progress ahead{.handled = noon + setback};
+        const std::int64_t handled = peerd::step_schedule({cron}, ahead, noon, false).next.handled;
+        CHECK(peerd::is_due({cron}, ahead, noon) == (handled == noon));
+        return handled - noon;
+    };
+    CHECK(handled_after("* * * * *", 30 * day) == 0);
+    CHECK(handled_after("* * * * *", 600) == 0);
+    CHECK(handled_after("* * * * *", 120) == 120);
+    CHECK(handled_after("30 12 * * *", 7200) == 7200);
+    CHECK(handled_after("30 12 * * *", 2 * day) == 0);
 }
 
 }  // namespace covey_test_apps

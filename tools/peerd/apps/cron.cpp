@@ -44,7 +44,7 @@ unsigned parse_cron_value(std::string_view text, const cron_field& field) {
 std::uint64_t parse_cron_item(std::string_view text, const cron_field& field) {
     const std::size_t slash = text.find('/');
     const bool has_step = slash != std::string_view::npos;
-    const unsigned step = has_step ? parse_cron_value(text.substr(slash + 1), {"step", 1, field.max, ""}) : 1;
+    const unsigned step = has_step ? parse_cron_value(text.substr(slash + 1), {"step", 1, field.max - field.min + 1, ""}) : 1;
     text = text.substr(0, slash);
     unsigned first = field.min;
     unsigned last = field.max;
@@ -149,8 +149,19 @@ std::optional<std::int64_t> cron_expression::last_between(std::int64_t after, st
     return next_after(after, zone);
 }
 
+std::int64_t handled_until(const schedule_rule& rule, const schedule_progress& progress, std::int64_t now) {
+    if (progress.handled <= now) return progress.handled;
+    if (progress.handled - now > max_clock_setback) return now;
+    const cron_expression cron(rule.cron);
+    const time_zone zone(rule.zone);
+    std::int64_t firing = now;
+    for (int i = 0; i <= max_firings_set_back; ++i) firing = cron.next_after(firing, zone);
+    return firing <= progress.handled ? now : progress.handled;
+}
+
 bool is_due(const schedule_rule& rule, const schedule_progress& progress, std::int64_t now) {
-    return progress.pending != 0 || cron_expression(rule.cron).next_after(progress.handled, time_zone(rule.zone)) <= now;
+    return progress.pending != 0 || handled_until(rule, progress, now) != progress.handled ||
+           cron_expression(rule.cron).next_after(progress.handled, time_zone(rule.zone)) <= now;
 }
 
 schedule_step step_schedule(const schedule_rule& rule, const schedule_progress& progress, std::int64_t now, bool is_previous_active) {
@@ -160,6 +171,8 @@ schedule_step step_schedule(const schedule_rule& rule, const schedule_progress& 
         step.submits = true;
         step.next.started = progress.pending;
         step.next.pending = 0;
+    } else if (handled_until(rule, progress, now) != progress.handled) {
+        step.next.handled = now;
     } else if (const auto firing = cron_expression(rule.cron).last_between(progress.handled, now, time_zone(rule.zone))) {
         const bool is_dropped = (rule.missed == missed_policy::skip && now - *firing > max_lateness) ||
                                 (rule.overlap == overlap_policy::skip && is_previous_active);

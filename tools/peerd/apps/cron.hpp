@@ -46,6 +46,10 @@ enum class overlap_policy : std::uint8_t {
     allow,
 };
 inline constexpr std::int64_t max_lateness = 60;
+/// A schedule waits for a clock that is set back, unless that takes longer than this or passes more firings. @{
+inline constexpr std::int64_t max_clock_setback = std::int64_t{3} * 3600;
+inline constexpr int max_firings_set_back = 3;
+/// @}
 
 struct schedule_rule {
     std::string cron;
@@ -68,6 +72,8 @@ struct schedule_step {
     schedule_progress next;  ///< then store this by compare-and-set, if it differs
 };
 
+/// Returns the time after which the next firing is looked for: `now` if the clock was set back too far to wait for it.
+std::int64_t handled_until(const schedule_rule& rule, const schedule_progress& progress, std::int64_t now);
 /// Returns true if `step_schedule` may have something to do.
 bool is_due(const schedule_rule& rule, const schedule_progress& progress, std::int64_t now);
 /// A firing is stored as pending before it is submitted, so a new leader neither loses nor doubles it. Throws for an invalid rule.

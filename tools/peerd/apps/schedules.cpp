@@ -8,12 +8,25 @@
 #include <covey/task/schedule.hpp>
 
 #include <cstdio>
+#include <cstdlib>
 
 namespace peerd {
 
 namespace {
 
 constexpr std::size_t max_schedules = 256;
+/// A key of job_spec::extras: how often the schedule has followed a clock that was set back.
+constexpr const char* setbacks_extra = "schedule/setbacks";
+
+std::string setbacks_of(const job_spec& spec) {
+    const auto found = spec.extras.find(setbacks_extra);
+    return found != spec.extras.end() ? found->second : "0";
+}
+
+std::int64_t next_firing_of(const schedule_record& schedule) {
+    const std::int64_t after = handled_until(schedule.rule, schedule.progress, wall_clock_ms() / 1000);
+    return cron_expression(schedule.rule.cron).next_after(after, time_zone(schedule.rule.zone));
+}
 
 std::string schedule_key(const std::string& name) {
     check_record_name(name);
@@ -26,14 +39,24 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     const record stored = co_await service.records().get(key);
     if (stored.version == 0) co_return;
     schedule_record schedule = decode_schedule(stored.value);
-    const std::string previous_id = scheduled_job_id(name, schedule.progress.started);
-    const std::optional<job_record> previous = co_await service.find(previous_id);
-    const schedule_step step = step_schedule(schedule.rule, schedule.progress, wall_clock_ms() / 1000, previous && !previous->has_ended());
+    const std::string previous_keys = active_jobs_prefix + scheduled_job_id(name, schedule.progress.started);
+    const record_map previous = co_await service.records().list(previous_keys);
+    const std::int64_t now = wall_clock_ms() / 1000;
+    const schedule_step step = step_schedule(schedule.rule, schedule.progress, now, !previous.empty());
     if (step.next == schedule.progress) co_return;
+    job_record job = decode_job(schedule.job);
+    const std::string setbacks = setbacks_of(job.spec);
     if (step.submits) {
-        job_spec spec = decode_job(schedule.job).spec;
-        spec.id = scheduled_job_id(name, step.next.started);
-        co_await service.submit(spec);
+        job.spec.id = scheduled_job_id(name, step.next.started);
+        const submission made = co_await service.submit(job.spec);
+        // The firing has run early, while the clock was ahead. A late one is rather seen again by a clock that was behind.
+        if (setbacks_of(made.job.spec) != setbacks && now - step.next.started <= max_lateness) {
+            job.spec.id.append("-").append(setbacks);
+            co_await service.submit(job.spec);
+        }
+    } else if (step.next.handled < schedule.progress.handled) {
+        job.spec.extras[setbacks_extra] = std::to_string(std::strtoull(setbacks.c_str(), nullptr, 10) + 1);
+        schedule.job = encode_job(job);
     }
     schedule.progress = step.next;
     const std::optional<std::string> value = encode_schedule(schedule);
@@ -68,8 +91,7 @@ covey::task<void> run_schedules(job_service& service) {
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
     job_service& service = for_deployer<job_service>(ctx);
     const std::string key = schedule_key(name);
-    const cron_expression cron(rule.cron);
-    const time_zone zone(rule.zone);
+    cron_expression(rule.cron).next_after(0, time_zone(rule.zone));  // throws for an invalid rule
     job_record job;
     job.spec = std::move(spec);
     job.spec.id = scheduled_job_id(name, 0);
@@ -81,14 +103,19 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     const std::string prefix(schedules_prefix);
     const record_map all = co_await service.records().list(prefix);
     if (all.size() >= max_schedules && !all.contains(key)) throw std::runtime_error("there are 256 schedules already; remove some");
-    schedule_record schedule{rule, {}, encode_job(job)};
-    if (all.contains(key)) schedule.progress = decode_schedule(all.at(key).value).progress;
+    schedule_record schedule{rule, {}, {}};
+    if (all.contains(key)) {
+        const schedule_record replaced = decode_schedule(all.at(key).value);
+        schedule.progress = replaced.progress;
+        job.spec.extras[setbacks_extra] = setbacks_of(decode_job(replaced.job).spec);
+    }
+    schedule.job = encode_job(job);
     schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);
     record_changes changes;
     changes[key] = encode_schedule(schedule);
     changes[pinned_files_prefix + key] = pin_list(files);
     co_await overwrite_records(service.records(), changes);
-    co_return cron.next_after(schedule.progress.handled, zone);
+    co_return next_firing_of(schedule);
 }
 
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name) {
@@ -106,7 +133,7 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
     summaries.reserve(all.size());
     for (const auto& each : all) {
         const schedule_record schedule = decode_schedule(each.second.value);
-        const std::int64_t next = cron_expression(schedule.rule.cron).next_after(schedule.progress.handled, time_zone(schedule.rule.zone));
+        const std::int64_t next = next_firing_of(schedule);
         summaries.push_back(
             {each.first.substr(prefix.size()), schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next});
     }
