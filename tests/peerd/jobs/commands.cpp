@@ -220,8 +220,107 @@ TEST_CASE_METHOD(state_cluster, "any daemon lists, shows and stops a job that ru
     CHECK_FALSE(is_running(pid));
     CHECK(logs.wait(60s) == 0);
 
+    REQUIRE(run(2, "submit", words{"-d", "--id", "b", "--where", "number=1"} + gated(files.file("gate"), "echo pid $$")).code == 0);
+    begin(2, "logs", {"-f", "b"}).expect("pid ", 60s);
     kill(1);
-    CHECK(comes_true([&] { return has(run(0, "logs", {"a"}).err, "no output from d1: the job ran there"); }));
+    CHECK(comes_true([&] { return has(run(0, "logs", {"b"}).err, "no output from d1: the job ran there"); }));
+    const finished ended = run(0, "logs", {"a"});
+    CHECK(ended.out == "pid " + std::to_string(pid) + "\n");
+    CHECK(ended.err.empty());
+}
+
+TEST_CASE_METHOD(state_cluster, "a job has a time limit, a grace period, and a log with a tail and times", "[timeout=300]") {
+    add({"--job-lease", "120"});
+    const finished slow = run(0, "submit", {"--time-limit", "1s", "sleep", "280"});
+    CHECK(slow.code == 124);
+    CHECK_THAT(slow.err, Contains("--time-limit of 1 s"));
+
+    const words tidy = gated(files.file("gate"), "trap 'sleep 4; printf tidy; exit' TERM; seq 3; echo ready");
+    REQUIRE(run(0, "submit", words{"-d", "--id", "a", "--stop-grace", "2min"} + tidy).code == 0);
+    begin(0, "logs", {"-f", "a"}).expect("ready", 60s);
+    CHECK(run(0, "stop", {"a"}).code == 0);
+    CHECK(run(0, "wait", {"a"}).code == 143);
+    const finished log = run(0, "logs", {"a", "--json"});
+    CHECK_THAT(log.out, Contains("tidy"));
+    REQUIRE(run(0, "submit", {"--id", "b", "seq", "5"}).code == 0);
+    CHECK(run(0, "logs", {"b", "--tail", "2"}).out == "4\n5\n");
+    CHECK_THAT(run(0, "logs", {"b", "--tail", "1", "--timestamps"}).out, Catch::Matches("20..-..-..T..:..:..\\....Z 5\n"));
+    std::filesystem::remove_all(files.file("d0/logs/b"));
+    CHECK_THAT(run(0, "logs", {"b"}).err, Contains("only its last 256 jobs"));
+}
+
+TEST_CASE_METHOD(state_cluster, "peerd drain lets a job finish, and a worker offers no storage that goes with it", "[timeout=300]") {
+    storage.clear();
+    add({"--job-lease", "120"});
+    add({"--job-lease", "120", "--worker", "--label", "node=yes"});
+    const words on_node{"--where", "node=yes", "--requeues", "0"};
+    CHECK(run(0, "submit", on_node + words{"sh", "-c", "mkdir -p $COVEY_JOB_STORAGE"}).code == 1);
+    REQUIRE(run(0, "submit", words{"-d", "--id", "a"} + on_node + gated(files.file("gate"), "echo ready")).code == 0);
+    begin(0, "logs", {"-f", "a"}).expect("ready", 60s);
+    process drain = begin(0, "drain", {"d1", "--timeout", "4min"});
+    daemons[1].running->expect("leaving", 60s);
+    REQUIRE(run(0, "submit", words{"-d", "--id", "b"} + on_node + words{"true"}).code == 0);
+    CHECK(is_listed(0, "b", "the daemons cannot run"));
+    files.write("gate", "");
+    CHECK(run(0, "wait", {"a"}).code == 0);
+    CHECK(drain.wait(60s) == 0);
+}
+
+TEST_CASE_METHOD(state_cluster, "a daemon that cannot store programs shows a fault, and jobs go elsewhere", "[timeout=300]") {
+    for (int i = 0; i < 3; ++i) add({"--job-lease", "120"});
+    REQUIRE(has_three_voters(0));
+    std::filesystem::rename(files.file("d0/programs"), files.file("away"));
+    CHECK(comes_true([&] { return has(run(1, "state").out, "cannot write to " + files.file("d0/programs")); }));
+    for (const char* const id : {"a", "b"}) {
+        CHECK(run(0, "submit", {"--id", id, "--requeues", "0", "true"}).code == 0);
+        CHECK_THAT(listing(0, id), Contains("succeeded") && !Contains("d0"));
+    }
+}
+
+TEST_CASE_METHOD(state_cluster, "a voter that is restored from a copy catches up and votes again", "[timeout=300]") {
+    for (int i = 0; i < 3; ++i) add({"--label", "number=" + std::to_string(i)});
+    REQUIRE(has_three_voters(0));
+    const std::size_t first = leader(0), restored = (first + 1) % 3;
+    const std::string directory = files.file(daemons[restored].name);
+    kill(restored);
+    std::filesystem::copy(directory, files.file("copy"), std::filesystem::copy_options::recursive);
+    const words there{"--where", "number=" + std::to_string(restored), "true"};
+    for (int i = 0; i < 2; ++i) {
+        kill(restored);
+        start(restored);
+        REQUIRE(run(first, "submit", words{"--id", std::to_string(i)} + there).code == 0);
+    }
+    kill(restored);
+    std::filesystem::remove_all(directory);
+    std::filesystem::rename(files.file("copy"), directory);
+    const std::string origin = read_file(directory + "/state.origin");
+    start(restored);
+    CHECK(run(first, "submit", there).code == 0);
+    REQUIRE(comes_true([&] { return read_file(directory + "/state.origin") != origin; }));
+    kill(first);
+    CHECK(is_listed(restored, "1", "succeeded"));
+}
+
+TEST_CASE_METHOD(state_cluster, "a backup restores the jobs and schedules of a cluster", "[timeout=300]") {
+    add({"--job-lease", "120"});
+    const words instance{"sh", "-c", "echo $COVEY_JOB_INSTANCE; exit 1"};
+    const std::string first_start = run(0, "submit", words{"--id", "ended"} + instance).out;
+    REQUIRE(run(0, "submit", {"-d", "--id", "queued", "--where", "late=yes", "echo", "restored"}).code == 0);
+    REQUIRE(run(0, "schedule add", {"--name", "yearly", "--cron", "@yearly", "true"}).code == 0);
+    CHECK(run(0, "backup", {files.file("backup")}).code == 0);
+    CHECK_THAT(run(0, "backup", {files.file("backup")}).err, Contains("not empty"));
+    kill(0);
+    std::filesystem::remove_all(files.file("d0"));
+    std::filesystem::rename(files.file("backup"), files.file("d0"));
+    process unconfirmed = peerd(words{"up"} + proof + daemons[0].options);
+    CHECK(unconfirmed.wait(60s) == 1);
+    CHECK_THAT(unconfirmed.err(), Contains("--recover"));
+
+    start(0, {"--recover", "--label", "late=yes"});
+    CHECK(run(0, "wait", {"queued"}).code == 0);
+    CHECK_THAT(run(0, "schedule list").out, Contains("yearly"));
+    CHECK(run(0, "submit", words{"--id", "ended", "--resume"} + instance).out == first_start);
+    CHECK(run(0, "submit", words{"--id", "other"} + instance).out != first_start);
 }
 
 TEST_CASE("peerd starts without loading libfabric") {

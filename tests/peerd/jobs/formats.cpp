@@ -53,18 +53,21 @@ TEST_CASE("a job log of format 1 is read, and so is every prefix of it") {
     CHECK_THROWS_WITH(peerd::read_job_log(files.path(), "job", cursor), Contains("newer peerd"));
 }
 
-TEST_CASE("a job log keeps only its latest output") {
+TEST_CASE("a job log keeps only its first and its latest output") {
     const temporary_directory files;
     peerd::job_log_writer log(files.path(), "job");
     for (std::int64_t i = 0; i < 1000; ++i) log.append({i, 0, false, std::string(16384, 'x')});
     std::vector<std::int64_t> times;
     for (peerd::log_page page = peerd::read_job_log(files.path(), "job", {}); !page.pieces.empty();
          page = peerd::read_job_log(files.path(), "job", page.next)) {
-        for (const peerd::log_piece& piece : page.pieces) times.push_back(piece.time_ms);
+        for (const peerd::log_piece& piece : page.pieces) {
+            if (!piece.text.empty()) times.push_back(piece.time_ms);
+        }
     }
     REQUIRE(times.size() > 448);
     CHECK(times.size() <= 512);
-    CHECK(times.front() + static_cast<std::int64_t>(times.size()) == 1000);
+    CHECK(times[63] == 63);
+    CHECK(times[64] + static_cast<std::int64_t>(times.size() - 64) == 1000);
 }
 
 TEST_CASE("jobs that print nothing do not displace the logs of others") {

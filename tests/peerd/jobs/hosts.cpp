@@ -161,6 +161,17 @@ TEST_CASE_METHOD(three_hosts, "a daemon that is cut off kills its job, and canno
     CHECK(comes_true([&] { return run(isolated.host, "submit", {"--id", "once", "true"}).code == 5; }));
 }
 
+TEST_CASE_METHOD(state_cluster, "a daemon without a link to the leader runs jobs and takes commands", "[timeout=400]") {
+    const std::unique_ptr<network> net = network::make(3);
+    if (!net) return;
+    for (std::size_t i = 0; i < 3; ++i) add({"--label", "number=" + std::to_string(i)}, network::address(i) + ":7400", net->on(i));
+    REQUIRE(has_three_voters(0));
+    const std::size_t leading = leader(0), cut_off = (leading + 1) % 3, between = (leading + 2) % 3;
+    net->silence(leading, cut_off);
+    CHECK(run(between, "submit", {"--id", "a", "--where", "number=" + std::to_string(cut_off), "echo", "ran"}).out == "ran\n");
+    CHECK(is_listed(cut_off, "a", "succeeded"));
+}
+
 TEST_CASE_METHOD(state_cluster, "workers that outlast a successful job are not logged as crashed", "[timeout=400]") {
     add({"--job-lease", "120"});
     // The shell of a worker stays until the daemon kills it.

@@ -29,6 +29,12 @@ struct scene {
         hosts[job.shares[0].daemon - 1].attempts.push_back({id, job.token, attempt_report::outcome::exited, code, "it ended", {}, {}});
         plan();
     }
+    void refuse(const std::string& id, std::size_t share = 0) {
+        const job_record& job = jobs[id];
+        hosts[job.shares.at(share).daemon - 1].attempts.push_back(
+            {id, job.token, attempt_report::outcome::lost, attempt_report::refused_exit_code, "no space", {}, {}});
+        plan();
+    }
     void plan() {
         for (const host_report& host : hosts) scheduler.hear(host, std::chrono::milliseconds(now_ms));
         for (const record_write& write : scheduler.plan(active, std::chrono::milliseconds(now_ms), now_ms).writes) {
@@ -156,6 +162,58 @@ TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, al
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+}
+
+TEST_CASE_METHOD(scene, "a daemon with a fault gets no jobs until it has recovered") {
+    hosts[0].labels[fault_label] = "yes";
+    submit("a", 1, 2);
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    submit("wide", 2, 2);
+    CHECK(jobs["wide"].reason == "waits for a daemon without a fault; see peerd state");
+    hosts[0].labels.clear();
+    exit("a", 0);
+    CHECK(jobs["wide"].phase == job_phase::running);
+}
+
+TEST_CASE_METHOD(scene, "a refused start costs no attempt, and a job that is always refused fails") {
+    submit("a", 1, 0);
+    refuse("a");
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
+    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+    refuse("a");
+    CHECK(jobs["a"].phase == job_phase::queued);
+    CHECK(jobs["a"].reason == "cannot start on d2: no space");
+    for (int refusals = 2; refusals <= 20; ++refusals) {
+        now_ms += 30'000;
+        plan();
+        REQUIRE(jobs["a"].phase == job_phase::running);
+        refuse("a");
+    }
+    CHECK(jobs["a"].phase == job_phase::failed);
+    CHECK(jobs["a"].restarts + jobs["a"].requeues == 0);
+}
+
+TEST_CASE_METHOD(scene, "a job whose worker is refused starts elsewhere once its main peer has ended") {
+    submit("a", 2, 0);
+    const std::uint64_t token = jobs["a"].token;
+    refuse("a", 1);
+    CHECK(jobs["a"].token == token);
+    CHECK_FALSE(scheduler.assignments(1, active).at(0).stopped_by.empty());
+    exit("a", 143);
+    CHECK(jobs["a"].token > token);
+    CHECK(jobs["a"].shares.size() == 1);
+    CHECK(jobs["a"].restarts + jobs["a"].requeues == 0);
+    CHECK(scheduler.assignments(1, active).at(0).stopped_by.empty());
+}
+
+TEST_CASE_METHOD(scene, "a daemon that was restored with a lower boot number gets jobs again") {
+    hosts.pop_back();
+    hosts[0].boot = 7;
+    plan();
+    hosts[0].boot = 3;
+    now_ms += 4001;
+    submit("a", 1, 0);
+    CHECK(jobs["a"].shares.at(0).boot == 3);
 }
 
 }  // namespace covey_test_job_scheduler

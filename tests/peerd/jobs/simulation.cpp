@@ -1,5 +1,6 @@
 // The real scheduler on the simulated record store.
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/records/leader_route.hpp>
 #include <peerd/records/simulated_store.hpp>
 #include <support/seeds.hpp>
 
@@ -25,18 +26,30 @@ struct job_daemon {
     std::vector<attempt> attempts;
     std::uint64_t latest_report = 0;
     replica_time lease_end{};
+    leader_route route;
+    std::optional<daemon_id> unanswered_relay;  // of the latest report
+    replica_time report_at{};
+    std::optional<replica_time> leaves_at;  // it is closing
 };
 
-class cluster final : public simulated_store<job_daemon> {
+class cluster : public simulated_store<job_daemon> {
 public:
     using simulated_store::simulated_store;
 
-private:
+protected:
+    void inject_fault() override {
+        machine& m = any_machine();
+        if (!m_random.chance(0.1) || !m.up || m.up->leaves_at) return simulated_store::inject_fault();
+        m.up->leaves_at = m_now + up_to(2000);
+        ++m_seen.closed_daemons;
+    }
     void advance_daemon(machine& m) override {
         run_processes(m);
-        if (m_now % 400ms == 0ms) report(m);
+        if (m_now >= m.up->report_at) report(m);
         if (m_now % 200ms == 0ms) schedule(m);
         if (m_now < faults_end && m_random.chance(0.015)) submit(m);
+        if (m_now < faults_end && m_random.chance(0.01)) forget(m);
+        if (m.up->leaves_at && m_now >= *m.up->leaves_at) m.files.fail_after(0);
     }
 
     bool lead(memory& d) {
@@ -51,28 +64,59 @@ private:
         if (!lead(d) || d.is_planning) return;
         record_map active;
         copy_records(d.replica->records(), active_jobs_prefix, active);
-        const std::int64_t skewed_clock = m_now.count() + static_cast<std::int64_t>(m.id) * 7000;
+        const std::int64_t skewed_clock = 1'800'000'000'000 + m_now.count() + static_cast<std::int64_t>(m.id) * 7001 + m.clock_offset_ms;
         record_request request{d.scheduler->plan(active, m_now, skewed_clock).writes, {}, {}, d.term};
         if (request.writes.empty()) return;
         d.is_planning = true;
         execute_here(m, request, [&d](const record_result&) { d.is_planning = false; });
     }
+    /// Returns the daemon to relay through, or 0.
+    daemon_id choose_relay(machine& m) {
+        memory& d = *m.up;
+        const daemon_id leader = d.replica->leader().id;
+        std::vector<daemon_id> relays;
+        for (const machine& other : m_machines) {
+            if (other.up && other.id != m.id && other.id != leader && m_flaw != defect::never_relays) relays.push_back(other.id);
+        }
+        if (d.unanswered_relay) d.route.note_failure(*d.unanswered_relay, relays, m_now);
+        return d.replica->is_leader() ? 0 : d.route.relay(leader, m_now);
+    }
     void report(machine& m) {
-        host_report own{m.id, m.up->database->boot(), "d", static_cast<std::uint32_t>(lease.count()), false, {}, {}, {}, {}};
+        memory& d = *m.up;
+        host_report own{m.id, d.database->boot(), "d", static_cast<std::uint32_t>(lease.count()), d.leaves_at.has_value(), {}, {}, {}, {}};
         own.gpus = {"0", "1"};
-        for (const memory::attempt& each : m.up->attempts) own.attempts.push_back(each.report);
-        const std::uint64_t number = m.up->latest_report = ++m_tickets;
-        if (m.up->replica->leader().id == 0) return;
-        send(m, m.up->replica->leader().id, [this, own, number, sent = m_now](machine& leader) {
-            memory& d = *leader.up;
-            if (!lead(d) || d.is_planning) return;
-            d.scheduler->hear(own, m_now);
-            execute_here(leader, {{}, {}, {active_jobs_prefix}, d.term}, [this, &leader, id = own.daemon, number, sent](const auto& read) {
-                if (read.status != record_status::done) return;
-                send(leader, id, [this, number, sent, assigned = leader.up->scheduler->assignments(id, read.records)](machine& host) {
-                    if (host.up->latest_report == number) apply(host, assigned, sent);
-                });
+        if (m.files.is_full && m_random.chance(0.5)) own.labels[fault_label] = "yes";
+        for (const memory::attempt& each : d.attempts) own.attempts.push_back(each.report);
+        const std::uint64_t number = d.latest_report = ++m_tickets;
+        const daemon_id relay = choose_relay(m);
+        d.unanswered_relay = relay;
+        d.report_at = m_now + lease / 4;
+        const auto take = [this, number, sent = m_now](machine& host, const std::vector<job_assignment>& assigned) {
+            if (host.up->latest_report != number) return;
+            host.up->unanswered_relay.reset();
+            host.up->report_at = sent + 400ms;
+            apply(host, assigned, sent);
+        };
+        if (relay == 0) return ask_leader(m, own, take);
+        send(m, relay, [this, own, take](machine& between) {
+            ask_leader(between, own, [this, id = own.daemon, take](machine& back, const std::vector<job_assignment>& assigned) {
+                send(back, id, [take, assigned](machine& host) { take(host, assigned); });
             });
+        });
+    }
+    void ask_leader(machine& m, const host_report& own, const std::function<void(machine&, const std::vector<job_assignment>&)>& then) {
+        if (m.up->replica->leader().id == 0) return;
+        send(m, m.up->replica->leader().id, [this, own, then, asker = m.id](machine& leader) { answer_report(leader, asker, own, then); });
+    }
+    void answer_report(machine& leader, daemon_id asker, const host_report& own,
+                       const std::function<void(machine&, const std::vector<job_assignment>&)>& then) {
+        memory& d = *leader.up;
+        if (!lead(d)) return;
+        if (d.is_planning) return send(leader, leader.id, [=, this](machine& later) { answer_report(later, asker, own, then); });
+        d.scheduler->hear(own, m_now);
+        execute_here(leader, {{}, {}, {active_jobs_prefix}, d.term}, [this, &leader, asker, id = own.daemon, then](const auto& read) {
+            if (read.status != record_status::done) return;
+            send(leader, asker, [then, assigned = leader.up->scheduler->assignments(id, read.records)](machine& m) { then(m, assigned); });
         });
     }
     void apply(machine& m, const std::vector<job_assignment>& assigned, replica_time sent) {
@@ -86,9 +130,13 @@ private:
             });
             if (old != d.attempts.end()) {
                 kept.push_back(*old);
-            } else if (a.share.boot == d.database->boot()) {
-                if (a.token <= std::exchange(m_tokens[a.spec.id], a.token)) fail("a fencing token did not grow");
+            } else if (a.share.boot == d.database->boot() && !d.leaves_at) {
+                if (a.token <= std::exchange(m_tokens[a.spec.extras.at(instance_extra)], a.token)) fail("a fencing token did not grow");
                 kept.push_back({{a.spec.id, a.token, outcome::running, 0, {}, {}, {}}, a.share.gpus, m_now + up_to(8000)});
+                if (!m.files.is_full) continue;
+                kept.back().report.state = outcome::lost;
+                kept.back().report.exit_code = attempt_report::refused_exit_code;
+                ++m_seen.refusals;
             }
         }
         d.attempts = std::move(kept);
@@ -98,7 +146,7 @@ private:
             if (each.report.state != outcome::running) continue;
             if (m_now >= each.ends) {
                 each.report.state = outcome::exited;
-            } else if (m_now >= m.up->lease_end && m_flaw != defect::ignores_lease) {
+            } else if (m.up->leaves_at || (m_now >= m.up->lease_end && m_flaw != defect::ignores_lease)) {
                 each.report.state = outcome::lost;
                 each.report.reason = "the lease expired";
             }
@@ -110,12 +158,26 @@ private:
         job.spec.id = std::to_string(m_random.below(10));
         job.spec.needs.gpus = static_cast<std::uint32_t>(m_random.below(2));
         job.submission = ++m_tickets;
+        job.spec.extras[instance_extra] = std::to_string(job.submission);
         record_request request;
         request.writes = {{active_jobs_prefix + job.spec.id, 0, encode_job(job)}, {ended_jobs_prefix + job.spec.id, 0, std::nullopt}};
         execute(m, request, [this, job](const record_result& result) {
-            if (result.status != record_status::done) return;
+            if (result.status != record_status::done || m_forgotten.contains(job.submission)) return;
+            m_seen.reused_ids += m_used_ids.insert(job.spec.id).second ? 0 : 1;
             m_seen.jobs += m_acknowledged.contains(job.spec.id) ? 0 : 1;
             if (m_acknowledged.emplace(job.spec.id, job.submission).first->second != job.submission) fail("an id was created twice");
+        });
+    }
+    /// Removes the record of a job that has succeeded, which frees its id.
+    void forget(machine& m) {
+        execute(m, {{}, {}, {ended_jobs_prefix}, 0}, [this, &m](const record_result& read) {
+            if (read.status != record_status::done || read.records.empty() || !m.up) return;
+            const auto& [key, stored] = *read.records.begin();
+            const job_record job = decode_job(stored.value);
+            if (job.phase != job_phase::succeeded) fail("a job that could run has failed: " + job.reason);
+            m_forgotten.insert(job.submission);
+            std::erase_if(m_acknowledged, [&job](const auto& each) { return each.second == job.submission; });
+            execute(m, {{{key, stored.version, std::nullopt}}, {}, {}, 0}, [](const record_result&) {});
         });
     }
     void check() override {
@@ -144,8 +206,36 @@ private:
     }
 
     std::map<std::string, std::uint64_t> m_acknowledged;
-    std::map<std::string, std::uint64_t> m_tokens;
+    std::map<std::string, std::uint64_t> m_tokens;  // by instance
+    std::set<std::uint64_t> m_forgotten;
+    std::set<std::string> m_used_ids;
 };
+
+/// The only fault is the link between the leader and one daemon.
+class one_broken_link final : public cluster {
+public:
+    one_broken_link(std::uint64_t seed, defect flaw, coverage& seen) : cluster(seed, flaw, seen) { m_loss = 0; }
+
+private:
+    void inject_fault() override {}
+    void check() override {
+        cluster::check();
+        for (machine& m : m_machines) {
+            if (m_now == 5s && m.up->replica->is_leader()) break_link(m, m_machines[m.id % m_machines.size()]);
+            if (m_now > 5s && m_now >= m.up->lease_end) fail("a lease has expired");
+        }
+    }
+};
+
+TEST_CASE("one broken link ends no lease") {
+    coverage seen;
+    for (std::uint64_t seed = 1; seed <= 10; ++seed) {
+        CAPTURE(seed);
+        if ((seed + 3) % 5 < 2) continue;  // fewer than three machines
+        CHECK_THAT(one_broken_link(seed, defect::none, seen).run(), Catch::Matchers::Equals(""));
+    }
+    CHECK_THAT(one_broken_link(4, defect::never_relays, seen).run(), Catch::StartsWith("a lease has expired"));
+}
 
 TEST_CASE("simulated faults lose no acknowledged job, and never run one twice at a time") {
     coverage seen;
@@ -157,7 +247,10 @@ TEST_CASE("simulated faults lose no acknowledged job, and never run one twice at
     });
     std::printf("%u seeds: %u jobs, %u increments, %u torn writes, %u writes to full disks, %u replaced voters, %u requeues\n", seeds,
                 seen.jobs, seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.requeues);
+    std::printf("%u restores, %u refused starts, %u reused ids, %u closed daemons\n", seen.restores, seen.refusals, seen.reused_ids,
+                seen.closed_daemons);
     if (seeds < 40) return;
+    CHECK(std::min({seen.restores, seen.refusals, seen.reused_ids, seen.closed_daemons}) > 0);
     CHECK(std::min({seen.jobs, seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.requeues}) > 0);
 }
 

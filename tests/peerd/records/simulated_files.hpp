@@ -71,6 +71,11 @@ public:
         return torn;
     }
 
+    void back_up() { m_backup = m_files; }
+    bool has_backup() const noexcept { return !m_backup.empty(); }
+    /// Call it while no file is open.
+    void restore_backup() { m_files = m_backup; }
+
     bool is_full = false;
     bool ignores_sync = false;
 
@@ -151,7 +156,7 @@ private:
 
     std::string m_name;
     sqlite3_vfs m_vfs;
-    std::map<std::string, file> m_files;
+    std::map<std::string, file> m_files, m_backup;
     std::optional<std::uint64_t> m_operations_left;
 };
 

@@ -1,4 +1,5 @@
-// The real replica and SQLite database under partitions, power loss, torn writes and full disks. The daemon around them is a model.
+// The real replica and SQLite database under partitions, broken links, power loss, torn writes, full disks, restored files and clock
+// jumps. The daemon around them is a model.
 #pragma once
 
 #include <peerd/records/record_database.hpp>
@@ -13,10 +14,11 @@ namespace covey_test_records_simulation {
 using namespace peerd;
 using namespace std::chrono_literals;
 
-enum class defect { none, ignores_sync, acknowledges_early, creates_second_store, ignores_lease };
+enum class defect { none, ignores_sync, acknowledges_early, creates_second_store, ignores_lease, trusts_restored_files, never_relays };
 
 struct coverage {
     unsigned jobs = 0, increments = 0, torn_writes = 0, failed_writes = 0, replaced_voters = 0, requeues = 0;
+    unsigned restores = 0, refusals = 0, reused_ids = 0, closed_daemons = 0;
 };
 
 constexpr replica_time faults_end = 30s;
@@ -62,6 +64,9 @@ protected:
         std::unique_ptr<memory> up;
         replica_time boots_at{};
         std::uint64_t deaf_to = 0;  // a bit for each daemon
+        std::int64_t clock_offset_ms = 0;
+        bool is_restored = false;
+        std::size_t voters = 0;
     };
 
     using answer = std::function<void(const record_result&)>;
@@ -77,10 +82,27 @@ protected:
 
     // ---- faults
 
-    void inject_fault() {
+    static void break_link(machine& a, machine& b) {
+        a.deaf_to |= std::uint64_t{1} << b.id;
+        b.deaf_to |= std::uint64_t{1} << a.id;
+    }
+    /// One machine in a run goes back to a backup. Fewer than three voters need --recover for that.
+    void restore(machine& m) {
+        const auto knows_two_voters = [](const machine& each) { return each.voters == 2; };
+        if (m_has_restored || !m.files.has_backup() || std::any_of(m_machines.begin(), m_machines.end(), knows_two_voters)) return;
+        m_has_restored = true;
+        ++m_seen.restores;
+        crash(m);
+        m.files.restore_backup();
+        m.is_restored = m_flaw != defect::trusts_restored_files;
+    }
+    virtual void inject_fault() {
         machine& m = any_machine();
         const std::uint64_t side = m_random.next();
-        switch (m_random.below(9)) {
+        switch (m_random.below(13)) {
+            case 6: break_link(m, any_machine()); break;
+            case 7: m.clock_offset_ms = side % 2 == 0 ? 0 : up_to(5'000'000'000).count() - 2'500'000'000; break;
+            case 8: restore(m); break;
             case 0:
                 for (machine& each : m_machines) each.deaf_to = (side >> each.id & 1) != 0 ? ~side : side;
                 break;
@@ -115,9 +137,10 @@ protected:
     void boot(machine& m) {
         m.up = std::make_unique<memory>();
         try {
-            record_database& database = m.up->database.emplace("state.db", m.id, m.files.name());
+            record_database& database = m.up->database.emplace("state.db", m.id, m.files.name(), static_cast<std::uint64_t>(m_now.count()));
             m.up->replica.emplace(m.id, database.load_header(), database.load_records(), database, replica_timing{100ms, 400ms, 3s},
                                   m_random.next(), m_now);
+            if (m.is_restored) m.up->replica->set_restored();
         } catch (const std::runtime_error& e) {
             if (m.files.has_power() && !m.files.is_full) fail(e.what());
             crash(m);
@@ -177,6 +200,9 @@ protected:
         const std::size_t voters = replica.header().voters.size();
         replica.tick(m_now, visible);
         m_seen.replaced_voters += replica.header().voters.size() < voters ? 1 : 0;
+        m.is_restored = replica.is_restored();
+        m.voters = replica.header().voters.size();
+        if (voters == 3 && !m.files.has_backup() && m.files.has_power() && m_random.chance(0.02)) m.files.back_up();
         advance_daemon(m);
         if (m_now < faults_end && m_random.chance(0.04)) increment(m);
         if (m_now > faults_end + 5s && m_now % 1s == 0ms) verify(m);
@@ -221,6 +247,7 @@ protected:
     std::map<std::uint64_t, std::uint64_t> m_increments;
     std::string m_violation;
     bool m_is_verified = false;
+    bool m_has_restored = false;
 };
 
 /// Returns the violation that some seed finds in a simulation with this defect.

@@ -17,13 +17,46 @@ TEST_CASE("simulated faults lose no acknowledged write, and no read misses one")
         ++seeds;
     });
     if (seeds < 20) return;
-    CHECK(std::min({seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters}) > 0);
+    CHECK(std::min({seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.restores}) > 0);
 }
 
 TEST_CASE("the simulation's checker catches broken stores") {
     const defect flaw = GENERATE(defect::ignores_sync, defect::acknowledges_early, defect::creates_second_store);
     CAPTURE(flaw);
     CHECK_FALSE(find_violation<counter_store>(flaw).empty());
+}
+
+/// The leader and one follower take a write that the third voter misses. That follower then loses it, and the leader is away.
+class restored_majority final : public counter_store {
+public:
+    using counter_store::counter_store;
+
+private:
+    void inject_fault() override {}
+    void check() override {
+        const auto leads = [](const machine& m) { return m.up && m.up->replica->is_leader(); };
+        if (m_now == 10s) {
+            m_leader = static_cast<std::size_t>(std::find_if(m_machines.begin(), m_machines.end(), leads) - m_machines.begin());
+            m_machines[(m_leader + 1) % 3].files.back_up();
+            m_machines[(m_leader + 2) % 3].deaf_to = ~std::uint64_t{0};
+        } else if (m_now == 15s) {
+            restore(m_machines[(m_leader + 1) % 3]);
+            m_machines[(m_leader + 2) % 3].deaf_to = 0;
+            crash(m_machines[m_leader % 3]);
+            m_machines[m_leader % 3].boots_at = faults_end;
+        }
+    }
+
+    std::size_t m_leader = 0;
+};
+
+TEST_CASE("a restored voter forms no majority with one that is behind") {
+    coverage seen;
+    for (std::uint64_t seed = 4; seed < 25; seed += 5) {  // those with three machines
+        CAPTURE(seed);
+        CHECK(restored_majority(seed, defect::none, seen).run().empty());
+    }
+    CHECK_FALSE(restored_majority(4, defect::trusts_restored_files, seen).run().empty());
 }
 
 }  // namespace covey_test_records_simulation

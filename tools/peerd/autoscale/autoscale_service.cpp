@@ -26,9 +26,7 @@ constexpr auto activity_interval = 100ms;
 constexpr auto activity_repeat_interval = 1s;
 constexpr const char* extra_worker_idle_time = "10s";
 
-job_service& service_for_autoscaler(const covey::context& ctx) {
-    return ctx.caller_role() == covey::net::link_role::peer ? for_daemon<job_service>(ctx) : for_deployer<job_service>(ctx);
-}
+job_service& service_for_autoscaler(const covey::context& ctx) { return for_daemon_or_deployer<job_service>(ctx); }
 
 host_activity activity_here(const record_store& records, const job_host& host) {
     host_activity activity;

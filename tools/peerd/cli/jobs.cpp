@@ -59,6 +59,7 @@ struct jobs_options {
     mesh_options mesh;
     std::string job;       ///< stop, logs: its id
     bool follows = false;  ///< logs: until the job has ended
+    log_options log;
 };
 
 /// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
@@ -92,13 +93,13 @@ std::optional<int> stop_submitted(observer& looking, const mesh_options& mesh, c
     return worked;
 }
 
-std::optional<int> print_submitted_log(observer& looking, const mesh_options& mesh, const std::string& id, bool follows) {
-    const std::optional<job_record> job = find_submitted(looking, id);
+std::optional<int> print_submitted_log(observer& looking, const jobs_options& options) {
+    const std::optional<job_record> job = find_submitted(looking, options.job);
     if (!job) return std::nullopt;
-    if (follows) {
-        wait_for_job(looking, mesh, id, true);
+    if (options.follows && !job->has_ended()) {
+        wait_for_job(looking, options.mesh, options.job, options.log);
     } else {
-        print_job_log(looking, *job, mesh.json);
+        print_job_log(looking, *job, options.mesh.json, options.log);
     }
     return worked;
 }
@@ -134,8 +135,10 @@ int run_stop(const jobs_options& options) {
 int run_logs(const jobs_options& options) {
     refuse_app_as_job(options.job, "logs");
     observer looking(options.mesh, "peerd-logs", following_members());
-    const auto print_submitted = [&] { return print_submitted_log(looking, options.mesh, options.job, options.follows); };
+    const auto print_submitted = [&] { return print_submitted_log(looking, options); };
     if (const auto code = try_submitted(options.job, print_submitted)) return *code;
+    if (options.log.tail || options.log.has_timestamps)
+        throw std::runtime_error("no job " + options.job + " was submitted, and --tail and --timestamps are only for submitted jobs");
     log_printer to(options.mesh.json);
     const bool is_known = looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
     to.finish();
@@ -158,6 +161,9 @@ void add_jobs(command_line& line) {
         "Peers on the machine of a `peerd run` print to its terminal.");
     logs.add_option("JOB", shown.job, which)->required();
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
+    const auto set_tail = [&log = shown.log](unsigned lines) { log.tail = lines; };
+    logs.add_option_function<unsigned>("--tail", set_tail, "Begin with the last N lines")->type_name("N");
+    logs.add_flag("--timestamps", shown.log.has_timestamps, "Show when each line was written, in UTC");
     add_mesh_options(logs, shown.mesh, "one object per line");
 }
 

@@ -103,7 +103,7 @@ nlohmann::json details_of(const job_record& job) {
             {"priority", job.spec.priority},
             {"restarts", job.restarts},
             {"requeues", job.requeues},
-            {"token", job.token},
+            {"token", job.shares.empty() ? 0 : job.token},
             {"node_seconds", used.node_seconds},
             {"cost", used.cost},
             {"gpus", std::move(gpus)}};

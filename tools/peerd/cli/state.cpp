@@ -1,6 +1,8 @@
-// `peerd state`.
+// `peerd state` and `backup`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/backup.hpp>
+#include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -38,21 +40,23 @@ struct daemon_census {
 
 int run_state(const mesh_options& options) {
     observer looking(options, "peerd-state");
-    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE"}};
+    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE", "FAULT"}};
     daemon_census census;
     nlohmann::json all = nlohmann::json::array();
     for (const covey::member& m : state_daemons(looking)) {
         std::string role = "unreachable";
         store_status status;
         std::optional<std::string> storage;
+        std::string fault;
         try {
             status = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_store);
             const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
             role = status.is_leader ? "leader" : is_voter ? "voter" : m.label(worker_label) ? "worker" : "spare";
             storage = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_job_storage);
             census.storages.insert(*storage);
+            fault = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_host_fault);
         } catch (const std::exception&) {
-            // Its role says so, or the caller may not see the storage.
+            // Its role says so, the caller may not see the storage, or the daemon is too old to know of faults.
         }
         if (status.store != 0) census.stores.insert(status.store);
         if (status.is_leader) ++census.leaders;
@@ -64,6 +68,8 @@ int run_state(const mesh_options& options) {
         all.push_back({{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
         rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
         all.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
+        rows.back().push_back(fault.empty() ? "-" : printable(fault));
+        all.back()["fault"] = fault.empty() ? nlohmann::json() : nlohmann::json(fault);
     }
     if (options.json) {
         print_json(all);
@@ -75,11 +81,29 @@ int run_state(const mesh_options& options) {
     return worked;
 }
 
+struct backup_options {
+    mesh_options mesh;
+    std::string directory;
+};
+
+int run_backup(const backup_options& options) {
+    observer looking(options.mesh, "peerd-backup");
+    const backup_summary saved = write_backup(looking, options.directory);
+    std::printf("saved %zu records and %zu files; to restore them, run `peerd up --recover --state-dir` on a copy of %s\n", saved.records,
+                saved.files, options.directory.c_str());
+    return worked;
+}
+
 }  // namespace
 
 void add_state(command_line& line) {
     auto [state, mesh] = line.add<mesh_options>("state", "List the daemons with a state directory, and which keep the records", run_state);
     add_mesh_options(state, mesh, "an array");
+
+    auto [backup, saved] =
+        line.add<backup_options>("backup", "Save the jobs, schedules, apps and secrets of a running cluster", run_backup);
+    backup.add_option("DIRECTORY", saved.directory, "A new directory")->required();
+    add_mesh_options(backup, saved.mesh);
 }
 
 }  // namespace peerd

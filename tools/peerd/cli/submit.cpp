@@ -86,7 +86,7 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     }
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
-    return report_job_end(wait_for_job(looking, mesh, id, true), mesh.json);
+    return report_job_end(wait_for_job(looking, mesh, id, log_options()), mesh.json);
 }
 
 struct wait_command {
@@ -98,7 +98,7 @@ int run_wait(const wait_command& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
     if (!find_submitted(looking, options.id))
         throw std::runtime_error("no job " + options.id + " was submitted; `peerd ps --all` lists the jobs");
-    return report_job_end(wait_for_job(looking, options.mesh, options.id, false), options.mesh.json);
+    return report_job_end(wait_for_job(looking, options.mesh, options.id, std::nullopt), options.mesh.json);
 }
 
 }  // namespace
@@ -184,6 +184,15 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
         ->type_name("N")
         ->capture_default_str();
+    const auto add_seconds = [&command, &spec](const char* name, const char* key, const char* help, unsigned min) {
+        const auto keep = [&spec, key](unsigned seconds) { spec.extras[key] = std::to_string(seconds); };
+        command.add_option_function<unsigned>(name, keep, help)
+            ->type_name("DURATION")
+            ->transform(as_seconds())
+            ->check(CLI::Range(min, 1U << 30));
+    };
+    add_seconds("--time-limit", time_limit_extra, "Stop each start after this time; it then fails with exit code 124", 1);
+    add_seconds("--stop-grace", stop_grace_extra, "Time between SIGTERM and SIGKILL (default 3s)", 0);
     add_list("--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated", "NAME=VALUE")
         ->check(check_by(check_job_variable));
     add_secret_option(command, options.secrets);

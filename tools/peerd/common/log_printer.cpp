@@ -22,6 +22,12 @@ void log_printer::print(std::uint32_t peer, bool is_error, const std::string& te
     to.flush(-1);
 }
 
+void log_printer::print_timed(std::uint32_t peer, bool is_error, const std::string& line, const std::string& time) {
+    if (!m_json) return print(peer, is_error, time + " " + line + "\n");
+    print_json({{"peer", peer}, {"stream", is_error ? "error" : "output"}, {"line", line}, {"time", time}}, -1);
+    std::fflush(stdout);
+}
+
 void log_printer::finish() {
     for (const auto& [from, part] : m_parts) {
         if (!part.empty()) print_object(from, part);

@@ -18,6 +18,8 @@ public:
     explicit log_printer(bool json) : m_json(json) {}
 
     void print(std::uint32_t peer, bool is_error, const std::string& text);
+    /// Prints one line, which has no newline, with the time at which it was written.
+    void print_timed(std::uint32_t peer, bool is_error, const std::string& line, const std::string& time);
     /// Prints last lines that have no end.
     void finish();
 

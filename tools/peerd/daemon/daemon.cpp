@@ -129,10 +129,17 @@ public:
         const std::chrono::milliseconds lease = std::chrono::seconds(m_options.state.lease_s);
         m_records.attach(self);
         covey::scope& tasks = m_tasks.emplace(self.root_context());
+        const bool has_no_storage = m_options.scaling.is_worker && m_options.state.storage.empty();
         job_runner& runner = m_runner.emplace(
             m_host, tasks,
-            job_runner::setup{identity_of(m_options, m_records, self), address.substr(0, address.rfind(':')), storage_of(m_options.state),
-                              log_directory(m_options.state), launch_steps(), [this] { m_report_now.set(); }});
+            job_runner::setup{identity_of(m_options, m_records, self),
+                              address.substr(0, address.rfind(':')),
+                              has_no_storage ? no_storage : storage_of(m_options.state),
+                              log_directory(m_options.state),
+                              launch_steps(),
+                              [this] { m_report_now.set(); },
+                              [this](const std::string& id, std::uint64_t first) { return copy_job_log(m_jobs, id, first); },
+                              {m_options.state.directory, m_host.programs().directory()}});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
         m_apps = make_app_host(m_files, m_secrets, tasks);
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, agent, *m_apps);
@@ -140,12 +147,22 @@ public:
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
         tasks.spawn(repeat([&agent] { return agent.report(); }, m_report_now, std::min<covey::duration>(1s, lease / 10)));
         tasks.spawn(repeat([&runner] { return watch_lease(runner); }, m_never, lease / 20));
+        tasks.spawn(repeat([&runner] { return runner.check_disks(); }, m_never, 1s));
         tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
         tasks.spawn(keep_running([this] { return serve_apps(*m_apps); }));
         tasks.spawn(keep_running([this] { return report_activity(m_records, m_host); }));
+    }
+
+    /// Takes no more jobs, lets workers leave, and waits for the jobs whose main peer is here.
+    void finish_jobs(std::chrono::milliseconds timeout) {
+        if (timeout == 0ms) return;
+        m_runner->begin_draining();
+        m_host.end_workers();
+        const std::chrono::milliseconds give_up = steady_ms() + timeout;
+        while (m_runner->has_running_main() && steady_ms() < give_up) std::this_thread::sleep_for(50ms);
     }
 
     /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
@@ -279,6 +296,7 @@ int run_up(const up_options& options) {
     std::puts(options.mesh.json ? R"({"event":"leaving"})" : "leaving");
     scaler.reset();
     if (number == SIGTERM) begin_drain();
+    if (state) state->finish_jobs(time_to_finish_jobs());
     if (state) state->close();
     if (host != nullptr) host->close();
     end_drain();

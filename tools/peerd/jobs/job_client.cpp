@@ -2,12 +2,15 @@
 
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
+#include <peerd/jobs/log_lines.hpp>
 
 #include <algorithm>
 #include <cstdio>
+#include <ctime>
 #include <thread>
 
 namespace peerd {
@@ -18,81 +21,135 @@ using namespace std::chrono_literals;
 
 constexpr auto reconnect_timeout = 10min;
 
+std::string timestamp_text(std::int64_t time_ms) {
+    const std::time_t seconds = time_ms / 1000;
+    std::tm parts{};
+    gmtime_r(&seconds, &parts);
+    char text[64];
+    const std::string whole(text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S.", &parts));
+    return whole + std::to_string(1000 + time_ms % 1000).substr(1) + "Z";
+}
+
 /// Reads the logs that the daemons have of one job, each from where it last stopped.
 class log_follower {
 public:
-    log_follower(std::string id, bool json) : m_id(std::move(id)), m_printer(json) {}
+    log_follower(bool json, log_options options) : m_printer(json), m_options(options) {}
 
     /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
-    void poll(observer& looking, const std::vector<covey::member>& daemons, bool is_last) {
-        constexpr int pages_max = 16;
-        std::multimap<std::int64_t, log_piece> pieces;
-        for (const covey::member& m : daemons) {
-            source& from = m_sources[daemon_id_of(m)];
-            if (!is_last && from.failed_peer == m.id() && steady_ms() < from.retry_at) continue;
-            try {
-                for (int i = 0; i < pages_max; ++i) {
-                    log_page page = ask_daemon(looking, m.id(), 5s, tell_job_log, m_id, from.cursor);
-                    from.cursor = page.next;
-                    if (page.pieces.empty()) break;
-                    for (log_piece& piece : page.pieces) {
-                        from.latest_ms = std::max(from.latest_ms, piece.time_ms);  // its clock may step back
-                        pieces.emplace(from.latest_ms, std::move(piece));
-                    }
-                }
-            } catch (const std::exception& e) {
-                if (from.failed_peer != m.id())
-                    std::fprintf(stderr, "peerd: no output from %s: %s\n", m.name().c_str(), words_of(e).c_str());
-                from.failed_peer = m.id();
-                from.retry_at = steady_ms() + 10s;
-            }
+    void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last) {
+        m_id = job.spec.id;
+        m_min_segment = number_extra(job.spec, instance_extra);
+        for (const covey::member& m : daemons) poll_own(looking, m, is_last);
+        for (const covey::member& m : daemons) poll_kept(looking, m);
+        if (is_last) {
+            for (auto& [id, from] : m_sources) collect(from.lines.finish(job.has_ended()));
         }
-        for (const covey::member& m : daemons) poll_kept(looking, m, pieces);
-        for (const auto& [time, piece] : pieces) m_printer.print(piece.peer, piece.is_error, piece.text);
+        print_collected();
     }
     /// Names the daemons that have run the job, but were not in the mesh to be asked.
     void finish(const job_record& job) {
         m_printer.finish();
         std::map<std::string, std::string> absent = daemons_used_by(job);
-        for (const auto& [daemon, from] : m_sources) absent.erase(std::to_string(daemon));
+        for (const auto& [daemon, from] : m_sources) {
+            // A copy is made when a start ends, so it lacks one that was lost with its daemon.
+            const auto is_there = [id = daemon](const job_share& share) { return share.daemon == id; };
+            const bool has_last_start = std::any_of(job.shares.begin(), job.shares.end(), is_there);
+            const bool may_lack_start = has_last_start ? from.lines.token() != job.token : job.requeues != 0;
+            auto name = absent.extract(std::to_string(daemon));
+            if (name && !from.is_in_mesh && from.lines.token() != 0 && may_lack_start)
+                std::fprintf(stderr, "peerd: output from %s may be missing: that daemon is down\n", printable(name.mapped()).c_str());
+        }
         for (const auto& [daemon, name] : absent)
             std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down\n", printable(name).c_str());
     }
+    /// Says so if the daemon of an ended job's main peer has no log of it, and nobody has a copy.
+    void report_removed_log(const job_record& job) const {
+        if (!job.has_ended() || job.shares.empty()) return;
+        const auto main = m_sources.find(job.shares[0].daemon);
+        if (main != m_sources.end() && main->second.cursor == no_log_cursor)
+            std::fprintf(stderr, "peerd: no output from %s: it keeps the logs of only its last 256 jobs\n",
+                         printable(job.shares[0].name).c_str());
+    }
 
 private:
-    /// Continues the logs of workers that have left, from the copies that this daemon keeps.
-    void poll_kept(observer& looking, const covey::member& keeper, std::multimap<std::int64_t, log_piece>& pieces) {
-        const source& itself = m_sources[daemon_id_of(keeper)];
+    static constexpr int pages_max = 256;
+    static constexpr std::size_t poll_bytes_max = std::size_t{16} << 20;  // more than a daemon keeps
+
+    struct source {
+        log_lines lines;
+        log_cursor cursor{};
+        bool is_in_mesh = false;
+        covey::peer_id failed_peer{};
+        std::chrono::milliseconds retry_at{};
+    };
+
+    source& source_of(daemon_id id) { return m_sources.try_emplace(id, source{log_lines(m_min_segment)}).first->second; }
+    void collect(std::vector<log_piece> pieces) {
+        for (log_piece& piece : pieces) m_collected.emplace(piece.time_ms, std::move(piece));
+    }
+    void take(source& from, const log_page& page) {
+        from.cursor = page.next;
+        collect(from.lines.add(page));
+    }
+
+    void poll_own(observer& looking, const covey::member& m, bool is_last) {
+        source& from = source_of(daemon_id_of(m));
+        from.is_in_mesh = true;
+        if (!is_last && from.failed_peer == m.id() && steady_ms() < from.retry_at) return;
+        try {
+            std::size_t bytes = 0;
+            for (int i = 0; i < pages_max && bytes < poll_bytes_max; ++i) {
+                const log_page page = ask_daemon(looking, m.id(), 5s, tell_job_log, m_id, from.cursor);
+                for (const log_piece& piece : page.pieces) bytes += piece.text.size();
+                take(from, page);
+                if (page.pieces.empty()) break;
+            }
+        } catch (const std::exception& e) {
+            if (from.failed_peer != m.id()) std::fprintf(stderr, "peerd: no output from %s: %s\n", m.name().c_str(), words_of(e).c_str());
+            from.failed_peer = m.id();
+            from.retry_at = steady_ms() + 10s;
+        }
+    }
+
+    /// Continues the logs of other daemons, from the copies that this one keeps.
+    void poll_kept(observer& looking, const covey::member& keeper) {
+        const source& itself = source_of(daemon_id_of(keeper));
         if (keeper.label(worker_label) || (itself.failed_peer == keeper.id() && steady_ms() < itself.retry_at)) return;
         try {
-            for (int pages_left = 256; pages_left != 0; --pages_left) {
+            for (int i = 0; i < pages_max; ++i) {
                 std::map<daemon_id, log_cursor> cursors;
                 for (const auto& [id, from] : m_sources) cursors[id] = from.cursor;
-                std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), 5s, tell_kept_logs, m_id, cursors);
+                const std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), 5s, tell_kept_logs, m_id, cursors);
                 if (pages.empty()) break;
-                for (auto& [id, page] : pages) {
-                    source& from = m_sources[id];
-                    from.cursor = page.next;
-                    for (log_piece& piece : page.pieces) {
-                        from.latest_ms = std::max(from.latest_ms, piece.time_ms);
-                        pieces.emplace(from.latest_ms, std::move(piece));
-                    }
-                }
+                for (const auto& [id, page] : pages) take(source_of(id), page);
             }
         } catch (const std::exception&) {
             // It is too old to keep any, or its failure is reported with its own log.
         }
     }
 
-    struct source {
-        log_cursor cursor;
-        std::int64_t latest_ms = 0;
-        covey::peer_id failed_peer;
-        std::chrono::milliseconds retry_at{};
-    };
-    const std::string m_id;
+    void print_collected() {
+        std::size_t lines = 0;
+        for (const auto& [time, piece] : m_collected)
+            lines += static_cast<std::size_t>(std::count(piece.text.begin(), piece.text.end(), '\n'));
+        std::size_t skipped = lines - std::min(lines, std::exchange(m_options.tail, std::nullopt).value_or(lines));
+        for (const auto& [time, piece] : std::exchange(m_collected, {})) {
+            std::size_t at = 0;
+            for (; skipped != 0 && at != piece.text.size(); --skipped) at = piece.text.find('\n', at) + 1;
+            if (!m_options.has_timestamps) m_printer.print(piece.peer, piece.is_error, piece.text.substr(at));
+            for (std::size_t end = 0; m_options.has_timestamps && at != piece.text.size(); at = end + 1) {
+                end = piece.text.find('\n', at);
+                m_printer.print_timed(piece.peer, piece.is_error, piece.text.substr(at, end - at), timestamp_text(time));
+            }
+        }
+    }
+
+    std::string m_id;
+    std::uint64_t m_min_segment = 0;
     log_printer m_printer;
+    log_options m_options;
     std::map<daemon_id, source> m_sources;
+    std::multimap<std::int64_t, log_piece> m_collected;  // whole lines, by time
 };
 
 class job_waiter {
@@ -136,7 +193,7 @@ private:
             if (std::count(m_addresses.begin(), m_addresses.end(), address) == 0) m_addresses.push_back(address);
         }
         std::optional<job_record> job = ask_daemon(*m_looking, daemons[0].id(), records_deadline, find_job, m_id);
-        if (m_log != nullptr) m_log->poll(*m_looking, daemons, !job || job->has_ended());
+        if (m_log != nullptr && job) m_log->poll(*m_looking, *job, daemons, job->has_ended());
         return job;
     }
 
@@ -173,6 +230,14 @@ std::vector<covey::member> state_daemons(observer& looking) {
 covey::peer_id find_state_daemon(observer& looking) {
     const std::vector<covey::member> all = state_daemons(looking);
     if (all.empty()) throw std::runtime_error("no daemon of that mesh keeps jobs; start `peerd up` with --state-dir DIRECTORY");
+    constexpr std::size_t max_asked = 3;
+    for (std::size_t i = 0; all.size() > 1 && i < std::min(all.size(), max_asked); ++i) {
+        try {
+            if (ask_daemon(looking, all[i].id(), 3s, tell_host_fault).empty()) return all[i].id();
+        } catch (const std::exception&) {
+            break;  // it is too old to know, or the command reports the failure
+        }
+    }
     return all[0].id();
 }
 
@@ -202,17 +267,18 @@ void for_each_machine(observer& looking, const std::function<void(const covey::m
     }
 }
 
-job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, bool prints_log) {
-    log_follower log(id, mesh.json);
-    job_record job = job_waiter(looking, mesh, id, prints_log ? &log : nullptr).wait();
-    if (prints_log) log.finish(job);
+job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log) {
+    log_follower follower(mesh.json, log.value_or(log_options()));
+    job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait();
+    if (log) follower.finish(job);
     return job;
 }
 
-void print_job_log(observer& looking, const job_record& job, bool json) {
-    log_follower log(job.spec.id, json);
-    log.poll(looking, state_daemons(looking), true);
+void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options) {
+    log_follower log(json, options);
+    log.poll(looking, job, state_daemons(looking), true);
     log.finish(job);
+    log.report_removed_log(job);
 }
 
 }  // namespace peerd

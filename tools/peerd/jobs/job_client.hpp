@@ -21,7 +21,7 @@ auto ask_daemon(observer& looking, covey::peer_id daemon, covey::duration deadli
 
 /// Returns the daemons with a state directory, the one that was asked first.
 std::vector<covey::member> state_daemons(observer& looking);
-/// Throws std::runtime_error if there is none.
+/// Prefers a daemon without a fault, which can store a program. Throws std::runtime_error if there is none at all.
 covey::peer_id find_state_daemon(observer& looking);
 /// Returns the daemons that take programs, by name.
 std::vector<covey::member> machines_of(observer& looking);
@@ -31,9 +31,15 @@ void for_each_machine(observer& looking, const std::function<void(const covey::m
 /// Both return nothing if no daemon keeps records.
 std::optional<job_record> find_submitted(observer& looking, const std::string& id);
 std::vector<job_record> list_submitted(observer& looking, bool with_ended);
+
+struct log_options {
+    std::optional<std::size_t> tail;  ///< print only so many of the lines that exist already
+    bool has_timestamps = false;
+};
+
 /// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.
-job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, bool prints_log);
+job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log);
 /// Prints the job's output so far.
-void print_job_log(observer& looking, const job_record& job, bool json);
+void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options);
 
 }  // namespace peerd

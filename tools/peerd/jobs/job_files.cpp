@@ -20,7 +20,7 @@ namespace peerd {
 
 /// Returns nothing if this daemon lacks the file.
 covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, std::string hash) {
-    program_store& store = for_daemon<job_files>(ctx).store();
+    program_store& store = for_daemon_or_deployer<job_files>(ctx).store();
     const auto look = [&]() -> std::optional<std::uint64_t> {
         const std::optional<std::string> path = store.find(hash);
         if (!path) return std::nullopt;
@@ -30,7 +30,7 @@ covey::task<std::optional<std::uint64_t>> size_of_job_file(covey::context& ctx, 
 }
 
 covey::stream<std::string> read_job_file(covey::context& ctx, std::string hash) {
-    program_store& store = for_daemon<job_files>(ctx).store();
+    program_store& store = for_daemon_or_deployer<job_files>(ctx).store();
     std::ifstream file(store.peek(hash).value_or(""), std::ios::binary);
     while (file) {
         std::string piece(std::size_t{64} << 10, '\0');
@@ -44,12 +44,8 @@ covey::task<void> keep_job_files(covey::context& ctx, std::vector<std::string> h
     co_await for_daemon<job_files>(ctx).fetch(std::move(hashes));
 }
 
-namespace {
-
-using namespace std::chrono_literals;
-
-/// Returns false if that daemon lacks the file or does not answer. Throws if this daemon cannot store it.
 covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const std::string& hash) {
+    using namespace std::chrono_literals;
     try {
         const std::optional<std::uint64_t> bytes = co_await covey::remote(covey::on(from, {.deadline = 30s}), size_of_job_file, hash);
         if (!bytes) co_return false;
@@ -63,6 +59,10 @@ covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const
         co_return false;
     }
 }
+
+namespace {
+
+using namespace std::chrono_literals;
 
 /// Sends an empty text for success, and otherwise the reason.
 covey::task<void> ask_to_keep(covey::member voter, const std::vector<std::string>& hashes, covey::channel<std::string>& answers) {
@@ -105,18 +105,27 @@ covey::task<std::string> copy_to_majority(record_store& records, const std::vect
 
 /// Returns the files that this daemon's copy of the records refers to. Blocks.
 std::set<std::string> pinned_files(const record_store& records) {
-    std::set<std::string> hashes;
-    for (const job_record& job : decode_jobs(records.local_copy(active_jobs_prefix))) {
-        for (std::string& hash : files_of(job.spec)) hashes.insert(std::move(hash));
-    }
-    for (const auto& [key, pins] : records.local_copy(pinned_files_prefix)) {
-        std::istringstream words(pins.value);
-        for (std::string hash; words >> hash;) hashes.insert(hash);
-    }
-    return hashes;
+    record_map referring = records.local_copy(active_jobs_prefix);
+    referring.merge(records.local_copy(pinned_files_prefix));
+    return files_of(referring);
 }
 
 }  // namespace
+
+std::set<std::string> files_of(const record_map& records) {
+    std::set<std::string> hashes;
+    record_map active;
+    for (const auto& [key, stored] : records) {
+        if (key.starts_with(active_jobs_prefix)) active.emplace(key, stored);
+        if (!key.starts_with(pinned_files_prefix)) continue;
+        std::istringstream words(stored.value);
+        for (std::string hash; words >> hash;) hashes.insert(hash);
+    }
+    for (const job_record& job : decode_jobs(active)) {
+        for (std::string& hash : files_of(job.spec)) hashes.insert(std::move(hash));
+    }
+    return hashes;
+}
 
 std::vector<std::string> files_of(const job_spec& spec) {
     std::vector<std::string> hashes = spec.blobs;

@@ -18,6 +18,10 @@ inline std::string pin_list(const std::vector<std::string>& hashes) {
 }
 
 std::vector<std::string> files_of(const job_spec& spec);
+/// Returns the files that the active jobs and the pins among these records refer to.
+std::set<std::string> files_of(const record_map& records);
+/// Returns false if that daemon lacks the file or does not answer. Throws if `store` cannot keep it.
+covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const std::string& hash);
 
 /// Thread-safe.
 class job_files {

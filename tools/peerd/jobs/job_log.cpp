@@ -1,5 +1,7 @@
 #include <peerd/jobs/job_log.hpp>
 
+#include <covey/util/files.hpp>
+
 #include <algorithm>
 #include <cstdlib>
 #include <filesystem>
@@ -10,6 +12,7 @@
 #include <tuple>
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -19,19 +22,58 @@ namespace {
 /// Each piece follows as "TIME PEER IS_ERROR BYTES\n" and its text.
 constexpr std::string_view log_header = "covey-log 1\n";
 constexpr std::size_t log_segment_bytes = std::size_t{1} << 20;
-constexpr std::size_t log_segments_max = 8;
+constexpr std::size_t log_segments_max = 64;
+constexpr std::uintmax_t closed_log_bytes_max = log_segment_bytes * 15 / 2;  // seven whole segments, each a little over its size
 constexpr std::size_t logged_jobs_max = 256;
 
-/// Keeps one job from removing the empty folder in which another starts its first segment.
+/// Keeps one job from removing the folder of another that runs.
 std::mutex log_folders_mutex;
+std::multiset<std::string> open_log_folders;
 
-std::vector<std::uint64_t> log_segments(const std::string& directory) {
-    std::vector<std::uint64_t> numbers;
+std::string segment_path(const std::string& directory, std::uint64_t segment) { return directory + "/" + std::to_string(segment); }
+
+/// A segment that is read-only is never trimmed. @{
+void protect_segment(const std::string& path) { chmod(path.c_str(), S_IRUSR); }
+bool is_protected_segment(const std::string& path) {
+    struct stat info{};
+    return stat(path.c_str(), &info) == 0 && (info.st_mode & S_IWUSR) == 0;
+}
+/// @}
+
+std::uintmax_t size_of_segment(const std::string& path) {
     std::error_code missing;
-    for (const auto& each : std::filesystem::directory_iterator(directory, missing))
-        numbers.push_back(std::strtoull(each.path().filename().c_str(), nullptr, 10));
-    std::sort(numbers.begin(), numbers.end());
-    return numbers;
+    const std::uintmax_t bytes = std::filesystem::file_size(path, missing);
+    return missing ? 0 : bytes;
+}
+
+std::string encode_piece(const log_piece& piece) {
+    return std::to_string(piece.time_ms) + " " + std::to_string(piece.peer) + (piece.is_error ? " 1 " : " 0 ") +
+           std::to_string(piece.text.size()) + "\n" + piece.text;
+}
+
+std::string encode_mark(log_mark mark, std::uint64_t number = 0, bool flag = false) {
+    return encode_piece({static_cast<std::int64_t>(number), static_cast<std::uint32_t>(mark), flag, {}});
+}
+
+/// The folders of running jobs are touched, so that they are also among the newest when those jobs or the daemon start again.
+void remove_oldest_logs(const std::string& root) {
+    std::error_code ignored;
+    std::size_t open = 0;
+    std::vector<std::tuple<bool, std::filesystem::file_time_type, std::filesystem::path>> jobs;  // those without output first
+    for (const auto& each : std::filesystem::directory_iterator(root, ignored)) {
+        if (open_log_folders.contains(root + "/" + each.path().filename().string())) {
+            utimensat(AT_FDCWD, each.path().c_str(), nullptr, 0);
+            ++open;
+            continue;
+        }
+        const std::vector<std::uint64_t> segments = log_segments(each.path());
+        std::filesystem::file_time_type used = each.last_write_time(ignored);
+        if (!segments.empty()) used = std::max(used, std::filesystem::last_write_time(segment_path(each.path(), segments.back()), ignored));
+        jobs.emplace_back(!segments.empty(), used, each.path());
+    }
+    std::sort(jobs.begin(), jobs.end());
+    const std::size_t room = logged_jobs_max - std::min(open, logged_jobs_max / 2);
+    for (std::size_t i = 0; i + room < jobs.size(); ++i) std::filesystem::remove_all(std::get<2>(jobs[i]), ignored);
 }
 
 /// Stops at an incomplete piece, which is being written or was cut by a crash.
@@ -53,47 +95,131 @@ void read_log_segment(const std::string& path, log_page& page) {
 
 }  // namespace
 
-job_log_writer::job_log_writer(const std::string& root, const std::string& id) : m_directory(root + "/" + id) {
+std::vector<std::uint64_t> log_segments(const std::string& directory) {
+    std::vector<std::uint64_t> numbers;
+    std::error_code missing;
+    for (const auto& each : std::filesystem::directory_iterator(directory, missing))
+        numbers.push_back(std::strtoull(each.path().filename().c_str(), nullptr, 10));
+    std::sort(numbers.begin(), numbers.end());
+    return numbers;
+}
+
+void trim_log(const std::string& directory, std::size_t max_segments, std::uintmax_t max_bytes, std::size_t kept) {
+    const std::vector<std::uint64_t> segments = log_segments(directory);
+    std::size_t count = segments.size();
+    std::uintmax_t bytes = 0;
+    for (const std::uint64_t segment : segments) bytes += size_of_segment(segment_path(directory, segment));
+    for (std::size_t i = kept; i + 1 < segments.size() && (count > max_segments || bytes > max_bytes); ++i) {
+        const std::string path = segment_path(directory, segments[i]);
+        if (is_protected_segment(path)) continue;
+        bytes -= std::min(bytes, size_of_segment(path));
+        --count;
+        unlink(path.c_str());
+    }
+}
+
+job_log_writer::job_log_writer(const std::string& root, const std::string& id, log_start start)
+    : m_directory(root + "/" + id), m_start(start) {
     const std::lock_guard lock(log_folders_mutex);
     std::error_code ignored;
-    std::vector<std::tuple<bool, std::filesystem::file_time_type, std::filesystem::path>> jobs;  // those without output first
-    for (const auto& each : std::filesystem::directory_iterator(root, ignored)) {
-        const std::vector<std::uint64_t> segments = log_segments(each.path());
-        const std::filesystem::path newest = segments.empty() ? each.path() : each.path() / std::to_string(segments.back());
-        jobs.emplace_back(!segments.empty(), std::filesystem::last_write_time(newest, ignored), each.path());
-    }
-    std::sort(jobs.begin(), jobs.end());
-    for (std::size_t i = 0; i + logged_jobs_max <= jobs.size(); ++i) std::filesystem::remove_all(std::get<2>(jobs[i]), ignored);
     std::filesystem::create_directories(m_directory, ignored);
+    open_log_folders.insert(m_directory);
+    remove_oldest_logs(root);
+    for (const std::uint64_t segment : log_segments(m_directory)) {
+        const std::string path = segment_path(m_directory, segment);
+        if (segment < start.min_segment && (segment >= min_instance_segment || is_protected_segment(path))) unlink(path.c_str());
+    }
+}
+
+job_log_writer::~job_log_writer() {
+    const std::lock_guard lock(log_folders_mutex);
+    open_log_folders.erase(open_log_folders.find(m_directory));
 }
 
 void job_log_writer::start_segment() {
     const std::lock_guard lock(log_folders_mutex);
     std::error_code ignored;
     std::filesystem::create_directories(m_directory, ignored);
+    trim_log(m_directory, log_segments_max - 1, closed_log_bytes_max);
     const std::vector<std::uint64_t> segments = log_segments(m_directory);
-    for (std::size_t i = 0; i + log_segments_max <= segments.size(); ++i)
-        std::filesystem::remove(m_directory + "/" + std::to_string(segments[i]), ignored);
-    const std::string path = m_directory + "/" + std::to_string(segments.empty() ? 1 : segments.back() + 1);
+    const std::uint64_t last = segments.empty() ? 0 : segments.back();
+    const bool is_first = segments.empty() || last < m_start.min_segment;
+    m_segment = std::max(last + 1, m_start.min_segment);
+    const std::string path = segment_path(m_directory, m_segment);
     m_file = covey::detail::descriptor(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+    if (is_first) protect_segment(path);
     m_bytes = 0;
+    m_top = log_header;
+    if (!is_first) m_top += encode_mark(log_mark::follows, size_of_segment(segment_path(m_directory, last)));
 }
 
-void job_log_writer::append(const log_piece& piece) {
+/// Returns the marks that let a reader continue here after a gap.
+std::string job_log_writer::describe_state() const {
+    std::string marks;
+    if (m_start.token != 0 && !m_is_finished)
+        marks += encode_mark(m_has_begun ? log_mark::continued : log_mark::start, m_start.token, m_start.has_main);
+    if (m_has_lost) marks += encode_mark(log_mark::lost);
+    for (const auto& [peer, is_error] : m_open_lines) marks += encode_mark(log_mark::open_line, peer, is_error);
+    return marks;
+}
+
+void job_log_writer::write(const std::string& bytes) {
     if (!m_file || m_bytes >= log_segment_bytes) start_segment();
-    const std::string bytes = std::string(m_bytes == 0 ? log_header : "") + std::to_string(piece.time_ms) + " " +
-                              std::to_string(piece.peer) + (piece.is_error ? " 1 " : " 0 ") + std::to_string(piece.text.size()) + "\n" +
-                              piece.text;
-    if (pwrite(m_file.get(), bytes.data(), bytes.size(), static_cast<off_t>(m_bytes)) == static_cast<ssize_t>(bytes.size())) {
-        m_bytes += bytes.size();
+    const std::string all = (m_bytes == 0 || m_has_lost ? m_top + describe_state() : "") + bytes;
+    m_first_unsynced = m_first_unsynced.value_or(m_segment);
+    m_has_lost = !covey::util::write_all(m_file.get(), covey::as_bytes_view(all), static_cast<std::int64_t>(m_bytes));
+    if (!m_has_lost) {
+        m_bytes += all.size();
+        m_top.clear();
+        m_has_begun = true;
     } else if (ftruncate(m_file.get(), static_cast<off_t>(m_bytes)) != 0) {
         m_file.reset();
     }
 }
 
+void job_log_writer::append(const log_piece& piece) {
+    if (piece.text.empty()) return;
+    write(encode_piece(piece));
+    if (piece.text.back() == '\n') {
+        m_open_lines.erase({piece.peer, piece.is_error});
+    } else {
+        m_open_lines.emplace(piece.peer, piece.is_error);
+    }
+}
+
+void job_log_writer::end_lines(std::uint32_t peer, std::int64_t time_ms) {
+    for (const bool is_error : {false, true}) {
+        if (m_open_lines.contains({peer, is_error})) append({time_ms, peer, is_error, "\n"});
+    }
+}
+
+void job_log_writer::finish(bool has_failed) {
+    if (m_segment == 0 || m_is_finished) return;
+    write(encode_mark(log_mark::end));
+    m_is_finished = true;
+    if (!has_failed) return;
+    const std::lock_guard lock(log_folders_mutex);
+    const auto is_protected = [this](std::uint64_t segment) { return is_protected_segment(segment_path(m_directory, segment)); };
+    const std::vector<std::uint64_t> segments = log_segments(m_directory);
+    if (std::count_if(segments.begin(), segments.end(), is_protected) > 1) return;  // more than the first segment
+    protect_segment(segment_path(m_directory, m_segment - 1));                      // the error may begin there
+    protect_segment(segment_path(m_directory, m_segment));
+}
+
+std::optional<std::uint64_t> job_log_writer::sync() {
+    if (!m_first_unsynced) return std::nullopt;
+    // Nothing can be done about a failure, and the copy on another daemon may still succeed.
+    for (const std::uint64_t segment : log_segments(m_directory)) {
+        if (segment >= *m_first_unsynced) static_cast<void>(covey::util::sync_path(segment_path(m_directory, segment)));
+    }
+    for (const char* const folder : {"", "/..", "/../.."}) static_cast<void>(covey::util::sync_path(m_directory + folder));
+    return std::exchange(m_first_unsynced, std::nullopt);
+}
+
 log_page read_job_log(const std::string& root, const std::string& id, log_cursor from) {
     const std::string directory = root + "/" + id;
     log_page page{{}, from};
+    if (from.segment == 0) page.next = access(directory.c_str(), F_OK) == 0 ? log_cursor{} : no_log_cursor;
     for (const std::uint64_t segment : log_segments(directory)) {
         if (segment < page.next.segment) continue;
         if (segment > page.next.segment) page.next = {segment, 0};

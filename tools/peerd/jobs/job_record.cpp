@@ -3,6 +3,7 @@
 #include <covey/wire/codec.hpp>
 
 #include <algorithm>
+#include <charconv>
 #include <stdexcept>
 
 namespace peerd {
@@ -41,8 +42,8 @@ std::string variable_name(const std::string& variable) {
 void check_job_variable(const std::string& variable) {
     const std::string name = variable_name(variable);
     for (const char* const reserved :
-         {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE", "COVEY_BIND",
-          "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
+         {"COVEY_JOB_ID", instance_variable, "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE",
+          "COVEY_BIND", "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
         if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; it cannot be overridden");
     }
 }
@@ -55,6 +56,12 @@ void check_job_spec(const job_spec& spec) {
     job_record job;
     job.spec = spec;
     if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
+}
+
+std::uint64_t number_extra(const job_spec& spec, const std::string& key, std::uint64_t fallback) {
+    const auto found = spec.extras.find(key);
+    if (found != spec.extras.end()) std::from_chars(found->second.data(), found->second.data() + found->second.size(), fallback);
+    return fallback;
 }
 
 void note_earlier_daemon(job_spec& spec, const job_share& share) {

@@ -23,7 +23,16 @@ inline constexpr const char* storage_extra = "history/storage";
 inline constexpr const char* left_storage_extra = "history/left-storage";
 /// With a daemon's id appended: the name of a daemon of an earlier start, or of a worker that has left.
 inline constexpr std::string_view earlier_daemon_extras = "history/daemon/";
+/// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. Earlier versions set none.
+inline constexpr const char* instance_extra = "history/instance";
+inline constexpr const char* instance_variable = "COVEY_JOB_INSTANCE";
 
+/// Keys of job_spec::extras with seconds, from --time-limit and --stop-grace.
+inline constexpr const char* time_limit_extra = "time_limit";
+inline constexpr const char* stop_grace_extra = "stop_grace";
+
+/// The exit code of a start that has reached its time limit, as from timeout(1).
+inline constexpr int timed_out_exit_code = 124;
 /// The exit code by which a program asks not to be restarted.
 inline constexpr int suspended_exit_code = 75;
 
@@ -54,7 +63,7 @@ struct job_spec {
 /// The peers of a job on one daemon.
 struct job_share {
     daemon_id daemon = 0;
-    std::uint64_t boot = 0;  ///< how often the daemon had started when the share was assigned
+    std::uint64_t boot = 0;  ///< of the daemon when the share was assigned
     std::string name;        ///< of the daemon
     std::uint32_t lease_ms = 0;
     std::uint32_t first = 0;  ///< peer number; 0 is the main peer
@@ -94,6 +103,9 @@ void check_job_id(const std::string& id);
 std::string variable_name(const std::string& variable);
 /// Throws as `variable_name`, and if the daemon sets that variable.
 void check_job_variable(const std::string& variable);
+
+/// Returns the number with which an extra begins, or `fallback`.
+std::uint64_t number_extra(const job_spec& spec, const std::string& key, std::uint64_t fallback = 0);
 
 /// Keeps the daemon of a share that is about to be removed. A job keeps about 250.
 void note_earlier_daemon(job_spec& spec, const job_share& share);

@@ -1,7 +1,7 @@
 #include <peerd/jobs/job_runner.hpp>
 
+#include <peerd/jobs/host_faults.hpp>
 #include <peerd/jobs/job_growth.hpp>
-#include <peerd/jobs/job_log.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <covey/net/hello.hpp>
@@ -37,6 +37,11 @@ void grant_resources(program& process, const job_resources& needs, const job_sha
     if (!custom.empty()) set("COVEY_RESOURCES", custom);
 }
 
+std::optional<std::chrono::milliseconds> seconds_in_extra(const job_spec& spec, const char* key) {
+    if (!spec.extras.contains(key)) return std::nullopt;
+    return std::chrono::seconds(std::min<std::uint64_t>(number_extra(spec, key), UINT32_MAX));
+}
+
 std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
 
 std::string crash_line(const std::string& encoded) {
@@ -50,9 +55,49 @@ std::string crash_line(const std::string& encoded) {
 host_report job_runner::report() const {
     host_report report = m_setup.identity;
     const std::lock_guard lock(m_mutex);
-    report.is_closing = m_is_closing;
-    for (const auto& each : m_attempts) report.attempts.push_back(each->report);
+    report.is_closing = m_is_closing || m_is_draining;
+    if (!m_fault.empty()) report.labels[fault_label] = "yes";
+    for (const auto& each : m_attempts) {
+        report.attempts.push_back(each->report);
+        if (each->is_saving_log && !m_is_closing) report.attempts.back().state = attempt_outcome::running;
+    }
     return report;
+}
+
+std::string job_runner::fault() const {
+    const std::lock_guard lock(m_mutex);
+    return m_fault;
+}
+
+covey::task<void> job_runner::check_disks() {
+    const auto look = [this] {
+        std::unique_lock lock(m_mutex);
+        const bool writes = !m_fault.empty() || steady_ms() >= m_next_write_test;
+        if (writes) m_next_write_test = steady_ms() + std::chrono::minutes(1);
+        lock.unlock();
+        std::string found;
+        for (std::size_t i = 0; i < m_setup.directories.size() && found.empty(); ++i)
+            found = find_disk_fault(m_setup.directories[i], writes);
+        lock.lock();
+        if (std::exchange(m_fault, found) == found) return;
+        std::fprintf(stderr, "peerd: this daemon takes %s%s\n", found.empty() ? "jobs again" : "no jobs: ", found.c_str());
+        m_setup.on_change();
+    };
+    co_await covey::blocking(look);
+}
+
+void job_runner::begin_draining() {
+    const std::lock_guard lock(m_mutex);
+    m_is_draining = true;
+    for (const auto& each : m_attempts) {
+        if (!each->has_main()) end(*each, false);
+    }
+    m_setup.on_change();
+}
+
+bool job_runner::has_running_main() const {
+    const std::lock_guard lock(m_mutex);
+    return std::any_of(m_attempts.begin(), m_attempts.end(), [](const auto& each) { return each->has_main() && !each->is_over; });
 }
 
 bool job_runner::is_idle() const {
@@ -80,6 +125,10 @@ void job_runner::end(attempt& each, bool now) {
 /// The first outcome counts.
 void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std::string reason) {
     if (each.report.state != attempt_outcome::running) return;
+    if (each.has_timed_out && state == attempt_outcome::exited) {
+        exit_code = timed_out_exit_code;
+        reason = "it reached its --time-limit of " + std::to_string(number_extra(each.assignment.spec, time_limit_extra)) + " s";
+    }
     each.report.state = m_is_closing ? attempt_outcome::lost : state;
     each.report.exit_code = exit_code;
     each.report.reason = m_is_closing ? "daemon " + m_setup.identity.name + " shut down" : std::move(reason);
@@ -87,9 +136,23 @@ void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std
     m_setup.on_change();
 }
 
+void job_runner::settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started) {
+    const bool may_repeat = !has_main_started || each.assignment.spec.max_requeues != 0;
+    if (!may_repeat || (m_fault.empty() && !names_host_fault(reason)))
+        return settle(each, attempt_outcome::cannot_start, exit_code, std::move(reason));
+    m_next_write_test = {};
+    settle(each, attempt_outcome::lost, attempt_report::refused_exit_code, std::move(reason));
+}
+
 void job_runner::check_lease() {
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
+}
+
+void job_runner::enforce_time_limits() {
+    for (const auto& each : m_attempts) {
+        if (!each->is_over && steady_ms() >= each->time_limit_end && !std::exchange(each->has_timed_out, true)) end(*each, false);
+    }
 }
 
 void job_runner::expire() {
@@ -106,13 +169,13 @@ void job_runner::expire() {
 /// Processes of an earlier job may still be ending, and keep their GPUs until then.
 bool job_runner::may_start(const job_assignment& assignment) const {
     const job_share& share = assignment.share;
-    const bool is_ready = share.first == 0 ? share.boot == m_setup.identity.boot : !assignment.main_address.empty();
+    const bool is_ready = share.first == 0 ? share.boot >= m_setup.identity.boot : !assignment.main_address.empty();
     const auto is_in_the_way = [&](const std::shared_ptr<attempt>& each) {
         const std::vector<std::string>& gpus = each->assignment.share.gpus;
         const bool shares_gpu = std::find_first_of(gpus.begin(), gpus.end(), share.gpus.begin(), share.gpus.end()) != gpus.end();
         return each->report.id == assignment.spec.id || (shares_gpu && !each->is_over);
     };
-    return is_ready && !m_is_closing && std::none_of(m_attempts.begin(), m_attempts.end(), is_in_the_way);
+    return is_ready && !m_is_closing && !m_is_draining && std::none_of(m_attempts.begin(), m_attempts.end(), is_in_the_way);
 }
 
 void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono::milliseconds sent) {
@@ -120,6 +183,7 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
     if (steady_ms() >= m_lease_end) expire();
     m_lease_end = sent + std::chrono::milliseconds(m_setup.identity.lease_ms);
     if (steady_ms() >= m_lease_end) return;
+    enforce_time_limits();
     for (const auto& each : m_attempts) {
         const auto found = std::find_if(assigned.begin(), assigned.end(), [&](const job_assignment& a) {
             return a.spec.id == each->report.id && a.token == each->report.token;
@@ -140,7 +204,10 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
         added->report.id = assignment.spec.id;
         added->report.token = assignment.token;
         m_attempts.push_back(added);
-        if (assignment.stopped_by.empty()) {
+        if (added->has_main() && assignment.share.boot != m_setup.identity.boot) {
+            added->is_over = true;
+            settle(*added, attempt_outcome::lost, 0, "daemon " + m_setup.identity.name + " was restored");
+        } else if (assignment.stopped_by.empty()) {
             m_tasks.spawn(run(added));
         } else {
             added->is_over = true;
@@ -161,6 +228,11 @@ job_order job_runner::order_of(const attempt& each) const {
     order.environment.insert(order.environment.end(), spec.environment.begin(), spec.environment.end());
     order.environment.insert(order.environment.end(), {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + spec.id, "COVEY_JOB_TOKEN=" + token,
                                                        "COVEY_JOB_STORAGE=" + m_setup.storage});
+    if (const auto instance = spec.extras.find(instance_extra); instance != spec.extras.end()) {
+        // A daemon of an earlier version keeps only the extra when it resumes a job.
+        const std::string variable = instance_variable + ("=" + instance->second);
+        if (std::count(spec.environment.begin(), spec.environment.end(), variable) == 0) order.environment.push_back(variable);
+    }
     if (!each.has_main()) order.environment.push_back("COVEY_JOIN=" + assignment.main_address);
     order.key = each.has_main() ? covey::net::cluster_key::generate().to_text() : assignment.key;
     order.bind = m_setup.address + ":0";
@@ -172,17 +244,51 @@ job_order job_runner::order_of(const attempt& each) const {
     return order;
 }
 
-covey::task<void> job_runner::add_to_log(const attempt& each, std::string line) {
-    const auto append = [&] {
-        check_job_id(each.report.id);
-        job_log_writer(m_setup.log_directory, each.report.id)
-            .append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
-    };
+/// Blocks.
+job_log_writer& job_runner::log_of(attempt& each) const {
+    check_job_id(each.report.id);
+    const log_start start{number_extra(each.assignment.spec, instance_extra), each.assignment.token, each.has_main()};
+    return each.log ? *each.log : each.log.emplace(m_setup.log_directory, each.report.id, start);
+}
+
+/// Blocks. Takes the text of output.
+void job_runner::write_to_log(attempt& each, happening& what) const {
+    job_log_writer& log = log_of(each);
+    const std::int64_t now = wall_clock_ms();
+    if (what.kind == happening::what::output || what.kind == happening::what::error_output)
+        return log.append({now, what.peer, what.kind == happening::what::error_output, std::move(what.text)});
+    if (what.kind != happening::what::ended && what.kind != happening::what::crashed && what.kind != happening::what::failed) return;
+    log.end_lines(what.peer, now);
+    if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
+    if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
+    if (what.kind == happening::what::ended && what.peer == 0) log.finish(what.status != 0);
+    if (what.kind == happening::what::failed) log.finish(false);
+}
+
+covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
+    const auto append = [&] { log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)}); };
     try {
         co_await covey::blocking(append);
     } catch (const std::exception&) {
         // The job does not depend on its log.
     }
+}
+
+/// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
+covey::task<void> job_runner::save_log(attempt& each) {
+    const auto sync = [&each]() -> std::optional<std::uint64_t> {
+        if (!each.log) return std::nullopt;
+        each.log->finish(false);
+        return each.log->sync();
+    };
+    try {
+        const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
+        if (first) co_await m_setup.copy_log(each.report.id, *first);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+    const std::lock_guard lock(m_mutex);
+    if (std::exchange(each.is_saving_log, false)) m_setup.on_change();
 }
 
 covey::task<void> job_runner::launch(attempt& each) {
@@ -191,6 +297,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     job_order order = order_of(each);
     launch_options options;
     options.has_main = each.has_main();
+    options.stop_grace = seconds_in_extra(spec, stop_grace_extra).value_or(options.stop_grace);
     options.adjustments.emplace_back([needs = spec.needs, share = each.assignment.share](program& process, std::uint32_t number) {
         grant_resources(process, needs, share, number);
     });
@@ -210,14 +317,17 @@ covey::task<void> job_runner::launch(attempt& each) {
     if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
     std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
                  order.peers, covey::net::printable(spec.argv[0], 200).c_str());
+    if (const auto limit = seconds_in_extra(spec, time_limit_extra); limit && each.has_main()) each.time_limit_end = steady_ms() + *limit;
     each.processes = m_host.start(std::move(order), std::move(*file), std::move(options));
 }
 
 void job_runner::note(attempt& each, const happening& what) {
     const std::lock_guard lock(m_mutex);
     if (what.kind == happening::what::failed) {
-        settle(each, attempt_outcome::cannot_start, what.status != 0 ? what.status : 1, what.text);
+        each.is_saving_log = true;
+        settle_failed_start(each, what.status != 0 ? what.status : 1, what.text, each.has_main() && what.peer != 0);
     } else if (what.kind == happening::what::ended && what.peer == 0) {
+        each.is_saving_log = true;
         settle(each, attempt_outcome::exited, exit_code_of(what.status), what.text);
     } else if (what.kind == happening::what::listening) {
         each.report.main_address = what.text;
@@ -227,29 +337,28 @@ void job_runner::note(attempt& each, const happening& what) {
 
 covey::task<void> job_runner::follow(attempt& each) {
     hosted_job& processes = *each.processes;
-    std::optional<job_log_writer> log;
     const auto drain = [&] {
-        if (!log) log.emplace(m_setup.log_directory, each.report.id);
-        for (std::optional<happening> next = processes.next(); next; next = processes.next()) {
+        log_of(each);
+        // Only this task changes is_saving_log.
+        for (std::optional<happening> next; !each.is_saving_log && (next = processes.next());) {
             m_host.has_read();
-            const bool is_output = next->kind == happening::what::output || next->kind == happening::what::error_output;
-            if (is_output) log->append({wall_clock_ms(), next->peer, next->kind == happening::what::error_output, std::move(next->text)});
-            if (next->kind == happening::what::crashed && next->peer != 0)
-                log->append({wall_clock_ms(), next->peer, true, crash_line(next->text)});
-            if (next->kind == happening::what::failed)
-                log->append({wall_clock_ms(), next->peer, true, own_log_line("cannot start: " + next->text)});
-            if (!is_output) note(each, *next);
+            write_to_log(each, *next);
+            note(each, *next);
         }
     };
     for (;;) {
         co_await covey::blocking(drain);
+        if (each.is_saving_log) {
+            co_await save_log(each);
+            continue;
+        }
         if (processes.has_ended()) co_return;
         co_await processes.changed().wait();
     }
 }
 
 covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
-    attempt_outcome state = attempt_outcome::cannot_start;
+    bool is_lost = false;
     std::string failure;
     int exit_code = 1;
     try {
@@ -260,20 +369,24 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
         exit_code = e.exit_code;
     } catch (const covey::error& e) {
         failure = e.what();
-        if (e.code() == covey::errc::unreachable) state = attempt_outcome::lost;
+        is_lost = e.code() == covey::errc::unreachable;
     } catch (const std::exception& e) {
         failure = e.what();
     }
-    if (!failure.empty() && state == attempt_outcome::cannot_start) {
+    if (!failure.empty() && !is_lost) {
         std::string line = "cannot start: " + failure;
         co_await add_to_log(*each, std::move(line));
     }
+    co_await save_log(*each);
+    each->log.reset();
     const std::lock_guard lock(m_mutex);
-    if (!failure.empty()) {
-        if (state == attempt_outcome::lost && !each->has_main()) each->is_dropped = true;
-        settle(*each, state, exit_code, std::move(failure));
-        end(*each, true);
+    if (is_lost) {
+        each->is_dropped = each->is_dropped || !each->has_main();
+        settle(*each, attempt_outcome::lost, exit_code, failure);
+    } else if (!failure.empty()) {
+        settle_failed_start(*each, exit_code, failure, each->has_main() && each->processes != nullptr);
     }
+    if (!failure.empty()) end(*each, true);
     if (is_extra_share(each->assignment.spec, each->assignment.share)) settle(*each, attempt_outcome::exited, 0, "");
     each->is_over = true;
     m_setup.on_change();

@@ -1,6 +1,7 @@
 // Runs what the scheduler has assigned to this daemon, for as long as the daemon's lease lasts.
 #pragma once
 
+#include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/remote/job_host.hpp>
 
@@ -11,7 +12,7 @@
 namespace peerd {
 
 /// Runs on a daemon before it starts its share of a job, when the program and blobs are in its program_store. An exception fails the
-/// job with its message.
+/// job with its message, unless that names a fault of the machine.
 using launch_step = std::function<covey::task<void>(const job_spec& spec, job_order& order, launch_options& launch)>;
 
 /// Thread-safe.
@@ -24,6 +25,9 @@ public:
         std::string log_directory;
         std::vector<launch_step> steps;
         std::function<void()> on_change;  ///< the next report would differ
+        /// Copies a job's log, from that segment on, to another daemon.
+        std::function<covey::task<void>(const std::string& id, std::uint64_t first)> copy_log;
+        std::vector<std::string> directories;  ///< in which the daemon must be able to write
     };
 
     job_runner(job_host& host, covey::scope& tasks, setup how) : m_host(host), m_tasks(tasks), m_setup(std::move(how)) {}
@@ -33,6 +37,13 @@ public:
     void apply(const std::vector<job_assignment>& assigned, std::chrono::milliseconds sent);
     /// Kills all processes if the lease has expired.
     void check_lease();
+    /// Looks for faults of the disks. Call it periodically.
+    covey::task<void> check_disks();
+    /// Returns why this daemon takes no jobs, or an empty text.
+    std::string fault() const;
+    /// Starts nothing more, and lets the running main peers finish.
+    void begin_draining();
+    bool has_running_main() const;
     /// Starts nothing more. A main peer that ends from now on counts as lost.
     void begin_closing();
     bool is_idle() const;
@@ -45,20 +56,29 @@ private:
         bool is_over = false;     // it has no processes, and will start none
         bool is_dropped = false;  // it is forgotten once it is over
         bool is_stopping = false;
+        bool has_timed_out = false;
+        bool is_saving_log = false;  // its outcome is reported afterwards
+        std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
+        std::optional<job_log_writer> log;  // only `run` uses it, without the mutex
 
         bool has_main() const noexcept { return assignment.share.first == 0; }
     };
 
     void end(attempt& each, bool now);
     void expire();
+    void enforce_time_limits();
     bool may_start(const job_assignment& assignment) const;
     void settle(attempt& each, attempt_report::outcome state, int exit_code, std::string reason);
+    void settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started);
     void note(attempt& each, const happening& what);
     job_order order_of(const attempt& each) const;
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
     covey::task<void> follow(attempt& each);
-    covey::task<void> add_to_log(const attempt& each, std::string line);
+    job_log_writer& log_of(attempt& each) const;
+    void write_to_log(attempt& each, happening& what) const;
+    covey::task<void> add_to_log(attempt& each, std::string line);
+    covey::task<void> save_log(attempt& each);
 
     job_host& m_host;
     covey::scope& m_tasks;
@@ -66,7 +86,10 @@ private:
     mutable std::mutex m_mutex;  // guards the rest, and the attempts
     std::vector<std::shared_ptr<attempt>> m_attempts;
     std::chrono::milliseconds m_lease_end{};
+    bool m_is_draining = false;
     bool m_is_closing = false;
+    std::string m_fault;
+    std::chrono::milliseconds m_next_write_test{};
 };
 
 }  // namespace peerd

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <csignal>
+#include <cstdlib>
 #include <exception>
 #include <iterator>
 #include <tuple>
@@ -16,6 +17,15 @@ namespace peerd {
 namespace {
 
 constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
+
+/// Keys of job_spec::extras: how many starts in a row were refused; with a daemon's id, when it refused; and why a running job is ended in
+/// order to start elsewhere. @{
+constexpr const char* refusals_extra = "refusals";
+constexpr std::string_view refused_by_extras = "refused/";
+constexpr const char* withdrawn_extra = "withdrawn";
+/// @}
+constexpr std::uint64_t max_refusals = 20;
+constexpr std::int64_t refusal_pause_ms = 30'000;
 
 /// What a daemon has left to give.
 struct host_capacity {
@@ -191,8 +201,36 @@ void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
     finish_job(job, job_phase::stopped, 128 + SIGTERM, "stopped by " + job.stopped_by, wall_ms);
 }
 
+std::string refused_by_key(daemon_id daemon) { return std::string(refused_by_extras) + std::to_string(daemon); }
+
+/// Forgets the refusals whose pause is over, also by a clock that was set back. Returns true if some remain.
+bool expire_refusals(job_spec& spec, std::int64_t wall_ms) {
+    bool has_some = false;
+    for (auto each = spec.extras.lower_bound(std::string(refused_by_extras)); each != spec.extras.end();) {
+        if (!each->first.starts_with(refused_by_extras)) break;
+        const bool is_over = std::abs(wall_ms - static_cast<std::int64_t>(number_extra(spec, each->first))) >= refusal_pause_ms;
+        each = is_over ? spec.extras.erase(each) : std::next(each);
+        has_some = has_some || !is_over;
+    }
+    return has_some;
+}
+
+/// A first start that was refused leaves no storage that the job would be tied to.
+void forget_first_start(job_record& job) {
+    const auto is_earlier_daemon = [](const auto& extra) { return extra.first.starts_with(earlier_daemon_extras); };
+    if (std::any_of(job.spec.extras.begin(), job.spec.extras.end(), is_earlier_daemon)) return;
+    job.shares.clear();
+    job.spec.extras.erase(storage_extra);
+}
+
 void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall_ms) {
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
+    if (const auto withdrawn = job.spec.extras.extract(withdrawn_extra)) {
+        job.phase = job_phase::queued;
+        job.reason = withdrawn.mapped();
+        return;
+    }
+    job.spec.extras.erase(refusals_extra);
     if (main.exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
     if (main.exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, main.exit_code, main.reason, wall_ms);
     if (job.restarts >= job.spec.max_restarts) return finish_job(job, job_phase::failed, main.exit_code, main.reason, wall_ms);
@@ -227,8 +265,10 @@ bool is_ahead_in_queue(const job_record* a, const job_record* b) {
 
 void job_scheduler::hear(host_report report, time now) {
     host& known = m_hosts[report.daemon];
-    if (report.boot < known.report.boot) return;
+    // A lower number that persists comes from a restored state directory.
+    if (report.boot < known.report.boot && now - known.heard <= time(known.report.lease_ms)) return;
     if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
+    known.has_fault = report.labels.erase(fault_label) != 0;
     known.report = std::move(report);
     known.heard = now;
 }
@@ -249,6 +289,7 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
         for (const job_share& share : job.shares) {
             if (share.daemon != daemon) continue;
             all.push_back({job.spec, job.token, share, job.stopped_by, {}, {}});
+            if (job.stopped_by.empty() && job.spec.extras.contains(withdrawn_extra)) all.back().stopped_by = "the scheduler";
             all.back().spec.needs = needs_of_share(job.spec, share);
             if (may_grow(job.spec)) set_growth_types(all.back().spec, growth_types(job));
             if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
@@ -276,6 +317,45 @@ std::string job_scheduler::why_lost(const job_record& job, time now) const {
     return now - heard > time(share.lease_ms + share.lease_ms / 4) ? "daemon " + share.name + " stopped answering" : "";
 }
 
+/// A start that a daemon has refused for a fault of its own costs the job nothing. The job avoids that daemon for a while, and fails only
+/// if it is refused again and again. Returns true if the job is no longer running.
+bool job_scheduler::follow_refusals(job_record& job, std::int64_t wall_ms) const {
+    for (const job_share& share : job.shares) {
+        const attempt_report* const attempt = attempt_on(share.daemon, job);
+        if (attempt == nullptr || !attempt->is_refused() || !job.stopped_by.empty()) continue;
+        std::string reason = std::string("cannot start on ").append(share.name).append(": ").append(attempt->reason);
+        if (is_extra_share(job.spec, share)) {
+            note_failed_worker(job, reason);
+            continue;
+        }
+        if (share.first != 0 && job.spec.extras.contains(withdrawn_extra)) continue;
+        const std::uint64_t refusals = number_extra(job.spec, refusals_extra) + 1;
+        // Workers start after the main peer, which a job without requeues must not start twice.
+        if (refusals > max_refusals || (share.first != 0 && job.spec.max_requeues == 0)) {
+            finish_job(job, job_phase::failed, 1, std::move(reason), wall_ms);
+            return true;
+        }
+        job.spec.extras[refusals_extra] = std::to_string(refusals);
+        job.spec.extras[refused_by_key(share.daemon)] = std::to_string(wall_ms);
+        if (share.first != 0) {
+            job.spec.extras[withdrawn_extra] = std::move(reason);
+            continue;
+        }
+        job.phase = job_phase::queued;
+        job.reason = std::move(reason);
+        forget_first_start(job);
+        return true;
+    }
+    return false;
+}
+
+bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
+    return std::any_of(m_hosts.begin(), m_hosts.end(), [&spec](const auto& each) {
+        const host_report& daemon = each.second.report;
+        return each.second.has_fault && host_capacity{&daemon, daemon.capacity, daemon.gpus, 0}.fits(spec);
+    });
+}
+
 void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) const {
     if (job.phase == job_phase::queued) {
         if (!job.stopped_by.empty()) finish_stopped_job(job, wall_ms);
@@ -283,6 +363,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     }
     const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
     if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, *main, wall_ms);
+    if (follow_refusals(job, wall_ms)) return;
     for (const job_share& share : job.shares) {
         const attempt_report* const attempt = attempt_on(share.daemon, job);
         if (attempt == nullptr || attempt->state != attempt_report::outcome::cannot_start) continue;
@@ -322,10 +403,16 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
     std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
     for (job_record* const job : queue) {
         std::vector<host_capacity> open;
-        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open),
-                     [job](const host_capacity& each) { return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr; });
+        const bool was_refused = expire_refusals(job->spec, wall_ms);
+        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [job, was_refused](const host_capacity& each) {
+            if (was_refused && job->spec.extras.contains(refused_by_key(each.host->daemon))) return false;
+            return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
+        });
         std::vector<job_share> shares = place_job(open, *job);
-        if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
+        if (shares.empty() && was_refused) continue;  // its reason says so
+        if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
+            job->reason = "waits for a daemon without a fault; see peerd state";
+        } else if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
             job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
             if (!m_wishes.types.empty())
                 job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
@@ -346,6 +433,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));
             job->started_ms = wall_ms;
             job->reason.clear();
+            job->spec.extras.erase(withdrawn_extra);
             forget_failed_workers(job->spec);
             reserve_shares(hosts, *job);
         }

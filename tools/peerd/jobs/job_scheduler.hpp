@@ -25,7 +25,14 @@ struct attempt_report {
     std::string reason;
     std::string main_address;  ///< these two are for the daemons of the workers, and are never stored
     std::string key;
+
+    /// With `lost`: a fault of the machine kept the job from starting. A leader of an earlier version counts a requeue.
+    static constexpr std::int32_t refused_exit_code = -1;
+    bool is_refused() const noexcept { return state == outcome::lost && exit_code == refused_exit_code; }
 };
+
+/// In the labels of a host_report: the daemon has a fault, and gets no jobs.
+inline constexpr const char* fault_label = "covey.fault";
 
 struct host_report {
     daemon_id daemon = 0;
@@ -97,10 +104,13 @@ private:
         time heard;
         host_activity activity{};
         time activity_until{};
+        bool has_fault = false;
     };
     const attempt_report* attempt_on(daemon_id daemon, const job_record& job) const;
     std::string why_lost(const job_record& job, time now) const;
     void follow(job_record& job, time now, std::int64_t wall_ms) const;
+    bool follow_refusals(job_record& job, std::int64_t wall_ms) const;
+    bool would_fit_faulty_daemon(const job_spec& spec) const;
     void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
 
     // In job_scheduler_scaling.cpp.

@@ -88,7 +88,7 @@ void job_scheduler::see_autoscaler(std::uint64_t version, const std::function<au
 bool job_scheduler::is_answering(const host& daemon, time now) { return now - daemon.heard < time(daemon.report.lease_ms / 2); }
 
 bool job_scheduler::takes_jobs(const host& daemon, time now) const {
-    return is_answering(daemon, now) && !daemon.report.is_closing && !m_wishes.cordoned.contains(daemon.report.name);
+    return is_answering(daemon, now) && !daemon.report.is_closing && !daemon.has_fault && !m_wishes.cordoned.contains(daemon.report.name);
 }
 
 bool job_scheduler::could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const {
@@ -210,8 +210,8 @@ std::optional<cluster_load> job_scheduler::load(const record_map& active, const 
     std::map<daemon_id, host_load> hosts = host_loads(jobs, now);
     load.hosts.reserve(hosts.size());
     for (auto& [id, each] : hosts) {
-        // No job runs both there and on a new node.
-        if (each.is_answering && m_hosts.at(id).report.storage != m_node_storage) each.free = {};
+        // No job starts there, or none runs both there and on a new node.
+        if (each.is_answering && (m_hosts.at(id).has_fault || m_hosts.at(id).report.storage != m_node_storage)) each.free = {};
         if (each.is_answering || each.is_busy) load.hosts.push_back(std::move(each));
     }
     std::erase_if(jobs, [this](const job_record& job) { return !may_use_storage(job, m_node_storage); });

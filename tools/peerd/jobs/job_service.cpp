@@ -7,6 +7,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <filesystem>
@@ -25,6 +26,11 @@ void inherit_job_history(job_record& job, const job_record& ended) {
     for (const auto& [key, value] : ended.spec.extras) {
         if (key.starts_with(history_extras) || key == usage_extra) job.spec.extras[key] = value;
     }
+}
+
+void begin_job_history(job_record& job) {
+    job.token = std::max(static_cast<std::uint64_t>(std::max<std::int64_t>(job.submitted_ms, 0)), min_instance_segment);
+    job.spec.extras[instance_extra] = std::to_string(job.token) + "-" + covey::util::to_hex(job.submission >> 32, 8);
 }
 
 /// A job's record under either prefix.
@@ -61,7 +67,6 @@ std::string storage_of(const state_options& options) {
 covey::task<submission> job_service::submit(job_spec spec, bool resume) {
     check_job_spec(spec);
     submission made;
-    made.job.spec = spec;
     made.job.submission = random_id();
     made.job.submitted_ms = wall_clock_ms();
     co_await m_files.replicate(files_of(spec));
@@ -74,7 +79,16 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         }
         const record_map active = co_await records().list(active_jobs_prefix);
         if (active.size() >= active_jobs_max) throw std::runtime_error("1000 jobs are queued or running; wait for some to end");
-        if (found.job) inherit_job_history(made.job, *found.job);
+        made.job.spec = spec;
+        made.job.shares.clear();
+        if (found.job) {
+            inherit_job_history(made.job, *found.job);
+        } else {
+            begin_job_history(made.job);
+        }
+        // As a variable, which daemons of earlier versions pass on too.
+        if (const auto instance = made.job.spec.extras.find(instance_extra); instance != made.job.spec.extras.end())
+            made.job.spec.environment.push_back(instance_variable + ("=" + instance->second));
         record_request request;
         request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
         request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});

@@ -46,7 +46,9 @@ private:
 
 /// Returns where jobs keep durable data, in a form that daemons can compare.
 std::string storage_of(const state_options& options);
-/// The same, but empty for the default.
+/// What the jobs of a worker get in place of its default storage, which is lost with it. No file can be created there.
+inline constexpr const char* no_storage = "/dev/null/needs-peerd-up--storage";
+/// As `storage_of`, but empty for the default.
 inline std::string given_storage(const state_options& options) { return options.storage.empty() ? "" : storage_of(options); }
 inline std::string log_directory(const state_options& options) { return options.directory + "/logs"; }
 
@@ -70,6 +72,12 @@ template <class Service>
 Service& for_daemon(const covey::context& ctx) {
     state_service<record_store>().require_daemon(ctx);
     return state_service<Service>();
+}
+
+/// The same for either of them.
+template <class Service>
+Service& for_daemon_or_deployer(const covey::context& ctx) {
+    return ctx.caller_role() == covey::net::link_role::peer ? for_daemon<Service>(ctx) : for_deployer<Service>(ctx);
 }
 
 // ---- Remote functions. They need the deploy role.

@@ -4,7 +4,9 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/util/files.hpp>
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -12,8 +14,8 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
-#include <iterator>
 #include <mutex>
+#include <sstream>
 
 namespace peerd {
 
@@ -25,6 +27,11 @@ using namespace std::chrono_literals;
 
 constexpr std::uintmax_t kept_log_bytes_max = std::uintmax_t{1} << 30;
 constexpr std::size_t kept_log_jobs_max = 1000;
+/// Of one job from one daemon. The first segments cover its first start. @{
+constexpr std::size_t kept_first_segments = 8;
+constexpr std::size_t kept_segments_max = 72;
+constexpr std::uintmax_t kept_job_bytes_max = std::uintmax_t{18} << 20;
+/// @}
 constexpr std::size_t kept_log_answer_bytes = std::size_t{4} << 20;
 
 using timed_paths = std::multimap<std::filesystem::file_time_type, std::filesystem::path, std::greater<>>;
@@ -67,47 +74,81 @@ void kept_log_writer::store(const std::filesystem::path& root, const std::filesy
     std::filesystem::create_directories(folder);
     const std::filesystem::path arriving = root.string() + ".part";
     std::ofstream file(arriving, std::ios::binary);
-    if (!(file << bytes).flush()) throw std::runtime_error("cannot write " + arriving.string());
-    std::filesystem::rename(arriving, folder / std::to_string(segment));
-}
-
-/// Prefers the leader, which has just answered.
-covey::peer_id keeper_of_logs(const record_store& records) {
-    covey::peer_id keeper;
-    for (const covey::member& m : records.daemons()) {
-        if (!m.label(worker_label) && (!keeper || m.id() == records.status().leader)) keeper = m.id();
+    if (!(file << bytes).flush() || !covey::util::sync_path(arriving)) {
+        std::filesystem::remove(arriving);
+        throw std::runtime_error("cannot write " + arriving.string());
     }
-    if (!keeper) throw std::runtime_error("no other daemon answers");
-    return keeper;
+    std::filesystem::rename(arriving, folder / std::to_string(segment));
+    for (const std::filesystem::path& each : {folder, folder.parent_path(), root, root.parent_path()}) {
+        if (!covey::util::sync_path(each)) throw std::runtime_error("cannot write to " + each.string());
+    }
+    trim_log(folder, kept_segments_max, kept_job_bytes_max, kept_first_segments);
 }
 
-covey::task<void> send_log_segments(job_service& service) {
-    const std::chrono::milliseconds give_up = steady_ms() + 10s;
-    const timed_paths jobs = newest_entries(log_directory(service.options()));
-    for (const auto& job : jobs) {
-        const std::string id = job.second.filename();
-        const timed_paths segments = newest_entries(job.second);
-        // The oldest first, because a reader never goes back.
-        std::map<std::uint64_t, std::filesystem::path> in_order;
-        for (const auto& each : segments) in_order[std::strtoull(each.second.filename().c_str(), nullptr, 10)] = each.second;
-        if (in_order.empty()) in_order[0] = "/dev/null";  // tells readers that no output was lost
-        for (const auto& each : in_order) {
-            std::ifstream file(each.second, std::ios::binary);
-            const std::string bytes(std::istreambuf_iterator<char>(file), {});
-            const covey::duration left = std::max<covey::duration>(give_up - steady_ms(), 1ms);
-            const covey::call_options to_keeper = covey::on(keeper_of_logs(service.records()), {.deadline = left});
-            co_await covey::remote(to_keeper, keep_log_segment, id, service.records().id(), each.first, bytes);
+/// Returns the two best. The order depends on the job, so that its copies stay together and those of all jobs spread.
+std::vector<covey::peer_id> keepers_of_log(const record_store& records, const std::string& id) {
+    std::map<std::pair<bool, std::uint64_t>, covey::peer_id> ranked;
+    for (const covey::member& m : records.daemons()) {
+        if (m.label(worker_label) || daemon_id_of(m) == records.id()) continue;
+        ranked[{m.state() != covey::member_state::alive, covey::hash_combine(covey::fnv1a(id), daemon_id_of(m))}] = m.id();
+    }
+    std::vector<covey::peer_id> best;
+    for (auto each = ranked.begin(); each != ranked.end() && best.size() < 2; ++each) best.push_back(each->second);
+    return best;
+}
+
+/// The oldest first, because a reader never goes back.
+covey::task<void> send_log_to(covey::peer_id keeper, job_service& service, const std::string& id, std::uint64_t first,
+                              std::chrono::milliseconds give_up) {
+    const std::string folder = log_directory(service.options()) + "/" + id;
+    std::vector<std::uint64_t> segments = log_segments(folder);
+    if (segments.empty()) segments.push_back(0);  // tells readers that no output was lost
+    for (const std::uint64_t segment : segments) {
+        if (segment < first) continue;
+        const auto read = [&] {
+            std::ostringstream all;
+            all << std::ifstream(folder + "/" + std::to_string(segment), std::ios::binary).rdbuf();
+            return std::move(all).str();
+        };
+        const std::string bytes = co_await covey::blocking(read);
+        const covey::duration left = std::max<covey::duration>(give_up - steady_ms(), 1ms);
+        co_await covey::remote(covey::on(keeper, {.deadline = left}), keep_log_segment, id, service.records().id(), segment, bytes);
+    }
+}
+
+/// Returns why no keeper took it, or an empty text. The first keeper gets half of the time.
+covey::task<std::string> send_log(job_service& service, const std::string& id, std::uint64_t first, std::chrono::milliseconds give_up) {
+    const std::vector<covey::peer_id> keepers = keepers_of_log(service.records(), id);
+    std::string failure = "no other daemon answers";
+    for (std::size_t i = 0; i < keepers.size(); ++i) {
+        try {
+            const std::chrono::milliseconds spared = i + 1 < keepers.size() ? (give_up - steady_ms()) / 2 : 0ms;
+            co_await send_log_to(keepers[i], service, id, first, give_up - spared);
+            co_return "";
+        } catch (const std::exception& e) {
+            failure = e.what();
         }
     }
+    co_return failure;
 }
 
 }  // namespace
 
+covey::task<void> copy_job_log(job_service& service, std::string id, std::uint64_t first) {
+    if (keepers_of_log(service.records(), id).empty()) co_return;
+    const std::string failure = co_await send_log(service, id, first, steady_ms() + 3s);
+    if (!failure.empty()) std::fprintf(stderr, "job %s: its log stays on this daemon only: %s\n", id.c_str(), failure.c_str());
+}
+
 covey::task<void> hand_over_logs(job_service& service) {
-    try {
-        co_await send_log_segments(service);
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "peerd: the logs of some jobs stay on this worker only: %s\n", e.what());
+    const std::chrono::milliseconds give_up = steady_ms() + 10s;
+    const timed_paths jobs = newest_entries(log_directory(service.options()));
+    for (const auto& job : jobs) {
+        const std::string id = job.second.filename();
+        const std::string failure = co_await send_log(service, id, 0, give_up);
+        if (failure.empty()) continue;
+        std::fprintf(stderr, "peerd: the logs of some jobs stay on this worker only: %s\n", failure.c_str());
+        break;
     }
 }
 

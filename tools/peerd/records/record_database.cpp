@@ -72,15 +72,15 @@ std::uint64_t query_number(sqlite3* database, const char* sql) {
 
 void record_database::closer::operator()(sqlite3* database) const noexcept { sqlite3_close(database); }
 
-record_database::record_database(const std::string& path, daemon_id new_id, const char* vfs) {
+record_database::record_database(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot) {
     try {
-        open(path, new_id, vfs);
+        open(path, new_id, vfs, min_boot);
     } catch (const std::runtime_error& e) {
         throw std::runtime_error("cannot open " + path + ": " + e.what());
     }
 }
 
-void record_database::open(const std::string& path, daemon_id new_id, const char* vfs) {
+void record_database::open(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot) {
     sqlite3* database = nullptr;
     const int status = sqlite3_open_v2(path.c_str(), &database, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, vfs);
     m_database.reset(database);
@@ -98,7 +98,8 @@ void record_database::open(const std::string& path, daemon_id new_id, const char
         run_sql(database, "PRAGMA user_version = " + std::to_string(format_version));
         sql_statement(database, "INSERT INTO daemon VALUES(?, 0, 0, 0, 0, 0, 0)", new_id).step();
     }
-    run_sql(database, "UPDATE daemon SET boot = boot + 1; COMMIT");
+    sql_statement(database, "UPDATE daemon SET boot = max(boot + 1, ?)", min_boot).step();
+    run_sql(database, "COMMIT");
     m_id = query_number(database, "SELECT id FROM daemon");
     m_boot = query_number(database, "SELECT boot FROM daemon");
 }
@@ -174,7 +175,7 @@ bool record_database::save_seeds(const std::vector<std::string>& seeds) {
 namespace peerd {
 
 void record_database::closer::operator()(sqlite3*) const noexcept {}
-record_database::record_database(const std::string&, daemon_id, const char*) {
+record_database::record_database(const std::string&, daemon_id, const char*, std::uint64_t) {
     throw std::runtime_error("--state-dir needs SQLite; install it (Debian: libsqlite3-dev) and build peerd again");
 }
 replica_header record_database::load_header() { return {}; }

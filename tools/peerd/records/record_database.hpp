@@ -17,11 +17,11 @@ public:
     static constexpr int format_version = 1;
 
     /// Opens or creates the file, and counts a start. A new file gets `new_id`. `vfs`: SQLite's file system; null: the real one. Throws
-    /// std::runtime_error for a file that is in use, damaged, foreign, of a newer format or not writable.
-    record_database(const std::string& path, daemon_id new_id, const char* vfs = nullptr);
+    /// std::runtime_error for a file that is in use, damaged, foreign, of a newer format or not writable. `boot` becomes at least `min_boot`.
+    record_database(const std::string& path, daemon_id new_id, const char* vfs = nullptr, std::uint64_t min_boot = 0);
 
     daemon_id id() const noexcept { return m_id; }
-    /// Returns how often the file has been opened.
+    /// Returns a number that grows each time the file is opened.
     std::uint64_t boot() const noexcept { return m_boot; }
     replica_header load_header();
     record_map load_records();
@@ -37,7 +37,7 @@ private:
     struct closer {
         void operator()(sqlite3* database) const noexcept;
     };
-    void open(const std::string& path, daemon_id new_id, const char* vfs);
+    void open(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot);
     template <class Write>
     bool transact(Write write);
 

@@ -129,10 +129,10 @@ void record_replica::receive(const replica_message& message, replica_time now) {
         case message_type::pre_vote:
         case message_type::vote: on_vote_request(message); break;
         case message_type::pre_vote_reply:
-            if (is_vote && m_role == role::pre_candidate) count_vote(message.from);
+            if (is_vote && m_role == role::pre_candidate) count_vote(message.from, message.is_snapshot);
             break;
         case message_type::vote_reply:
-            if (is_vote && m_role == role::candidate && message.term == m_header.term) count_vote(message.from);
+            if (is_vote && m_role == role::candidate && message.term == m_header.term) count_vote(message.from, message.is_snapshot);
             break;
         case message_type::append: on_append(message); break;
         case message_type::append_reply: on_append_reply(message); break;
@@ -154,6 +154,7 @@ void record_replica::campaign(role stage) {
     }
     m_role = stage;
     m_votes.clear();
+    m_support = {};
     ++m_round;
     for (const daemon_id voter : m_header.voters) {
         if (voter == m_self) continue;
@@ -161,13 +162,16 @@ void record_replica::campaign(role stage) {
         request.round = m_round;
         m_output.messages.push_back(std::move(request));
     }
-    count_vote(m_self);
+    count_vote(m_self, m_is_restored);
 }
 
-void record_replica::count_vote(daemon_id from) {
+void record_replica::count_vote(daemon_id from, bool is_restored) {
     if (!is_voter(from) || std::count(m_votes.begin(), m_votes.end(), from) != 0) return;
     m_votes.push_back(from);
-    if (2 * m_votes.size() <= m_header.voters.size()) return;
+    m_support.add(is_restored);
+    // Of two voters, a restored one may have led and added a third, which the other has never heard of.
+    const bool may_miss_voter = m_header.voters.size() == 2 && m_support.intact != 2;
+    if (may_miss_voter || !m_support.is_reached(m_header.voters.size())) return;
     if (m_role == role::pre_candidate) {
         campaign(role::candidate);
     } else {
@@ -189,6 +193,7 @@ void record_replica::on_vote_request(const replica_message& message) {
         message_to(message.from, message.kind == message_type::vote ? message_type::vote_reply : message_type::pre_vote_reply);
     reply.round = message.round;
     reply.is_granted = is_granted;
+    reply.is_snapshot = m_is_restored;
     m_output.messages.push_back(std::move(reply));
 }
 
@@ -216,6 +221,8 @@ void record_replica::on_append(const replica_message& message) {
     replica_message reply = message_to(message.from, message_type::append_reply);
     reply.round = message.round;
     reply.is_granted = m_header.last >= message.last;
+    if (reply.is_granted && message.is_granted) m_is_restored = false;
+    reply.is_snapshot = m_is_restored;
     m_output.messages.push_back(std::move(reply));
 }
 
@@ -224,6 +231,7 @@ void record_replica::on_append(const replica_message& message) {
 void record_replica::lead() {
     COVEY_ASSERT(m_role == role::candidate && m_header.voted_for == m_self && 2 * m_votes.size() > m_header.voters.size());
     m_role = role::leader;
+    m_is_restored = false;  // its voters have all acknowledged writes, and it has at least as much
     for (const daemon_id voter : m_header.voters) {
         if (voter != m_self) m_followers[voter].up_to_date = m_now;
     }
@@ -288,6 +296,8 @@ void record_replica::send_append(daemon_id to, follower& state) {
     replica_message message = message_to(to, message_type::append);
     message.round = ++m_round;
     message.base = m_header.last;
+    // The others show that no later term exists, in which the restored voter might have taken part.
+    message.is_granted = state.is_restored && has_majority(0, state.restored_round);
     if (state.has_answered && state.position != m_header.last) {
         auto at = std::find_if(m_history.begin(), m_history.end(), [&](const entry& each) { return each.before == state.position; });
         message.base = state.position;
@@ -315,8 +325,11 @@ void record_replica::on_append_reply(const replica_message& message) {
     const auto found = m_followers.find(message.from);
     if (!is_leader() || message.term != m_header.term || found == m_followers.end() || message.round == 0) return;
     follower& state = found->second;
-    state.position = std::max(state.position, message.last);
-    state.acknowledged_round = std::max(state.acknowledged_round, message.round);
+    if (message.round > state.acknowledged_round) {
+        state.position = message.last;  // it goes back if the follower was restored
+        state.acknowledged_round = message.round;
+        if (!std::exchange(state.is_restored, message.is_snapshot)) state.restored_round = m_round + 1;
+    }
     state.has_answered = true;
     if (message.round == state.sent_round) state.is_awaited = false;
     if (message.is_granted) state.up_to_date = m_now;
@@ -325,11 +338,12 @@ void record_replica::on_append_reply(const replica_message& message) {
 }
 
 bool record_replica::has_majority(std::uint64_t index, std::uint64_t round) const {
-    std::size_t count = 1;
+    quorum count{1, 1};
     for (const auto& [id, state] : m_followers) {
-        if (is_voter(id) && state.position >= log_position{m_header.term, index} && state.acknowledged_round >= round) ++count;
+        if (is_voter(id) && state.position >= log_position{m_header.term, index} && state.acknowledged_round >= round)
+            count.add(state.is_restored);
     }
-    return 2 * count > m_header.voters.size();
+    return count.is_reached(m_header.voters.size());
 }
 
 void record_replica::release_results() {
@@ -341,12 +355,12 @@ void record_replica::release_results() {
 }
 
 void record_replica::tick_as_leader(const std::vector<daemon_id>& daemons) {
-    std::size_t answering = 1;
+    quorum answering{1, 1};
     for (auto& [id, state] : m_followers) {
-        if (is_voter(id) && m_now - state.up_to_date < 3 * m_timing.election) ++answering;
+        if (is_voter(id) && m_now - state.up_to_date < 3 * m_timing.election) answering.add(state.is_restored);
         if (m_now - state.sent >= m_timing.heartbeat) send_append(id, state);
     }
-    if (2 * answering <= m_header.voters.size()) return step_down();
+    if (!answering.is_reached(m_header.voters.size())) return step_down();
     change_voters(daemons);
     if (m_now < m_announce_at) return;
     m_announce_at = m_now + 2 * m_timing.heartbeat;

@@ -55,10 +55,10 @@ struct replica_message {
     daemon_id to = 0;
     std::uint64_t store = 0;
     std::uint64_t term = 0;
-    std::uint64_t round = 0;  ///< numbers a request, and is repeated by its reply
-    bool is_granted = false;
-    bool is_snapshot = false;
-    log_position base;  ///< `changes` lead from here to `last`
+    std::uint64_t round = 0;   ///< numbers a request, and is repeated by its reply
+    bool is_granted = false;   ///< in an append: a restored replica that has all of it counts again
+    bool is_snapshot = false;  ///< in a reply: the sender is restored
+    log_position base;         ///< `changes` lead from here to `last`
     log_position last;
     std::vector<daemon_id> voters;
     std::vector<record_change> changes;
@@ -88,6 +88,9 @@ public:
     void tick(replica_time now, const std::vector<daemon_id>& daemons);
     /// These daemons are offered no vacancy.
     void set_non_voters(std::set<daemon_id> daemons) { m_non_voters = std::move(daemons); }
+    /// Call it first if the disk may be an older copy. The replica is then part of no majority until a leader has confirmed it.
+    void set_restored() noexcept { m_is_restored = true; }
+    bool is_restored() const noexcept { return m_is_restored; }
     void receive(const replica_message& message, replica_time now);
     /// Exactly one result with this ticket follows.
     void execute(std::uint64_t ticket, const record_request& request, replica_time now);
@@ -117,6 +120,15 @@ private:
         bool is_awaited = false;
         replica_time sent{};
         replica_time up_to_date{};  // when it last had all that was sent
+        bool is_restored = false;
+        std::uint64_t restored_round = 0;  // the first round after it said so
+    };
+    /// A majority of the voters that are not restored, or else all voters.
+    struct quorum {
+        std::size_t all = 0, intact = 0;
+
+        void add(bool is_restored) { ++all, intact += is_restored ? 0 : 1; }
+        bool is_reached(std::size_t voters) const { return 2 * intact > voters || all == voters; }
     };
     struct entry {
         log_position before;
@@ -138,7 +150,7 @@ private:
     void note_leader(const replica_message& message);
 
     void campaign(role stage);
-    void count_vote(daemon_id from);
+    void count_vote(daemon_id from, bool is_restored);
     void on_vote_request(const replica_message& message);
     void on_append(const replica_message& message);
 
@@ -162,11 +174,13 @@ private:
     replica_time m_now;
 
     std::set<daemon_id> m_non_voters;
+    bool m_is_restored = false;
     role m_role = role::follower;
     leader_hint m_leader;
     replica_time m_loyal_until{};  // it has a leader, and supports no other
     replica_time m_election_at{};
     std::vector<daemon_id> m_votes;
+    quorum m_support;
     std::uint64_t m_round = 0;
 
     // Of a leader.

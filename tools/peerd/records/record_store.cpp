@@ -2,7 +2,9 @@
 
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
+#include <peerd/records/leader_route.hpp>
 #include <peerd/records/record_database.hpp>
+#include <peerd/records/state_origin.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -31,6 +33,7 @@ namespace peerd {
 
 covey::task<void> deliver_to_replica(covey::context& ctx, replica_message message);
 covey::task<record_result> execute_records(covey::context& ctx, record_request request);
+covey::task<record_result> relay_records(covey::context& ctx, std::uint64_t store, record_request request);
 
 namespace {
 
@@ -39,6 +42,11 @@ using namespace std::chrono_literals;
 constexpr auto leader_timeout = 10s;
 constexpr unsigned replica_sends_max = 32;  // in flight to one peer
 constexpr std::size_t remembered_seeds_max = 8;
+constexpr std::size_t max_relays = 3;
+
+std::uint64_t milliseconds_since_1970() {
+    return static_cast<std::uint64_t>(std::max<std::int64_t>(std::chrono::system_clock::now().time_since_epoch() / 1ms, 0));
+}
 
 replica_timing timing_of(const state_options& options) {
     replica_timing timing;
@@ -59,6 +67,17 @@ void make_state_directory(const std::string& directory) {
     if (!S_ISDIR(info.st_mode)) throw std::runtime_error("--state-dir " + directory + " is not a directory");
     if (info.st_uid != geteuid() || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0)
         throw std::runtime_error("other users have access to the state directory " + directory + "; make it your own, with chmod 700");
+}
+
+void write_backup_state(const std::string& directory, const record_map& records) {
+    replica_header header{random_id(), 1, 0, {1, 1}, {}};
+    std::vector<record_change> changes;
+    for (const auto& [key, each] : records) {
+        changes.push_back({key, each.version, each.value});
+        header.last.index = std::max(header.last.index, each.version);
+    }
+    record_database database(directory + "/state.db", random_id());
+    if (!database.save(header, changes, true)) throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
 }
 
 std::uint64_t random_id() {
@@ -84,7 +103,7 @@ struct record_store::state {
     state(const state_options& its_options, const covey::peer_config& config)
         : options(its_options),
           has_certificates(!config.certificate_files().empty()),
-          database(options.directory + "/state.db", random_id()),
+          database(options.directory + "/state.db", random_id(), nullptr, milliseconds_since_1970()),
           seeds(database.load_seeds()),
           may_create((config.join.empty() || options.creates_store) && seeds.empty()),
           replica(database.id(), database.load_header(), database.load_records(), database, timing_of(options), random_id(), steady_ms()) {}
@@ -124,7 +143,7 @@ struct record_store::state {
     covey::task<void> tick();
     void remember_seeds(const std::vector<covey::member>& members);
     covey::task<void> create_store_if_first();
-    covey::task<record_result> ask_leader(covey::peer_id leader, const record_request& request);
+    covey::task<record_result> ask_leader(leader_path path, const record_request& request);
 
     const state_options options;
     const bool has_certificates;
@@ -143,9 +162,12 @@ struct record_store::state {
     std::string logged_error;
     std::uint64_t logged_foreign_store = 0;
     bool is_closed = false;
+    bool is_origin_noted = false;
 
     mutable std::mutex status_mutex;  // guards the rest
     store_status status;
+    daemon_id leader_id = 0;
+    leader_route route;
     std::map<covey::peer_id, unsigned> in_flight;
 };
 
@@ -160,6 +182,7 @@ void record_store::state::publish() {
         logged_error = database.last_error();
         std::fprintf(stderr, "peerd: cannot write to %s: %s\n", options.directory.c_str(), logged_error.c_str());
     }
+    if (!replica.is_restored() && !std::exchange(is_origin_noted, true)) note_state_origin(options.directory);
     const std::vector<covey::member> members = output.messages.empty() ? std::vector<covey::member>() : daemons();
     const record_replica::leader_hint& leader = replica.leader();
     const replica_header& header = replica.header();
@@ -168,6 +191,7 @@ void record_store::state::publish() {
     status.term = std::max(header.term, leader.term);
     status.is_leader = replica.is_leader();
     status.leader = status.is_leader ? self.load()->id() : leader.id != 0 ? leader_peer : covey::peer_id();
+    leader_id = leader.id;
     status.voters = leader.id != 0 ? leader.voters : header.voters;
     status.may_create = may_create && status.store == 0;
     // A daemon that has just restarted is listed twice.
@@ -240,10 +264,17 @@ covey::task<void> record_store::state::create_store_if_first() {
     co_await step(create);
 }
 
-covey::task<record_result> record_store::state::ask_leader(covey::peer_id leader, const record_request& request) {
+covey::task<record_result> record_store::state::ask_leader(leader_path path, const record_request& request) {
     record_result result;
+    if (!path.peer) co_return result;
     try {
-        result = co_await covey::remote(covey::on(leader, {.deadline = 4s}), execute_records, request);
+        const covey::call_options there = covey::on(path.peer, {.deadline = 4s});
+        const std::uint64_t store = current_status().store;
+        if (path.relay == 0) {
+            result = co_await covey::remote(there, execute_records, request);
+        } else {
+            result = co_await covey::remote(there, relay_records, store, request);
+        }
     } catch (const covey::error& e) {
         if (!request.writes.empty() && !covey::has_not_run.contains(e.code())) result.status = record_status::unknown;
     } catch (const covey::remote_error&) {
@@ -256,6 +287,19 @@ record_store::record_store(const state_options& options, covey::peer_config& con
     state& s = *m_state;
     if (options.recovers && s.replica.header().last.index == 0)
         throw std::runtime_error("--recover needs the state directory of a voter; " + options.directory + " has no records");
+    const replica_header& header = s.replica.header();
+    if (!options.recovers && header.last.index != 0 && header.voters.empty())
+        throw std::runtime_error(options.directory + " is a backup; to restore a cluster from it, start this daemon once with --recover");
+    if (header.store != 0 && is_copied_state(options.directory)) {
+        if (!options.recovers && header.voters.size() == 2 && std::count(header.voters.begin(), header.voters.end(), id()) != 0)
+            throw std::runtime_error(options.directory +
+                                     " is a copy from one of two voters, which cannot tell what it lacks; empty it, and if the others then "
+                                     "have no majority, start the daemon with the latest records once with --recover");
+        s.replica.set_restored();
+        if (!options.recovers && header.voters.size() > 1)
+            std::fprintf(stderr, "peerd: %s is a copy, so this daemon votes only after all other voters have answered\n",
+                         options.directory.c_str());
+    }
     if (options.recovers && !s.replica.create_store(random_id(), steady_ms()))
         throw std::runtime_error("cannot write to " + options.directory + ": " + s.database.last_error());
     config.add_label(std::string(state_label) + "=" + covey::util::to_hex(id()));
@@ -284,6 +328,41 @@ std::uint64_t record_store::boot() const noexcept { return m_state->database.boo
 std::vector<covey::member> record_store::daemons() const { return m_state->daemons(); }
 
 store_status record_store::status() const { return m_state->current_status(); }
+
+leader_path record_store::path_to_leader() const {
+    leader_path path;
+    {
+        const std::lock_guard lock(m_state->status_mutex);
+        if (!m_state->status.is_leader) path.relay = m_state->route.relay(m_state->leader_id, steady_ms());
+        if (path.relay == 0) return {m_state->status.leader, 0};
+    }
+    for (const covey::member& m : daemons()) {
+        if (daemon_id_of(m) == path.relay && m.state() == covey::member_state::alive) path.peer = m.id();
+    }
+    return path;
+}
+
+/// Voters relay first.
+void record_store::note_failure(const leader_path& used) const {
+    const std::vector<covey::member> members = daemons();
+    const std::lock_guard lock(m_state->status_mutex);
+    const std::vector<daemon_id>& voters = m_state->status.voters;
+    std::vector<daemon_id> relays;
+    for (const covey::member& m : members) {
+        const daemon_id other = daemon_id_of(m);
+        if (other != id() && other != m_state->leader_id && m.state() == covey::member_state::alive) relays.push_back(other);
+    }
+    std::sort(relays.begin(), relays.end());
+    std::stable_partition(relays.begin(), relays.end(),
+                          [&](daemon_id each) { return std::count(voters.begin(), voters.end(), each) != 0; });
+    relays.resize(m_state->status.store == 0 ? 0 : std::min(relays.size(), max_relays));
+    m_state->route.note_failure(used.relay, relays, steady_ms());
+}
+
+covey::peer_id record_store::leader_of(std::uint64_t store) const {
+    const store_status known = status();
+    return known.store == store ? known.leader : covey::peer_id();
+}
 
 record_map record_store::local_copy(const std::string& prefix) const {
     record_map records;
@@ -338,8 +417,10 @@ covey::task<record_result> record_store::execute(record_request request) {
     for (; steady_ms() < give_up; known = status()) {
         if (known.is_leader) {
             result = co_await execute_here(request);
-        } else if (known.leader) {
-            result = co_await m_state->ask_leader(known.leader, request);
+        } else {
+            const leader_path path = path_to_leader();
+            result = co_await m_state->ask_leader(path, request);
+            if (result.status == record_status::no_leader || result.status == record_status::unknown) note_failure(path);
         }
         if (result.status == record_status::too_large) throw std::runtime_error("a record is limited to a key of 512 bytes and 1 MiB");
         if (result.status == record_status::disk_full && known.voters.size() > 1) result.status = record_status::unknown;
@@ -398,8 +479,16 @@ covey::task<record_result> execute_records(covey::context& ctx, record_request r
     co_return co_await store.execute_here(std::move(request));
 }
 
+covey::task<record_result> relay_records(covey::context& ctx, std::uint64_t store, record_request request) {
+    const record_store& own = record_store::of_peer();
+    own.require_daemon(ctx);
+    const leader_path direct{own.leader_of(store), 0};
+    co_return co_await own.m_state->ask_leader(direct, request);
+}
+
 }  // namespace peerd
 
 template struct covey::expose<peerd::tell_store>;
 template struct covey::expose<peerd::deliver_to_replica>;
 template struct covey::expose<peerd::execute_records>;
+template struct covey::expose<peerd::relay_records>;

@@ -36,6 +36,12 @@ struct store_status {
     std::vector<daemon_id> voters;
 };
 
+/// Where a request for the leader is sent.
+struct leader_path {
+    covey::peer_id peer;  ///< null: nowhere yet
+    daemon_id relay = 0;  ///< not 0: `peer` is this daemon, which passes the request on
+};
+
 /// Thread-safe. Its coroutines run on the daemon's peer. All operations are linearizable, on any daemon.
 class record_store {
 public:
@@ -66,9 +72,14 @@ public:
     covey::task<bool> put(std::string key, std::uint64_t expected_version, std::optional<std::string> value);
 
     daemon_id id() const noexcept;
-    /// Returns how often a daemon has started with this state directory.
+    /// Returns a number that grows with each start of this daemon. The clock keeps it growing when the directory is restored.
     std::uint64_t boot() const noexcept;
     store_status status() const;
+    leader_path path_to_leader() const;
+    /// Makes `path_to_leader` try another path.
+    void note_failure(const leader_path& used) const;
+    /// For a relay: returns the leader of that store, or null.
+    covey::peer_id leader_of(std::uint64_t store) const;
     /// Returns this daemon's own copy, which may be stale or unacknowledged. It is empty unless the daemon is or was a voter.
     record_map local_copy(const std::string& prefix) const;
     /// Returns the live, trusted daemons with a state directory, including this one.
@@ -78,12 +89,15 @@ public:
 
 private:
     friend covey::task<void> deliver_to_replica(covey::context& ctx, replica_message message);
+    friend covey::task<record_result> relay_records(covey::context& ctx, std::uint64_t store, record_request request);
     struct state;
     std::unique_ptr<state> m_state;
 };
 
 /// Creates it if it is missing. Throws std::runtime_error if other users have access to it.
 void make_state_directory(const std::string& directory);
+/// Writes the state file of a backup, with which a daemon starts only with --recover. Throws std::runtime_error.
+void write_backup_state(const std::string& directory, const record_map& records);
 /// Returns 0 for a member without a state directory.
 daemon_id daemon_id_of(const covey::member& member);
 store_status tell_store(covey::context& ctx);

@@ -21,6 +21,7 @@ namespace {
 struct drain_state {
     std::atomic<unsigned> timeout_s{default_drain_timeout_s};
     std::atomic<bool> has_begun{false};
+    std::atomic<bool> is_by_command{false};
     std::atomic<std::size_t> killed{0};
     covey::event ended;
 
@@ -44,6 +45,7 @@ public:
         ++state.requests;
         if (std::exchange(state.is_requested, true)) return;
         if (timeout_s != 0) state.timeout_s = std::min(timeout_s, max_drain_timeout_s);
+        state.is_by_command = true;
         kill(getpid(), SIGTERM);
     }
     drain_request(const drain_request&) = delete;
@@ -84,7 +86,13 @@ void end_drain() {
     state.answered.wait_for(lock, std::chrono::seconds(10), [&state] { return state.requests == 0; });
 }
 
-std::chrono::milliseconds worker_grace() { return drain_here().has_begun ? std::chrono::seconds(drain_here().timeout_s.load()) : grace; }
+std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual) {
+    return drain_here().has_begun ? std::chrono::seconds(drain_here().timeout_s.load()) : usual;
+}
+
+std::chrono::milliseconds time_to_finish_jobs() {
+    return std::chrono::seconds(drain_here().is_by_command ? drain_here().timeout_s.load() : 0);
+}
 
 std::chrono::milliseconds worker_drain_limit() {
     const std::chrono::milliseconds timeout = std::chrono::seconds(drain_here().timeout_s.load());

@@ -20,7 +20,9 @@ void begin_drain();
 /// Call it when no process of a job is left. Waits briefly until `peerd drain` has its answer.
 void end_drain();
 /// Returns how long a worker that is asked to end now may take before it is killed.
-std::chrono::milliseconds worker_grace();
+std::chrono::milliseconds worker_grace(std::chrono::milliseconds usual);
+/// Returns how long main peers may go on: the timeout of `peerd drain`, and no time after a signal, which announces a preemption.
+std::chrono::milliseconds time_to_finish_jobs();
 /// Returns the time limit that workers are told for a drain, which leaves them time to exit.
 std::chrono::milliseconds worker_drain_limit();
 /// These processes are killed because their time is up.

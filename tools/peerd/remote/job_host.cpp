@@ -196,6 +196,12 @@ void job_host::close() {
     if (m_thread.joinable()) m_thread.join();
 }
 
+void job_host::end_workers() {
+    for (const std::shared_ptr<hosted_job>& job : jobs()) {
+        if (!job->m_launch.has_main) end(*job, false, true);
+    }
+}
+
 void job_host::wake() noexcept {
     const std::uint64_t one = 1;
     static_cast<void>(!write(m_wake.get(), &one, sizeof one));
@@ -362,7 +368,7 @@ void job_host::heed_wish(hosted_job& job) {
         each.lifecycle.cancel_restart();
         if (wanted == hosted_job::wish::kill) each.lifecycle.process().kill();
         // Without its main peer a job has nowhere to move to.
-        each.lifecycle.process().stop(job.m_launch.has_main ? grace : worker_grace());
+        each.lifecycle.process().stop(job.m_launch.has_main ? job.m_launch.stop_grace : worker_grace(job.m_launch.stop_grace));
     }
 }
 

@@ -30,6 +30,8 @@ struct launch_options {
     bool has_main = false;
     /// Applied to each process before each start, on the host's thread, with the peer's number. They may throw start_failure.
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
+    /// The time between SIGTERM and SIGKILL.
+    std::chrono::milliseconds stop_grace = grace;
 };
 
 /// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
@@ -133,6 +135,8 @@ public:
     /// There is room again for what it prints.
     void has_read() noexcept { wake(); }
 
+    /// Asks the jobs whose main peer runs elsewhere to end here.
+    void end_workers();
     /// Ends all and returns when they have ended.
     void close();
 

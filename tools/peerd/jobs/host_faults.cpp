@@ -1,0 +1,50 @@
+#include <peerd/jobs/host_faults.hpp>
+
+#include <covey/util/files.hpp>
+
+#include <cerrno>
+#include <cstdint>
+#include <system_error>
+
+#include <fcntl.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+constexpr std::uint64_t min_free_bytes = std::uint64_t{1} << 20;
+
+/// Returns an error number, or 0.
+int try_writing(const std::string& directory) {
+    const std::string path = directory + "/.write-test";
+    const covey::util::descriptor file(open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+    const bool works = file && covey::util::write_all(file.get(), covey::as_bytes_view("test")) && covey::util::sync_file(file.get());
+    const int error = works ? 0 : errno;
+    unlink(path.c_str());
+    return error;
+}
+
+}  // namespace
+
+std::string find_disk_fault(const std::string& directory, bool writes) {
+    struct statvfs disk{};
+    int error = statvfs(directory.c_str(), &disk) == 0 && access(directory.c_str(), W_OK) == 0 ? 0 : errno;
+    // Some file systems count no blocks or files.
+    const std::uint64_t free_blocks = geteuid() == 0 ? disk.f_bfree : disk.f_bavail;
+    const bool is_full = (disk.f_blocks != 0 && free_blocks * disk.f_frsize < min_free_bytes) || (disk.f_files != 0 && disk.f_ffree == 0);
+    if (error == 0 && is_full) error = ENOSPC;
+    if (error == 0 && writes) error = try_writing(directory);
+    if (error == 0) return {};
+    return (error == ENOSPC ? "disk full: " : "cannot write to ") + directory + ": " + std::generic_category().message(error);
+}
+
+bool names_host_fault(std::string_view failure) {
+    for (const int error : {ENOSPC, EDQUOT, EROFS, EIO, EMFILE, ENFILE, ENOMEM, EAGAIN}) {
+        if (failure.find(std::generic_category().message(error)) != failure.npos) return true;
+    }
+    return failure.starts_with("no space for ");  // in the program cache
+}
+
+}  // namespace peerd

@@ -1,0 +1,46 @@
+// Turns the pages of one daemon's log of a job into whole lines, with a line for each gap. No I/O.
+#pragma once
+
+#include <peerd/jobs/job_log.hpp>
+
+#include <map>
+
+namespace peerd {
+
+class log_lines {
+public:
+    /// `min_segment`: as in log_start. The output of earlier jobs with the same ID is left out.
+    explicit log_lines(std::uint64_t min_segment = 0) : m_min_segment(min_segment) {}
+
+    /// Returns pieces that consist of whole lines, and whose times do not decrease.
+    std::vector<log_piece> add(const log_page& page);
+    /// Returns the lines that have no end yet. `has_job_ended`: and a line if the end of the main peer's output is missing.
+    std::vector<log_piece> finish(bool has_job_ended);
+
+    /// Returns the token of the last start whose output was seen, or 0.
+    std::uint64_t token() const noexcept { return m_token; }
+    bool has_output() const noexcept { return m_position.segment != 0; }
+
+private:
+    using stream = std::pair<std::uint32_t, bool>;
+
+    bool is_of_earlier_job(const log_page& page) const;
+    void add_mark(const log_piece& mark, std::uint64_t segment);
+    void add_text(const log_piece& piece);
+    void end_lines();
+    void note_gap(const char* cause);
+
+    std::uint64_t m_min_segment;
+    log_cursor m_position;  // after the last piece
+    std::int64_t m_time_ms = 0;
+    std::uint64_t m_token = 0;
+    bool m_is_running = false;  // a start has no end yet
+    bool m_has_main = false;
+    bool m_is_after_gap = false;    // and before any text
+    bool m_ends_unwritten = false;  // the last segment is empty
+    std::map<stream, std::string> m_parts;
+    std::set<stream> m_cut;  // their next line has lost its beginning
+    std::vector<log_piece> m_ready;
+};
+
+}  // namespace peerd
