@@ -102,7 +102,9 @@ struct outer {
 }  // namespace
 
 TEST_CASE("the names of fields and enumerators are found in nested types") {
-    CHECK_THAT(std::string(detail::names_of<outer<int, char>::plain>()), Contains(" high 3\n") && Catch::EndsWith(" low 0\n"));
+    using plain = outer<int, char>::plain;
+    if (detail::has_enumerator_names<plain>)
+        CHECK_THAT(std::string(detail::names_of<plain>()), Contains(" high 3\n") && Catch::EndsWith(" low 0\n"));
     CHECK(detail::names_of<int, std::string, std::vector<std::byte>>().empty());
     CHECK(detail::names_of<std::map<int, picture>>() ==
           "N18covey_test_durable7changes6colourE flag 4096\nN18covey_test_durable7changes6colourE green 1\n"

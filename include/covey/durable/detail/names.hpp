@@ -1,7 +1,7 @@
 // The names of fields and enumerators. Values are stored by position, and a schema covers only types, so it misses two names that swap.
 #pragma once
 
-#include <covey/wire/detail/member_names.hpp>
+#include <covey/wire/fields.hpp>
 #include <covey/wire/serializable.hpp>
 
 #include <array>
@@ -63,11 +63,27 @@ consteval const char* signature_with_values() {
     return __PRETTY_FUNCTION__;
 }
 
+// An enumeration without a fixed type has a range that cannot be asked for. Clang 16 to 19 can be told to accept constants beyond it.
+#if defined(__clang__) && __clang_major__ >= 20
+template <class T>
+concept has_enumerator_names = wire::fixed_enum<T>;
+#else
+template <class T>
+concept has_enumerator_names = std::is_enum_v<T>;
+#endif
+
+#ifdef __clang__
+#pragma clang diagnostic push
+#pragma clang diagnostic ignored "-Wunknown-warning-option"
+#pragma clang diagnostic ignored "-Wenum-constexpr-conversion"
+#endif
 template <class E, std::size_t First, std::size_t... Is>
 consteval const char* enumerator_signature(std::index_sequence<Is...>) {
-    // A cast is no constant expression outside the range of an enumeration without a fixed type.
     return signature_with_values<__builtin_bit_cast(E, static_cast<std::underlying_type_t<E>>(enumerator_values[First + Is]))...>();
 }
+#ifdef __clang__
+#pragma clang diagnostic pop
+#endif
 
 template <class T>
 void add_names(name_table& to);
@@ -85,7 +101,7 @@ consteval std::array<std::string_view, sizeof...(Is)> field_names_of(std::index_
 /// Follows the same types as wire::type_schema.
 template <class T>
 void add_names([[maybe_unused]] name_table& to) {
-    if constexpr (std::is_enum_v<T> && !std::is_same_v<T, std::byte>) {
+    if constexpr (has_enumerator_names<T> && !std::is_same_v<T, std::byte>) {
         constexpr std::pair<std::size_t, std::size_t> range = enumerator_range<std::underlying_type_t<T>>();
         to.add_enumerators(typeid(T), enumerator_signature<T, range.first>(std::make_index_sequence<range.second>()),
                            std::span(enumerator_values).subspan(range.first, range.second));
