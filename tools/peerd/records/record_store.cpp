@@ -352,9 +352,8 @@ void record_store::note_failure(const leader_path& used) const {
         const daemon_id other = daemon_id_of(m);
         if (other != id() && other != m_state->leader_id && m.state() == covey::member_state::alive) relays.push_back(other);
     }
-    std::sort(relays.begin(), relays.end());
-    std::stable_partition(relays.begin(), relays.end(),
-                          [&](daemon_id each) { return std::count(voters.begin(), voters.end(), each) != 0; });
+    const auto rank = [&voters](daemon_id each) { return std::pair(std::count(voters.begin(), voters.end(), each) == 0, each); };
+    std::sort(relays.begin(), relays.end(), [&rank](daemon_id a, daemon_id b) { return rank(a) < rank(b); });
     relays.resize(m_state->status.store == 0 ? 0 : std::min(relays.size(), max_relays));
     m_state->route.note_failure(used.relay, relays, steady_ms());
 }
