@@ -3,8 +3,6 @@
 
 #include <covey/core/random.hpp>
 
-#include <torch/csrc/jit/api/module.h>
-
 #include <filesystem>
 
 namespace covey_test_libtorch_safetensors {
@@ -174,13 +172,10 @@ TEST_CASE("a model goes through a file with a new last layer", "[libtorch]") {
 }
 
 TEST_CASE("the weights of a TorchScript file are read by name", "[libtorch]") {
-    torch::jit::Module outer("outer"), inner("inner");
-    inner.register_parameter("weight", pattern(2, 3, 1), false);
-    outer.register_module("layer", inner);
-    outer.register_buffer("count", at::arange(3));
+    // Python's torch.jit.save wrote the sample.
+    check_equal(libtorch::read_torchscript(covey_test::program("../corpus/libtorch/python.torchscript")),
+                {{"layer.weight", at::arange(6, at::kFloat).view({2, 3})}, {"count", at::arange(3)}});
     const temporary_directory folder;
-    outer.save(folder.file("model.pt"));
-    check_equal(libtorch::read_torchscript(folder.file("model.pt")), {{"layer.weight", pattern(2, 3, 1)}, {"count", at::arange(3)}});
     CHECK_THROWS_WITH(libtorch::read_torchscript(folder.write("text", "no model")), Contains("torch.jit.save"));
 }
 
