@@ -5,6 +5,7 @@
 #include <covey/libtorch/data_parallel.hpp>
 #include <covey/libtorch/loss_scaler.hpp>
 #include <covey/libtorch/safetensors.hpp>
+#include <covey/libtorch/sharding.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 #include <covey/libtorch/tensor_group.hpp>

@@ -4,7 +4,7 @@ if(NOT TARGET covey::libtorch)
   return()
 endif()
 
-covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp safetensors.cpp state.cpp tensors.cpp ../cluster/process.cpp
+covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp safetensors.cpp sharding.cpp state.cpp tensors.cpp ../cluster/process.cpp
   ENVIRONMENT OMP_NUM_THREADS=1)
 target_link_libraries(test_libtorch PRIVATE covey::libtorch)
 file(COPY samples/ DESTINATION ${PROJECT_BINARY_DIR}/corpus/libtorch)

@@ -14,8 +14,9 @@ struct normalized : torch::nn::Module {
 
     at::Tensor loss(const train::batch& batch, bool is_synchronized) {
         const at::Tensor images = pattern(20, 12, 0.7).to(at::kDouble).view({20, 3, 2, 2}).index_select(0, at::tensor(batch.indices));
-        at::Tensor hidden = images.matmul(mix) + 50;
-        hidden = (is_synchronized ? libtorch::sync_batch_norm(first, hidden) : first(hidden)).tanh().flatten(1);
+        at::Tensor hidden = libtorch::with_parameters({mix}, [&] { return images.matmul(mix) + 50; });
+        const auto normalize = [&] { return is_synchronized ? libtorch::sync_batch_norm(first, hidden) : first(hidden); };
+        hidden = libtorch::with_parameters(*first, normalize).tanh().flatten(1);
         hidden = is_synchronized ? libtorch::sync_batch_norm(second, hidden) : second(hidden);
         return (hidden - images.flatten(1)).square().mean();
     }
@@ -28,21 +29,21 @@ struct normalized : torch::nn::Module {
 
 constexpr train::cursor_options data{.samples = 16, .batch = 7};  // the third batch leaves one of three ranks without samples
 
-task<libtorch::tensor_map> train_normalized(train::session& run, std::string mistake) {
+task<libtorch::tensor_map> train_normalized(train::session& run, std::string variant) {
     normalized model;
-    auto replicas = co_await libtorch::data_parallel::create(run, model, {.bucket_bytes = 1});
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.bucket_bytes = 1, .shard_parameters = variant == "sharded"});
     torch::optim::SGD optimizer(model.parameters(), 0.1);
     train::cursor cursor(data);
     for (int step = 0; step < 4; ++step) {
         const train::batch batch = cursor.next(run.rank(), run.size());
         const auto compute = [&] { return model.loss(batch, true); };
-        if (mistake == "forward") compute();
+        if (variant == "forward") compute();
         const at::Tensor loss = co_await replicas.forward(compute);
-        if (mistake == "backward") loss.backward();
+        if (variant == "backward") loss.backward();
         co_await replicas.backward(loss, batch.weight());
         co_await replicas.step(optimizer);
     }
-    co_return libtorch::state_dict(model);
+    co_return co_await replicas.state_dict();
 }
 
 TEST_CASE("synchronized batch normalization matches one process, also with an empty share", "[libtorch]") {
@@ -55,10 +56,10 @@ TEST_CASE("synchronized batch normalization matches one process, also with an em
         optimizer.step();
     }
     group peers(3);
-    for (const std::size_t ranks : {1U, 2U, 3U}) {
-        const libtorch::tensor_map found = peers[0].run(train::run(on_ranks(ranks), fn<train_normalized>, ""));
+    for (const auto& [ranks, variant] : {std::pair{1U, ""}, {2U, ""}, {3U, ""}, {3U, "sharded"}}) {
+        const libtorch::tensor_map found = peers[0].run(train::run(on_ranks(ranks), fn<train_normalized>, variant));
         for (const auto& each : libtorch::state_dict(model)) {
-            CAPTURE(ranks, each.first);
+            CAPTURE(each.first);
             CHECK(found.at(each.first).allclose(each.second, 1e-6, 1e-7));
         }
     }

@@ -20,7 +20,11 @@ namespace optim = torch::optim;
 
 enum class hook : std::uint8_t { none, mask, clamp };
 enum class accumulation : std::uint8_t { plain, prefetched, weighted, reduced };
+enum class sharding : std::uint8_t { none, optimizer, parameters };
 constexpr int steps_per_run = 5;
+
+/// Returns the strongest sharding that the loop of a seed is written for.
+sharding sharding_of(std::uint64_t seed) { return static_cast<sharding>(seed % 3); }
 
 /// What stays the same during a loop.
 struct habits {
@@ -45,14 +49,16 @@ struct habits {
 /// Without a session, it uses nothing of covey but the cursor.
 class loop {
 public:
-    loop(std::uint64_t seed, train::session* run, bool is_sharded)
-        : m_seed(seed), m_how(covey::random_source(seed)), m_run(run), m_is_sharded(is_sharded), m_cursor(m_how.data) {}
+    loop(std::uint64_t seed, train::session* run, sharding sharded)
+        : m_seed(seed), m_how(covey::random_source(seed)), m_run(run), m_sharded(sharded), m_cursor(m_how.data) {}
 
     task<void> start() {
         if (m_how.hooks_early) add_hook();
         m_model.tied.set_requires_grad(!m_how.freezes);
         if (m_run != nullptr) {
-            const libtorch::data_parallel_options options{.bucket_bytes = m_how.bucket_bytes, .shard_optimizer = m_is_sharded};
+            const libtorch::data_parallel_options options{.bucket_bytes = m_how.bucket_bytes,
+                                                          .shard_optimizer = m_sharded == sharding::optimizer,
+                                                          .shard_parameters = m_sharded == sharding::parameters};
             m_replicas.emplace(co_await libtorch::data_parallel::create(*m_run, m_model, options));
         }
         m_model.tied.set_requires_grad(true);
@@ -63,14 +69,20 @@ public:
     task<void> step(int number) {
         covey::random_source random(covey::hash_combine(m_seed, static_cast<std::uint64_t>(number)));
         if (m_how.freezes) m_model.tied.set_requires_grad(random.chance(0.5));
-        const bool is_skipped = random.chance(0.25);
+        // Chance alone rarely has an optimizer clear a skipped step in a sharded loop that is not refused.
+        const bool is_cleared_by_optimizers = number % steps_per_run == 1 && m_seed % 2 == 1;
+        const bool is_skipped = random.chance(0.25) || is_cleared_by_optimizers;
         const std::size_t micro_batches = 1 + random.below(3);
         co_await backward(micro_batches, random, is_skipped ? NAN : 1);
-        const bool sets_to_none = random.chance(0.5), clears_model = random.chance(0.5);
-        const bool steps_directly = random.chance(0.3) && m_seed % 2 == 0;  // those loops are not sharded
+        const bool sets_to_none = random.chance(0.5), clears_model = random.chance(0.5) && !is_cleared_by_optimizers;
+        const bool steps_directly = random.chance(0.3) && sharding_of(m_seed) == sharding::none;
         if (is_skipped) co_return clear(clears_model, sets_to_none);
 
-        if (m_how.clips) torch::nn::utils::clip_grad_norm_(m_model.parameters(), 0.3);
+        if (m_how.clips && m_replicas && sharding_of(m_seed) == sharding::parameters) {
+            co_await m_replicas->clip_grad_norm(0.3);
+        } else if (m_how.clips) {
+            torch::nn::utils::clip_grad_norm_(m_model.parameters(), 0.3);
+        }
         for (const auto& each : m_optimizers) {
             if (m_replicas && !steps_directly) {
                 co_await m_replicas->step(*each);
@@ -87,7 +99,7 @@ public:
         train::checkpoint to(m_cursor.where().step);
         libtorch::save_model(to, m_model);
         for (std::size_t i = 0; i < m_optimizers.size(); ++i)
-            libtorch::save_optimizer(to, m_model, *m_optimizers[i], m_is_sharded, std::to_string(i));
+            libtorch::save_optimizer(to, m_model, *m_optimizers[i], m_sharded == sharding::optimizer, std::to_string(i));
         libtorch::save_scheduler(to, *m_scheduler);
         to.put("position", m_cursor.where());
         co_await m_run->save(std::move(to));
@@ -104,6 +116,7 @@ public:
     }
 
     network& model() noexcept { return m_model; }
+    libtorch::data_parallel& replicas() { return m_replicas.value(); }
     /// Returns whether a hook that is not linear had to run on a part of a micro-batch.
     bool has_split_hook() const noexcept { return m_has_split_hook; }
     /// Returns whether it drew batches ahead, which an empty one makes ambiguous.
@@ -132,7 +145,7 @@ private:
     train::batch next() { return m_run != nullptr ? m_cursor.next(m_run->rank(), m_run->size()) : m_cursor.next(0, 1); }
 
     task<void> backward(std::size_t count, covey::random_source& random, double factor) {
-        const auto style = static_cast<accumulation>(random.below(4));
+        const auto style = sharding_of(m_seed) == sharding::parameters ? accumulation::reduced : static_cast<accumulation>(random.below(4));
         std::deque<train::batch> drawn;
         while (style == accumulation::prefetched && drawn.size() < count) drawn.push_back(next());
         m_has_prefetched = m_has_prefetched || drawn.size() > 1;
@@ -140,8 +153,11 @@ private:
             if (drawn.empty()) drawn.push_back(next());
             const train::batch batch = std::move(drawn.front());
             drawn.pop_front();
-            const at::Tensor loss = m_model.loss(batch.indices) * factor;
-            const bool is_reduced = i + 1 == count || style == accumulation::reduced || (m_seed % 3 == 0 && random.chance(0.3));
+            const auto compute = [&] { return m_model.loss(batch.indices) * factor; };
+            at::Tensor loss;
+            if (m_sharded == sharding::parameters) loss = co_await m_replicas->forward(compute);
+            if (m_sharded != sharding::parameters) loss = compute();
+            const bool is_reduced = i + 1 == count || style == accumulation::reduced || (m_seed % 5 < 2 && random.chance(0.3));
             m_has_split_hook = m_has_split_hook || (!is_reduced && m_how.hooked == hook::clamp);
             if (m_replicas && is_reduced) {
                 co_await m_replicas->backward(loss, batch.weight());
@@ -161,7 +177,7 @@ private:
     std::uint64_t m_seed;
     habits m_how;
     train::session* m_run;
-    bool m_is_sharded;
+    sharding m_sharded;
     bool m_has_split_hook = false, m_has_prefetched = false;
     network m_model{1, at::kDouble};
     train::cursor m_cursor;
@@ -171,21 +187,21 @@ private:
 };
 
 /// Returns the parameters, which are NaN unless all ranks have the same.
-task<tensors> run_on_team(train::session& run, std::uint64_t seed, bool is_sharded, int first_step) {
-    loop training(seed, &run, is_sharded);
+task<libtorch::tensor_map> run_on_team(train::session& run, std::uint64_t seed, sharding sharded, int first_step) {
+    loop training(seed, &run, sharded);
     co_await training.start();
     const train::saved_checkpoint saved = co_await run.restore();
     if (saved) co_await training.load(saved);
     for (int step = first_step; step < first_step + steps_per_run; ++step) co_await training.step(step);
     if (!saved) co_await training.save();
-    const tensors parameters = training.model().parameters();
+    const tensors parameters = sharded == sharding::parameters ? tensors() : training.model().parameters();
     for (const at::Tensor& each : parameters) {
         const double mine = each.sum().item<double>();
         std::array<double, 2> bounds{mine, -mine};
         co_await run.all_reduce(bounds, covey::maximum);
         if (bounds[0] != -bounds[1]) each.detach().fill_(NAN);
     }
-    co_return parameters;
+    co_return co_await training.replicas().state_dict();
 }
 
 task<void> run_alone(loop* training) {
@@ -202,16 +218,16 @@ TEST_CASE("random training loops match one process, or are refused with the caus
     std::uint64_t matched = 0;
     for (std::uint64_t seed = 0; seed < seeds; ++seed) {
         CAPTURE(seed);
-        loop alone(seed, nullptr, false);
+        loop alone(seed, nullptr, sharding::none);
         peers[0].run(run_alone(&alone));
         covey::random_source random(~seed);
         const temporary_directory folder;
-        tensors found;
+        libtorch::tensor_map found;
         try {
             for (const int first_step : {0, steps_per_run}) {
-                const std::size_t ranks = 1 + random.below(3);
-                const bool is_sharded = seed % 2 == 1 && random.chance(0.8);
-                found = peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<run_on_team>, seed, is_sharded, first_step));
+                const std::size_t ranks = random.chance(0.2) ? 1 : 2 + random.below(2);
+                const auto sharded = static_cast<sharding>(random.chance(0.7) ? seed % 3 : random.below(seed % 3 + 1));
+                found = peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<run_on_team>, seed, sharded, first_step));
             }
         } catch (const std::exception& refusal) {
             const std::string cause = refusal.what();
@@ -220,8 +236,7 @@ TEST_CASE("random training loops match one process, or are refused with the caus
                    (alone.has_prefetched() && Contains("uneven or unknown").match(cause))));
             continue;
         }
-        const tensors expected = alone.model().parameters();
-        for (std::size_t i = 0; i < expected.size(); ++i) CHECK(found.at(i).allclose(expected[i], 1e-7, 1e-8));
+        for (const auto& each : libtorch::state_dict(alone.model())) CHECK(found.at(each.first).allclose(each.second, 1e-7, 1e-8));
         ++matched;
     }
     CAPTURE(seeds);

@@ -45,9 +45,12 @@ struct network : torch::nn::Module {
 
     at::Tensor loss(const std::vector<std::int64_t>& samples) const {
         const at::Tensor rows = at::tensor(samples);
-        at::Tensor hidden = pattern(20, 5, 0.37).to(first.dtype()).index_select(0, rows).mm(first);
-        if (rows.eq(0).any().item<bool>()) hidden = hidden + rows.eq(0).view({-1, 1}) * rare;
-        return (hidden.tanh().mm(tied).tanh().mm(tied) - 1).square().mean();
+        at::Tensor hidden = libtorch::with_parameters({first, rare}, [&] {
+            const at::Tensor product = pattern(20, 5, 0.37).to(first.dtype()).index_select(0, rows).mm(first);
+            return rows.eq(0).any().item<bool>() ? product + rows.eq(0).view({-1, 1}) * rare : product;
+        });
+        for (int i = 0; i < 2; ++i) hidden = libtorch::with_parameters({tied}, [this, input = hidden.tanh()] { return input.mm(tied); });
+        return (hidden - 1).square().mean();
     }
 
     tensors gradients() const { return {unused.grad(), first.grad(), rare.grad(), tied.grad()}; }

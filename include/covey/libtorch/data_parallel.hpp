@@ -3,6 +3,7 @@
 
 #include <covey/core/function.hpp>
 #include <covey/core/option_text.hpp>
+#include <covey/libtorch/safetensors.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor_group.hpp>
 
@@ -17,6 +18,10 @@ class session;
 }
 
 namespace covey::libtorch {
+
+namespace detail {
+class parallel_strategy;
+}
 
 /// The type in which gradients are sent and summed.
 enum class precision : std::uint8_t {
@@ -35,6 +40,9 @@ struct data_parallel_options {
     bool shard_optimizer = false;
     /// The model's name in checkpoints.
     option_text name = "model";
+    /// Whether each rank keeps only a piece of every parameter, of its gradient and of its optimizer state. The model must then use its
+    /// parameters within `with_parameters`. Overrides `shard_optimizer`.
+    bool shard_parameters = false;
 };
 
 /// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.
@@ -54,8 +62,8 @@ public:
     /// `shard_optimizer`.
     std::vector<at::Tensor> parameters() const;
 
-    /// Returns the result of `compute`, which runs on another thread so that it can use `sync_batch_norm`. Every rank must then pass its
-    /// loss to `backward`, also one without samples.
+    /// Returns the result of `compute`, which runs on another thread so that it can use `sync_batch_norm` and `with_parameters`.
+    /// Every rank must then pass its loss to `backward`, also one without samples.
     task<at::Tensor> forward(unique_function<at::Tensor()> compute);
     /// Runs the backward pass of a micro-batch without communication. The next `backward` adds `weight` times its gradient to the sum.
     void accumulate(const at::Tensor& loss, double weight);
@@ -67,6 +75,9 @@ public:
     task<void> backward(at::Tensor loss, double weight);
     /// The same with equal weights, which gives the mean.
     task<void> backward(at::Tensor loss);
+    /// Scales the gradients down so that their joint norm is at most `norm_max`, as libtorch's `clip_grad_norm_` does in one process, and
+    /// returns the norm that they had.
+    task<double> clip_grad_norm(double norm_max);
     /// Runs the optimizer, clears the gradients, and copies sharded parameters and the buffers of rank 0 to all ranks. The gradients of
     /// other optimizers remain for their steps until the next backward pass. Throws errc::bad_argument if the replicas would diverge.
     task<void> step(torch::optim::Optimizer& optimizer);
@@ -75,13 +86,15 @@ public:
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     /// Restores both, from a checkpoint of any number of ranks.
     task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
+    /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks.
+    task<tensor_map> state_dict();
 
 private:
     class state;
-    explicit data_parallel(std::unique_ptr<state> ready) noexcept;
-    static task<data_parallel> synchronize(std::unique_ptr<state> fresh);
+    explicit data_parallel(std::unique_ptr<detail::parallel_strategy> ready) noexcept;
+    static task<data_parallel> synchronize(std::unique_ptr<detail::parallel_strategy> fresh);
 
-    std::unique_ptr<state> m_state;
+    std::unique_ptr<detail::parallel_strategy> m_state;
 };
 
 }  // namespace covey::libtorch

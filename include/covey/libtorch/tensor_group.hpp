@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <memory>
+#include <utility>
 
 namespace covey {
 class cpu_group;
@@ -27,6 +28,10 @@ public:
     virtual task<void> all_reduce(at::Tensor tensor) = 0;
     /// Copies the tensor of rank `root` to the other ranks.
     virtual task<void> broadcast(at::Tensor tensor, std::size_t root) = 0;
+    /// Copies row r of rank r to the other ranks. The tensor has one row for each rank. By default it broadcasts each row.
+    virtual task<void> all_gather(at::Tensor rows);
+    /// As `all_reduce`, which it is by default, but rank r needs only row r of the result.
+    virtual task<void> reduce_scatter(at::Tensor rows) { return all_reduce(std::move(rows)); }
 };
 
 /// Returns a group that copies GPU tensors through host memory. `ranks` must outlive it.

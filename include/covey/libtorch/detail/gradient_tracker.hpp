@@ -11,6 +11,9 @@
 
 namespace covey::libtorch::detail {
 
+/// Returns the result of the parameter's hooks.
+at::Tensor run_hooks(const at::Tensor& parameter, at::Tensor gradient);
+
 /// Invariant: the gradient that one process would have is the sum over the ranks of `weight` times their gradient.
 class gradient_tracker {
 public:
@@ -33,8 +36,6 @@ public:
     std::vector<earlier_gradient> begin_collecting(std::span<const std::size_t> indices, double weight, collector to);
     /// Restores the hooks, also after a failure.
     void end_collecting() noexcept;
-    /// Returns the result of the parameter's hooks.
-    at::Tensor run_hooks(std::size_t index, at::Tensor gradient) const;
     /// Gives a parameter a gradient that is the same on all ranks.
     void set_combined(std::size_t index, at::Tensor gradient);
 

@@ -3,17 +3,13 @@
 #include <covey/core/hash.hpp>
 #include <covey/libtorch/data_parallel.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
-#include <covey/libtorch/detail/layer_link.hpp>
+#include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/compute_threads.hpp>
-#include <covey/task/sync_wait.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/train/session.hpp>
 
 #include <ATen/Parallel.h>
-#include <ATen/ops/cat.h>
-#include <ATen/ops/zeros.h>
-#include <c10/core/impl/VirtualGuardImpl.h>
 #include <torch/nn/module.h>
 #include <torch/optim/optimizer.h>
 
@@ -22,19 +18,10 @@
 #include <cmath>
 #include <cstdlib>
 #include <deque>
-#include <unordered_map>
-#include <unordered_set>
 
 namespace covey::libtorch {
 
 namespace detail {
-
-/// Removes undefined tensors and the repetitions of tied ones.
-inline std::vector<at::Tensor> distinct(std::vector<at::Tensor> tensors) {
-    std::unordered_set<const void*> seen;
-    std::erase_if(tensors, [&seen](const at::Tensor& each) { return !each.defined() || !seen.insert(each.unsafeGetTensorImpl()).second; });
-    return tensors;
-}
 
 /// Returns the rank that updates each parameter. A rank gets a consecutive run of about equal size, so that it reads few blobs of a
 /// checkpoint. Frozen parameters are divided separately, in case they are unfrozen.
@@ -50,24 +37,6 @@ inline std::vector<std::size_t> divide(const std::vector<at::Tensor>& parameters
     return owners;
 }
 
-inline std::uint64_t hash_of_layout(const std::vector<at::Tensor>& tensors) {
-    std::uint64_t hash = 0;
-    for (const at::Tensor& each : tensors) hash = fnv1a(c10::str(each.sizes(), each.scalar_type(), each.requires_grad()), hash);
-    return hash;
-}
-
-/// Returns some elements of each defined tensor, as doubles on the CPU. They show changes that bypass libtorch's version counters, as
-/// those of its optimizers and of its clipping do.
-inline at::Tensor sample(const std::vector<at::Tensor>& tensors) {
-    std::vector<at::Tensor> parts{at::zeros({1}, at::kDouble)};
-    for (const at::Tensor& each : tensors) {
-        if (!each.defined()) continue;
-        const at::Tensor flat = each.detach().to_dense().reshape({-1});
-        parts.push_back(flat.slice(0, 0, flat.numel(), (flat.numel() / 32) | 1).to(at::kCPU, at::kDouble));
-    }
-    return at::cat(parts).nan_to_num(0, 0, 0);
-}
-
 /// Returns the factor between two samples if it is the same for all elements, 1 if it is not, and nothing if it cannot be told.
 inline std::optional<double> common_factor(const at::Tensor& before, const at::Tensor& after) {
     if (!before.defined() || before.sizes() != after.sizes() || !before.any().item<bool>() || !after.any().item<bool>())
@@ -76,62 +45,20 @@ inline std::optional<double> common_factor(const at::Tensor& before, const at::T
     return after.allclose(before.mul(factor), 1e-2, 0) ? factor : 1;
 }
 
-inline at::Tensor concatenate(const std::vector<at::Tensor>& tensors) {
-    std::vector<at::Tensor> rows;
-    rows.reserve(tensors.size());
-    for (const at::Tensor& each : tensors) rows.push_back(each.detach().reshape({-1}));
-    at::Tensor flat = at::cat(rows);
-    if (!flat.is_cpu()) c10::impl::VirtualGuardImpl(flat.device().type()).getStream(flat.device()).synchronize();
-    return flat;
-}
-
-inline void scatter(const at::Tensor& flat, const std::vector<at::Tensor>& tensors) {
-    std::int64_t offset = 0;
-    for (const at::Tensor& each : tensors) {
-        each.detach().copy_(flat.narrow(0, offset, each.numel()).view(each.sizes()));
-        offset += each.numel();
-    }
-}
-
 }  // namespace detail
 
-class data_parallel::state {
+/// Every rank has the whole model.
+class data_parallel::state final : public detail::parallel_strategy {
 public:
     state(train::session& run, torch::nn::Module& model, const data_parallel_options& options, std::shared_ptr<tensor_group> group)
-        : m_run(&run),
-          m_model(&model),
-          m_group(group != nullptr ? std::move(group) : make_cpu_group(run.group())),
-          m_name(options.name),
-          m_bucket_bytes(options.bucket_bytes),
-          m_parameters(detail::distinct(model.parameters())),
+        : parallel_strategy(run, model, options, std::move(group)),
           m_owners(options.shard_optimizer ? detail::divide(m_parameters, run.size()) : std::vector<std::size_t>()),
           m_facts(m_parameters.size()),
           m_gradients(m_parameters, m_owners, run.rank(), run.size()) {
-        if (options.gradients != precision::native) m_wire_type = options.gradients == precision::half ? at::kHalf : at::kBFloat16;
-        for (std::size_t i = 0; i < m_parameters.size(); ++i) {
-            m_indices.emplace(m_parameters[i].unsafeGetTensorImpl(), i);
-            m_facts[i].type = m_parameters[i].scalar_type();
-            m_facts[i].device = m_parameters[i].device();
-            m_facts[i].was_offered = m_parameters[i].requires_grad();
-        }
         arrange_buckets();
-        if (m_trainable.empty()) throw error(errc::bad_argument, "data_parallel: the model has no trainable parameters");
     }
 
-    std::size_t ranks() const noexcept { return m_run->size(); }
-
-    std::vector<at::Tensor> parameters() {
-        m_has_offered = true;
-        std::vector<at::Tensor> mine;
-        for (std::size_t i = 0; i < m_parameters.size(); ++i) {
-            if (!m_parameters[i].requires_grad()) continue;
-            m_facts[i].was_offered = true;
-            if (is_owned(i)) mine.push_back(m_parameters[i]);
-        }
-        return mine;
-    }
-
-    task<void> synchronize() {
+    task<void> synchronize() override {
         std::vector<at::Tensor> all = m_model->parameters();
         for (const at::Tensor& each : m_model->buffers()) all.push_back(each);
         all = detail::distinct(std::move(all));
@@ -139,26 +66,12 @@ public:
         co_await broadcast(std::move(all), 0);
     }
 
-    /// Runs a pass off the workers, where its layers can wait for the other ranks.
-    task<at::Tensor> run_linked(unique_function<at::Tensor()> compute, double weight) {
-        const task_context& here = co_await get_context();
-        const auto all_reduce = [this, &here](const at::Tensor& tensor) {
-            sync_wait(here, m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm"));
-        };
-        const auto run = [&] {
-            at::internal::lazy_init_num_threads();
-            const detail::layer_link::pass linked(*m_link, all_reduce, weight);
-            return compute();
-        };
-        co_return co_await blocking(run);
-    }
-
-    void accumulate(const at::Tensor& loss, double weight) {
+    void accumulate(const at::Tensor& loss, double weight) override {
         check_pass(loss, weight);
         m_gradients.accumulate(loss, weight);
     }
 
-    task<void> backward(at::Tensor loss, double weight) {
+    task<void> backward(at::Tensor loss, double weight) override {
         check_pass(loss, weight);
         if (arrange_buckets())
             co_await require_agreement(detail::hash_of_layout(m_parameters), "data_parallel: the ranks have frozen different parameters");
@@ -191,23 +104,15 @@ public:
         if (is_sharded()) m_gradient_samples = sample_gradients();
     }
 
-    task<void> step(torch::optim::Optimizer* optimizer) {
+    task<void> step(torch::optim::Optimizer* optimizer) override {
         check(*optimizer);
         m_gradients.refresh();
-        std::vector<std::uint8_t> is_updated(m_parameters.size());
-        std::vector<at::Tensor> foreign_gradients;
-        for (const at::Tensor& each : parameters_of(*optimizer)) {
-            const auto found = m_indices.find(each.unsafeGetTensorImpl());
-            if (found == m_indices.end()) {
-                foreign_gradients.push_back(each.grad());
-            } else if (m_gradients.is_local(found->second)) {
-                throw error(errc::bad_argument,
-                            "data_parallel: step() found gradients that only this rank has; end the step with data_parallel::backward");
-            } else {
-                is_updated[found->second] = 1;
-            }
+        std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
+        for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+            if (is_updated[i] == 0 || !m_gradients.is_local(i)) continue;
+            throw error(errc::bad_argument,
+                        "data_parallel: step() found gradients that only this rank has; end the step with data_parallel::backward");
         }
-        if (!foreign_gradients.empty()) co_await check_foreign(detail::sample(foreign_gradients));
         if (is_sharded()) {
             co_await check_clipping();
             co_await m_run->all_reduce(is_updated, maximum);
@@ -216,11 +121,10 @@ public:
         optimizer->step();
         optimizer->zero_grad();
         m_gradients.expire();
-        m_has_stepped = true;
+        note_step(is_updated);
         std::vector<std::vector<at::Tensor>> shares(is_sharded() ? ranks() : 0);
         for (std::size_t i = 0; i < m_parameters.size(); ++i) {
             if (is_updated[i] == 0) continue;
-            m_facts[i].was_offered = true;
             m_gradients.set_combined(i, {});
             if (is_sharded()) shares[m_owners[i]].push_back(m_parameters[i]);
         }
@@ -230,37 +134,21 @@ public:
         co_await broadcast(std::move(buffers), 0);
     }
 
-    void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
+    void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const override {
         check(optimizer);
-        save_model(to, *m_model, m_name);
-        save_optimizer(to, *m_model, optimizer, !m_owners.empty(), m_name + ".optimizer");
-    }
-
-    task<void> load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {
-        const std::string optimizer_name = m_name + ".optimizer";
-        co_await load_model(from, *m_model, m_name);
-        co_await load_optimizer(from, *m_model, *optimizer, optimizer_name);
-        m_parameter_samples.clear();
+        save_with(to, optimizer, !m_owners.empty());
     }
 
 private:
-    /// What is known about a parameter.
+    /// Where the gradient of a parameter is collected.
     struct facts {
-        at::ScalarType type = at::kFloat;
-        at::Device device = at::kCPU;
-        bool was_offered = false;                   // an optimizer has it, or could have got it from parameters()
         detail::gradient_bucket* bucket = nullptr;  // null while it is frozen
         std::size_t slot = 0;
     };
 
     bool is_sharded() const noexcept { return !m_owners.empty() && ranks() > 1; }
-    bool is_owned(std::size_t index) const noexcept { return m_owners.empty() || m_owners[index] == m_run->rank(); }
-
-    static std::vector<at::Tensor> parameters_of(const torch::optim::Optimizer& optimizer) {
-        std::vector<at::Tensor> all;
-        for (const auto& group : optimizer.param_groups()) all.insert(all.end(), group.params().begin(), group.params().end());
-        return all;
-    }
+    void forget_samples() noexcept override { m_parameter_samples.clear(); }
+    bool is_owned(std::size_t index) const noexcept override { return m_owners.empty() || m_owners[index] == m_run->rank(); }
 
     void check(const torch::optim::Optimizer& optimizer) const {
         if (!is_sharded()) return;
@@ -270,41 +158,6 @@ private:
             throw error(errc::bad_argument,
                         "data_parallel: with shard_optimizer, construct the optimizer from data_parallel::parameters()");
         }
-    }
-
-    void check_pass(const at::Tensor& loss, double weight) {
-        if (!std::isfinite(weight) || weight < 0)
-            throw error(errc::bad_argument, "data_parallel: the weight must be finite and not negative");
-        if (weight != 0 && !loss.defined()) throw error(errc::bad_argument, "data_parallel: an undefined loss needs weight 0");
-        if (!loss.defined() && m_link->is_in_graphs())
-            throw error(errc::bad_argument, "data_parallel: with sync_batch_norm, a rank without samples must compute its loss too");
-        const std::vector<at::Tensor> now = detail::distinct(m_model->parameters());
-        bool is_same = now.size() == m_parameters.size();
-        for (std::size_t i = 0; is_same && i < now.size(); ++i)
-            is_same = now[i].is_same(m_parameters[i]) && now[i].scalar_type() == m_facts[i].type && now[i].device() == m_facts[i].device;
-        if (!is_same && (ranks() > 1 || weight != 1)) {
-            throw error(errc::bad_argument,
-                        "data_parallel: a parameter was added, replaced, converted or moved; call data_parallel::create again after that");
-        }
-        if (!std::exchange(m_has_stepped, false) || !m_has_offered) return;
-        for (const std::size_t i : m_trainable) {
-            if (m_facts[i].was_offered) continue;
-            throw error(errc::bad_argument,
-                        "data_parallel: a parameter was unfrozen after data_parallel::parameters(), and no optimizer has it; "
-                        "call parameters() again, and give the new ones to an optimizer");
-        }
-    }
-
-    task<void> require_agreement(std::uint64_t hash, const char* otherwise) {
-        std::array<std::uint64_t, 2> bounds{hash, ~hash};
-        co_await m_run->all_reduce(bounds, minimum);
-        if (bounds[0] != ~bounds[1]) throw error(errc::bad_argument, otherwise);
-    }
-
-    task<void> check_foreign(at::Tensor gradients) {
-        co_await require_agreement(fnv1a(std::string_view(static_cast<const char*>(gradients.const_data_ptr()), gradients.nbytes())),
-                                   "data_parallel: the optimizer has a parameter that is not in the model, and whose gradient differs "
-                                   "between the ranks; register it in the model");
     }
 
     /// Returns samples of the gradients of this rank's share, and of the others.
@@ -405,7 +258,7 @@ private:
         const bool is_new = reduced.withheld.defined() ? reduced.withheld[-1].item<bool>() : gradient.defined();
         if (is_new) {
             // The copy keeps a later pass from adding to a tensor that the hook still holds.
-            const at::Tensor hooked = m_gradients.run_hooks(index, gradient);
+            const at::Tensor hooked = detail::run_hooks(m_parameters[index], gradient);
             if (!hooked.is_same(gradient)) gradient.copy_(hooked.detach().to_dense());
         }
         if (reduced.withheld.defined()) gradient.add_(reduced.withheld.narrow(0, 0, gradient.numel()).view(gradient.sizes()));
@@ -419,32 +272,11 @@ private:
         }
     }
 
-    task<void> broadcast(std::vector<at::Tensor> tensors, std::size_t root) {
-        if (ranks() == 1) co_return;
-        const std::vector<std::vector<at::Tensor>> runs = detail::coalesce(tensors, m_bucket_bytes);
-        for (const std::vector<at::Tensor>& run : runs) {
-            const at::Tensor flat = detail::concatenate(run);
-            co_await m_run->watch(m_group->broadcast(flat, root), "the broadcast of parameters");
-            if (root != m_run->rank()) detail::scatter(flat, run);
-        }
-    }
-
-    train::session* m_run;
-    torch::nn::Module* m_model;
-    std::shared_ptr<tensor_group> m_group;
-    std::string m_name;
-    std::size_t m_bucket_bytes;
-    std::optional<at::ScalarType> m_wire_type;
-    std::vector<at::Tensor> m_parameters;  // also the frozen ones
-    std::vector<std::size_t> m_owners;     // empty unless the optimizer is sharded
+    std::vector<std::size_t> m_owners;  // empty unless the optimizer is sharded
     std::vector<facts> m_facts;
-    std::unordered_map<const void*, std::size_t> m_indices;
     std::vector<std::size_t> m_trainable;  // in the order of the buckets
     std::deque<detail::gradient_bucket> m_buckets;
     detail::gradient_tracker m_gradients;
-    std::shared_ptr<detail::layer_link> m_link = std::make_shared<detail::layer_link>(ranks());
-    bool m_has_offered = false;
-    bool m_has_stepped = false;                    // since the last backward pass
     std::vector<at::Tensor> m_parameter_samples;   // by owner
     std::array<at::Tensor, 2> m_gradient_samples;  // if sharded, from a backward pass until the step
 };
@@ -453,28 +285,29 @@ COVEY_INLINE task<data_parallel> data_parallel::create(train::session& run, torc
                                                        std::shared_ptr<tensor_group> group) {
     // NOLINTNEXTLINE(concurrency-mt-unsafe): covey does not change the environment
     if (!has_user_set_openmp_threads()) at::set_num_threads(static_cast<int>(run.cores()));
+    if (options.shard_parameters) return synchronize(detail::make_sharded_strategy(run, model, options, std::move(group)));
     return synchronize(std::make_unique<state>(run, model, options, std::move(group)));
 }
 
-COVEY_INLINE task<data_parallel> data_parallel::synchronize(std::unique_ptr<state> fresh) {
+COVEY_INLINE task<data_parallel> data_parallel::synchronize(std::unique_ptr<detail::parallel_strategy> fresh) {
     co_await fresh->synchronize();
     co_return data_parallel(std::move(fresh));
 }
 
-COVEY_INLINE data_parallel::data_parallel(std::unique_ptr<state> ready) noexcept : m_state(std::move(ready)) {}
+COVEY_INLINE data_parallel::data_parallel(std::unique_ptr<detail::parallel_strategy> ready) noexcept : m_state(std::move(ready)) {}
 COVEY_INLINE data_parallel::data_parallel(data_parallel&& other) noexcept = default;
 COVEY_INLINE data_parallel& data_parallel::operator=(data_parallel&& other) noexcept = default;
 COVEY_INLINE data_parallel::~data_parallel() = default;
 
 COVEY_INLINE std::vector<at::Tensor> data_parallel::parameters() const { return m_state->parameters(); }
-COVEY_INLINE task<at::Tensor> data_parallel::forward(unique_function<at::Tensor()> compute) {
-    return m_state->run_linked(std::move(compute), -1);
-}
+COVEY_INLINE task<at::Tensor> data_parallel::forward(unique_function<at::Tensor()> compute) { return m_state->forward(std::move(compute)); }
 COVEY_INLINE void data_parallel::accumulate(const at::Tensor& loss, double weight) { m_state->accumulate(loss, weight); }
 COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss, double weight) { return m_state->backward(std::move(loss), weight); }
 COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss) {
     return backward(std::move(loss), 1 / static_cast<double>(m_state->ranks()));
 }
+COVEY_INLINE task<double> data_parallel::clip_grad_norm(double norm_max) { return m_state->clip_grad_norm(norm_max); }
+COVEY_INLINE task<tensor_map> data_parallel::state_dict() { return m_state->state_dict(); }
 COVEY_INLINE task<void> data_parallel::step(torch::optim::Optimizer& optimizer) { return m_state->step(&optimizer); }
 COVEY_INLINE void data_parallel::save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
     m_state->save(to, optimizer);

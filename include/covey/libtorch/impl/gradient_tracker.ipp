@@ -180,8 +180,8 @@ COVEY_INLINE bool gradient_tracker::is_local(std::size_t index) const noexcept {
     return held.kind == entry::contents::local && (m_ranks != 1 || held.weight != 1);
 }
 
-COVEY_INLINE at::Tensor gradient_tracker::run_hooks(std::size_t index, at::Tensor gradient) const {
-    const auto& hooks = torch::autograd::impl::hooks(m_entries[index].parameter);
+COVEY_INLINE at::Tensor run_hooks(const at::Tensor& parameter, at::Tensor gradient) {
+    const auto& hooks = torch::autograd::impl::hooks(parameter);
     if (hooks.empty()) return gradient;
     const at::NoGradGuard no_graph;
     torch::autograd::variable_list values{std::move(gradient)};
@@ -197,7 +197,7 @@ COVEY_INLINE bool gradient_tracker::has_linear_hooks(std::size_t index) {
     constexpr double factor = -1024;
     const at::Tensor probe =
         at::arange(each.parameter.numel(), at::kDouble).cos().view(each.parameter.sizes()).to(each.parameter.options());
-    const at::Tensor small = run_hooks(index, probe.clone()), large = run_hooks(index, probe.mul(factor));
+    const at::Tensor small = run_hooks(each.parameter, probe.clone()), large = run_hooks(each.parameter, probe.mul(factor));
     if (!large.div(factor).allclose(small, 1e-2, 1e-2 * small.abs().mean().item<double>())) return false;
     each.linear_hooks = registered->size();
     return true;

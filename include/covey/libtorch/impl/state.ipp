@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/piece.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 #include <covey/train/session.hpp>
@@ -89,11 +90,14 @@ inline parameter_state export_state(const torch::optim::Optimizer& optimizer, co
     return stored;
 }
 
+inline void check_shape(const std::string& name, at::IntArrayRef wanted, const std::optional<at::IntArrayRef>& stored) {
+    if (stored && *stored == wanted) return;
+    const std::string found = stored ? c10::str(*stored) : "none";
+    throw error(errc::bad_argument, c10::str("\"", name, "\" has shape ", found, " in the checkpoint and ", wanted, " in the model"));
+}
+
 inline void check_shape(const named_tensor& target, const at::Tensor& stored) {
-    if (stored.defined() && stored.sizes() == target.tensor.sizes()) return;
-    const std::string found = stored.defined() ? c10::str(stored.sizes()) : "none";
-    throw error(errc::bad_argument,
-                c10::str("\"", target.name, "\" has shape ", found, " in the checkpoint and ", target.tensor.sizes(), " in the model"));
+    check_shape(target.name, target.tensor.sizes(), stored.defined() ? std::optional(stored.sizes()) : std::nullopt);
 }
 
 inline void import_state(torch::optim::Optimizer& optimizer, const named_tensor& parameter, const parameter_state& stored) {
@@ -115,12 +119,101 @@ inline void import_state(torch::optim::Optimizer& optimizer, const named_tensor&
     });
 }
 
-inline task<void> load_tensors(train::saved_checkpoint from, std::vector<named_tensor> targets) {
-    for (const named_tensor& target : targets) {
-        const auto stored = co_await from.get<at::Tensor>(target.name);
-        if (!target.tensor.defined() && !stored.defined()) continue;
-        check_shape(target, stored);
-        target.tensor.detach().copy_(stored);
+/// The value "NAME#" of a sharded parameter or of its optimizer state. The piece of rank R is the value "NAME#R".
+struct piece_layout {
+    std::vector<std::int64_t> shape;
+    std::uint64_t ranks = 1;
+};
+
+/// Adds a value that belongs to a parameter, which may be a piece.
+template <class T>
+void put_for(train::checkpoint& to, const named_tensor& parameter, const T& value, bool is_owned_alone) {
+    if (const piece* const mine = piece_of(parameter.tensor)) {
+        to.put(parameter.name + "#", piece_layout{mine->shape, mine->ranks});
+        to.put_shard(parameter.name + "#" + std::to_string(mine->rank), value);
+    } else if (is_owned_alone) {
+        to.put_shard(parameter.name, value);
+    } else {
+        to.put(parameter.name, value);
+    }
+}
+
+/// Puts together what a parameter or a piece needs from stored parts, which are pieces of any size or the whole.
+class assembly {
+public:
+    assembly(named_tensor target, const std::optional<piece_layout>& stored) : m_target(std::move(target)), m_is_split(stored) {
+        const piece* const mine = piece_of(m_target.tensor);
+        if (!m_is_split && mine == nullptr) return;
+        m_shape = mine != nullptr ? mine->shape : m_target.tensor.sizes().vec();
+        m_begin = mine != nullptr ? mine->begin() : 0;
+        const std::uint64_t parts = stored ? std::max<std::uint64_t>(stored->ranks, 1) : 1;
+        m_size = piece_size(m_shape, parts);
+        if (stored) check_shape(m_target.name, m_shape, at::IntArrayRef(stored->shape));
+        if (stored) m_shape = {m_size};
+        const auto part_at = [&](std::int64_t element) { return std::min(static_cast<std::uint64_t>(element / m_size), parts - 1); };
+        m_first = part_at(m_begin);
+        m_last = part_at(std::max(m_begin, m_begin + m_target.tensor.numel() - 1));
+    }
+
+    const named_tensor& target() const noexcept { return m_target; }
+    std::uint64_t last() const noexcept { return m_last; }
+    bool needs(std::uint64_t part) const noexcept { return part >= m_first && part <= m_last; }
+    std::string name_of(std::uint64_t part) const { return m_is_split ? m_target.name + "#" + std::to_string(part) : m_target.name; }
+
+    /// Returns the result with the last part.
+    std::optional<parameter_state> add(std::uint64_t part, parameter_state stored) {
+        if (m_size == 0) return stored;
+        m_tensors.resize(stored.tensors.size());
+        for (std::size_t i = 0; i < m_tensors.size(); ++i) {
+            const at::Tensor& value = stored.tensors[i];
+            if (!value.defined()) continue;
+            check_shape(m_target.name, m_shape, value.sizes());
+            if (!m_tensors[i].defined()) m_tensors[i] = value.new_zeros(m_target.tensor.sizes());
+            copy_overlap(m_tensors[i], m_begin, value, static_cast<std::int64_t>(part) * m_size);
+        }
+        if (part != m_last) return std::nullopt;
+        stored.tensors = std::move(m_tensors);
+        return stored;
+    }
+
+private:
+    named_tensor m_target;
+    bool m_is_split;
+    std::vector<std::int64_t> m_shape;  // of a stored part
+    std::int64_t m_size = 0;            // of a stored part; 0 if both sides are whole
+    std::int64_t m_begin = 0;
+    std::uint64_t m_first = 0, m_last = 0;
+    std::vector<at::Tensor> m_tensors;
+};
+
+inline void import_tensor(const named_tensor& target, const at::Tensor& stored) {
+    if (!target.tensor.defined() && !stored.defined()) return;
+    check_shape(target, stored);
+    target.tensor.detach().copy_(stored);
+}
+
+/// Loads the states of the targets into an optimizer, or without one the targets themselves. It reads what one rank wrote before it goes
+/// on to the next, so that the cache of blobs suffices.
+inline task<void> load_tensors(train::saved_checkpoint from, std::vector<named_tensor> targets, torch::optim::Optimizer* optimizer) {
+    std::vector<assembly> all;
+    std::uint64_t last = 0;
+    for (named_tensor& target : targets) {
+        const std::string name = target.name + "#";
+        std::optional<piece_layout> layout;
+        if (from.contains(name)) layout = co_await from.get<piece_layout>(name);
+        last = std::max(last, all.emplace_back(std::move(target), layout).last());
+    }
+    for (std::uint64_t part = 0; part <= last; ++part) {
+        for (assembly& each : all) {
+            if (!each.needs(part)) continue;
+            const std::string name = each.name_of(part);
+            parameter_state stored;
+            if (optimizer != nullptr) stored = co_await from.get<parameter_state>(name);
+            if (optimizer == nullptr) stored.tensors.push_back(co_await from.get<at::Tensor>(name));
+            const std::optional<parameter_state> complete = each.add(part, std::move(stored));
+            if (complete && optimizer != nullptr) import_state(*optimizer, each.target(), *complete);
+            if (complete && optimizer == nullptr) import_tensor(each.target(), complete->tensors.front());
+        }
     }
 }
 
@@ -130,10 +223,7 @@ inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimi
     if (rates.size() != optimizer->param_groups().size())
         throw error(errc::bad_argument, "the optimizer in the checkpoint has another number of parameter groups");
     for (std::size_t i = 0; i < rates.size(); ++i) optimizer->param_groups()[i].options().set_lr(rates[i]);
-    for (const named_tensor& parameter : parameters) {
-        const auto stored = co_await from.get<parameter_state>(parameter.name);
-        import_state(*optimizer, parameter, stored);
-    }
+    co_await load_tensors(from, std::move(parameters), optimizer);
 }
 
 /// Constants such as attention masks may hold infinities.
@@ -202,11 +292,11 @@ inline task<void> load_generator(train::saved_checkpoint from, std::size_t rank,
 COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
     const std::vector<detail::named_tensor> all = detail::model_tensors(model, name);
     for (const detail::named_tensor& each : all) detail::check_finite(each.name, each.tensor, !each.tensor.requires_grad());
-    for (const detail::named_tensor& each : all) to.put(each.name, each.tensor);
+    for (const detail::named_tensor& each : all) detail::put_for(to, each, each.tensor, false);
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
-    return detail::load_tensors(from, detail::model_tensors(model, name));
+    return detail::load_tensors(from, detail::model_tensors(model, name), nullptr);
 }
 
 COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
@@ -218,11 +308,7 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
     for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
         const detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
         for (const at::Tensor& each : state.tensors) detail::check_finite(parameter.name, each, false);
-        if (is_sharded) {
-            to.put_shard(parameter.name, state);
-        } else {
-            to.put(parameter.name, state);
-        }
+        detail::put_for(to, parameter, state, is_sharded);
     }
 }
 

@@ -2,6 +2,8 @@
 
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
+#include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/piece.hpp>
 #include <covey/libtorch/safetensors.hpp>
 
 #include <torch/csrc/jit/serialization/import.h>
@@ -13,7 +15,7 @@ namespace covey::libtorch {
 
 namespace detail {
 
-inline tensor_map tensors_of(const torch::nn::Module& model) {
+COVEY_INLINE tensor_map tensors_of(const torch::nn::Module& model) {
     tensor_map all;
     for (const auto& group : {model.named_parameters(), model.named_buffers()}) {
         for (const auto& each : group) {
@@ -33,10 +35,11 @@ inline void require_none(const std::vector<std::string>& names, const char* what
 }
 
 inline void check_fits(const std::string& name, const at::Tensor& given, const at::Tensor& target) {
-    if (!given.defined() || given.sizes() != target.sizes()) {
+    const at::IntArrayRef shape = piece_of(target) != nullptr ? at::IntArrayRef(piece_of(target)->shape) : target.sizes();
+    if (!given.defined() || given.sizes() != shape) {
         throw error(errc::bad_argument,
                     c10::str("load_state_dict: \"", name, "\" has shape ", given.defined() ? c10::str(given.sizes()) : "none", ", but ",
-                             target.sizes(), " in the model; to replace a layer, erase it and set allow_missing"));
+                             shape, " in the model; to replace a layer, erase it and set allow_missing"));
     }
     // Integers in place of weights are quantized, and mean nothing without their scales.
     if (given.is_floating_point() != target.is_floating_point() || given.is_complex() != target.is_complex()) {
@@ -62,7 +65,12 @@ COVEY_INLINE tensor_map read_torchscript(const std::string& path) {
 
 COVEY_INLINE tensor_map state_dict(const torch::nn::Module& model) {
     tensor_map all = detail::tensors_of(model);
-    for (auto& each : all) each.second = each.second.detach();
+    for (auto& each : all) {
+        if (detail::piece_of(each.second) != nullptr)
+            throw error(errc::bad_argument,
+                        "state_dict: \"" + each.first + "\" is sharded; await data_parallel::state_dict() on all ranks");
+        each.second = each.second.detach();
+    }
     return all;
 }
 
@@ -91,7 +99,14 @@ COVEY_INLINE void load_state_dict(torch::nn::Module& model, const tensor_map& fr
     if (!options.allow_missing) detail::require_none(missing, "there is no tensor for", "rename the tensors, or set allow_missing");
     if (!options.allow_unused) detail::require_none(unused, "the model does not have", "rename the tensors, or set allow_unused");
     if (sources.empty() && !targets.empty()) throw error(errc::bad_argument, "load_state_dict: no name matches; rename the tensors");
-    for (const auto& each : sources) targets.at(each.second->first).detach().copy_(each.second->second.detach());
+    for (const auto& each : sources) {
+        const at::Tensor target = targets.at(each.second->first).detach(), source = each.second->second.detach();
+        if (const detail::piece* const mine = detail::piece_of(target)) {
+            detail::copy_overlap(target, mine->begin(), source, 0);
+        } else {
+            target.copy_(source);
+        }
+    }
 }
 
 }  // namespace covey::libtorch

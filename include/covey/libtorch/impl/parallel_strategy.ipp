@@ -1,0 +1,236 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/gradient_buckets.hpp>
+#include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/piece.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/sync_wait.hpp>
+#include <covey/train/session.hpp>
+
+#include <ATen/Parallel.h>
+#include <ATen/ops/cat.h>
+#include <ATen/ops/zeros.h>
+#include <c10/core/impl/VirtualGuardImpl.h>
+#include <c10/util/accumulate.h>
+#include <torch/nn/module.h>
+#include <torch/optim/optimizer.h>
+
+#include <algorithm>
+#include <array>
+#include <cmath>
+#include <unordered_set>
+
+namespace covey::libtorch::detail {
+
+COVEY_INLINE std::vector<at::Tensor> distinct(std::vector<at::Tensor> tensors) {
+    std::unordered_set<const void*> seen;
+    std::erase_if(tensors, [&seen](const at::Tensor& each) { return !each.defined() || !seen.insert(each.unsafeGetTensorImpl()).second; });
+    return tensors;
+}
+
+COVEY_INLINE std::uint64_t hash_of_layout(const std::vector<at::Tensor>& tensors) {
+    std::uint64_t hash = 0;
+    for (const at::Tensor& each : tensors) hash = fnv1a(c10::str(each.sizes(), each.scalar_type(), each.requires_grad()), hash);
+    return hash;
+}
+
+COVEY_INLINE at::Tensor sample(const std::vector<at::Tensor>& tensors) {
+    std::vector<at::Tensor> parts{at::zeros({1}, at::kDouble)};
+    for (const at::Tensor& each : tensors) {
+        if (!each.defined()) continue;
+        const at::Tensor flat = each.detach().to_dense().reshape({-1});
+        parts.push_back(flat.slice(0, 0, flat.numel(), (flat.numel() / 32) | 1).to(at::kCPU, at::kDouble));
+    }
+    return at::cat(parts).nan_to_num(0, 0, 0);
+}
+
+COVEY_INLINE at::Tensor written(at::Tensor tensor) {
+    if (!tensor.is_cpu()) c10::impl::VirtualGuardImpl(tensor.device().type()).getStream(tensor.device()).synchronize();
+    return tensor;
+}
+
+inline at::Tensor concatenate(const std::vector<at::Tensor>& tensors) {
+    std::vector<at::Tensor> rows;
+    rows.reserve(tensors.size());
+    for (const at::Tensor& each : tensors) rows.push_back(each.detach().reshape({-1}));
+    return written(at::cat(rows));
+}
+
+inline void scatter(const at::Tensor& flat, const std::vector<at::Tensor>& tensors) {
+    std::int64_t offset = 0;
+    for (const at::Tensor& each : tensors) {
+        each.detach().copy_(flat.narrow(0, offset, each.numel()).view(each.sizes()));
+        offset += each.numel();
+    }
+}
+
+COVEY_INLINE parallel_strategy::parallel_strategy(train::session& run, torch::nn::Module& model, const data_parallel_options& options,
+                                                  std::shared_ptr<tensor_group> group)
+    : m_run(&run),
+      m_model(&model),
+      m_group(group != nullptr ? std::move(group) : make_cpu_group(run.group())),
+      m_bucket_bytes(options.bucket_bytes),
+      m_parameters(distinct(model.parameters())),
+      m_link(std::make_shared<layer_link>(run.size())),
+      m_name(options.name),
+      m_has_pieces(options.shard_parameters) {
+    if (options.gradients != precision::native) m_wire_type = options.gradients == precision::half ? at::kHalf : at::kBFloat16;
+    for (const at::Tensor& each : m_parameters) {
+        if (!m_has_pieces && piece_of(each) != nullptr)
+            throw error(errc::bad_argument, "data_parallel: the model has sharded parameters; set shard_parameters");
+        m_indices.emplace(each.unsafeGetTensorImpl(), m_registrations.size());
+        m_registrations.push_back({each.scalar_type(), each.device(), each.requires_grad()});
+    }
+    if (std::none_of(m_parameters.begin(), m_parameters.end(), [](const at::Tensor& each) { return each.requires_grad(); }))
+        throw error(errc::bad_argument, "data_parallel: the model has no trainable parameters");
+}
+
+COVEY_INLINE std::size_t parallel_strategy::ranks() const noexcept { return m_run->size(); }
+
+COVEY_INLINE std::vector<at::Tensor> parallel_strategy::parameters() {
+    m_has_offered = true;
+    std::vector<at::Tensor> mine;
+    for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+        if (!m_parameters[i].requires_grad()) continue;
+        m_registrations[i].was_offered = true;
+        if (is_owned(i)) mine.push_back(m_parameters[i]);
+    }
+    return mine;
+}
+
+COVEY_INLINE task<at::Tensor> parallel_strategy::run_linked(unique_function<at::Tensor()> compute, double weight) {
+    const task_context& here = co_await get_context();
+    m_pass_context = &here;
+    const auto all_reduce = [this](const at::Tensor& tensor) { wait(m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm")); };
+    const auto run = [&] {
+        at::internal::lazy_init_num_threads();
+        const layer_link::pass linked(*m_link, all_reduce, weight);
+        return compute();
+    };
+    co_return co_await blocking(run);
+}
+
+COVEY_INLINE void parallel_strategy::wait(task<void> operation) const { sync_wait(*m_pass_context, std::move(operation)); }
+
+COVEY_INLINE std::vector<at::Tensor> parallel_strategy::parameters_of(const torch::optim::Optimizer& optimizer) {
+    std::vector<at::Tensor> all;
+    for (const auto& group : optimizer.param_groups()) all.insert(all.end(), group.params().begin(), group.params().end());
+    return all;
+}
+
+COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double weight) {
+    if (!std::isfinite(weight) || weight < 0) throw error(errc::bad_argument, "data_parallel: the weight must be finite and not negative");
+    if (weight != 0 && !loss.defined()) throw error(errc::bad_argument, "data_parallel: an undefined loss needs weight 0");
+    if (!loss.defined() && m_link->is_in_graphs())
+        throw error(errc::bad_argument, "data_parallel: with sync_batch_norm, a rank without samples must compute its loss too");
+    const std::vector<at::Tensor> now = distinct(m_model->parameters());
+    bool is_same = now.size() == m_parameters.size();
+    for (std::size_t i = 0; is_same && i < now.size(); ++i)
+        is_same = now[i].is_same(m_parameters[i]) && now[i].scalar_type() == m_registrations[i].type &&
+                  now[i].device() == m_registrations[i].device;
+    if (!is_same && (ranks() > 1 || weight != 1 || m_has_pieces)) {
+        throw error(errc::bad_argument,
+                    "data_parallel: a parameter was added, replaced, converted or moved; call data_parallel::create again after that");
+    }
+    const bool needs_optimizers = std::exchange(m_has_stepped, false) && m_has_offered;
+    for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+        const bool was_trainable = std::exchange(m_registrations[i].was_trainable, m_parameters[i].requires_grad());
+        if (!needs_optimizers || !was_trainable || m_registrations[i].was_offered) continue;
+        throw error(errc::bad_argument,
+                    "data_parallel: a parameter was unfrozen after data_parallel::parameters(), and no optimizer has it; "
+                    "call parameters() again, and give the new ones to an optimizer");
+    }
+}
+
+COVEY_INLINE task<void> parallel_strategy::require_agreement(std::uint64_t hash, const char* otherwise) {
+    std::array<std::uint64_t, 2> bounds{hash, ~hash};
+    co_await m_run->all_reduce(bounds, minimum);
+    if (bounds[0] != ~bounds[1]) throw error(errc::bad_argument, otherwise);
+}
+
+COVEY_INLINE task<void> parallel_strategy::broadcast(std::vector<at::Tensor> tensors, std::size_t root) {
+    if (ranks() == 1) co_return;
+    const std::vector<std::vector<at::Tensor>> runs = coalesce(tensors, m_bucket_bytes);
+    for (const std::vector<at::Tensor>& run : runs) {
+        const at::Tensor flat = concatenate(run);
+        co_await m_run->watch(m_group->broadcast(flat, root), "the broadcast of parameters");
+        if (root != m_run->rank()) scatter(flat, run);
+    }
+}
+
+COVEY_INLINE task<void> parallel_strategy::gather(at::Tensor rows, const at::Tensor& mine) {
+    rows[static_cast<std::int64_t>(m_run->rank())].copy_(mine);
+    return m_run->watch(m_group->all_gather(written(std::move(rows))), "the gathering of parameters");
+}
+
+COVEY_INLINE task<void> parallel_strategy::join(at::Tensor* piece, std::vector<std::int64_t> shape) {
+    const at::Tensor rows = piece->new_empty({static_cast<std::int64_t>(ranks()), piece->numel()});
+    co_await gather(rows, *piece);
+    *piece = rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape);
+}
+
+COVEY_INLINE task<std::vector<std::uint8_t>> parallel_strategy::parameters_in(const torch::optim::Optimizer* optimizer) {
+    std::vector<std::uint8_t> flags(m_parameters.size());
+    std::vector<at::Tensor> foreign_gradients;
+    for (const at::Tensor& each : parameters_of(*optimizer)) {
+        const auto found = m_indices.find(each.unsafeGetTensorImpl());
+        if (found != m_indices.end()) flags[found->second] = 1;
+        if (found == m_indices.end()) foreign_gradients.push_back(each.grad());
+    }
+    if (foreign_gradients.empty()) co_return flags;
+    const at::Tensor some = sample(foreign_gradients);
+    co_await require_agreement(fnv1a(std::string_view(static_cast<const char*>(some.const_data_ptr()), some.nbytes())),
+                               "data_parallel: the optimizer has a parameter that is not in the model, and whose gradient differs "
+                               "between the ranks; register it in the model");
+    co_return flags;
+}
+
+COVEY_INLINE void parallel_strategy::note_step(std::span<const std::uint8_t> is_updated) {
+    m_has_stepped = true;
+    for (std::size_t i = 0; i < is_updated.size(); ++i)
+        m_registrations[i].was_offered = m_registrations[i].was_offered || is_updated[i] != 0;
+}
+
+COVEY_INLINE task<double> parallel_strategy::clip_grad_norm(double norm_max) {
+    if (!(norm_max > 0)) throw error(errc::bad_argument, "clip_grad_norm: the limit must be positive");
+    std::vector<at::Tensor> gradients;
+    double squares = 0;
+    for (const at::Tensor& each : m_parameters) {
+        if (!each.grad().defined()) continue;
+        squares += std::pow(gradients.emplace_back(each.grad().variable_data()).to_dense().to(at::kDouble).norm().item<double>(), 2);
+    }
+    if (m_has_pieces) squares = co_await m_run->total(squares);
+    const double norm = std::sqrt(squares), factor = norm_max / (norm + 1e-6);
+    if (factor >= 1) co_return norm;
+    for (const at::Tensor& each : gradients) each.mul_(factor);
+    co_return norm;
+}
+
+COVEY_INLINE void parallel_strategy::save_with(train::checkpoint& to, const torch::optim::Optimizer& optimizer, bool has_owners) const {
+    save_model(to, *m_model, m_name);
+    save_optimizer(to, *m_model, optimizer, has_owners, m_name + ".optimizer");
+}
+
+COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {
+    const std::string optimizer_name = m_name + ".optimizer";
+    co_await load_model(from, *m_model, m_name);
+    co_await load_optimizer(from, *m_model, *optimizer, optimizer_name);
+    forget_samples();
+}
+
+COVEY_INLINE task<tensor_map> parallel_strategy::state_dict() {
+    tensor_map all = tensors_of(*m_model);
+    for (auto& each : all) {
+        at::Tensor whole = each.second.detach();
+        if (const piece* const mine = piece_of(whole)) {
+            co_await join(&whole, mine->shape);
+            whole = whole.cpu();
+        }
+        each.second = m_run->rank() == 0 ? whole : at::Tensor();
+    }
+    if (m_run->rank() != 0) all.clear();
+    co_return all;
+}
+
+}  // namespace covey::libtorch::detail

@@ -1,0 +1,433 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/gradient_tracker.hpp>
+#include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/piece.hpp>
+#include <covey/libtorch/sharding.hpp>
+#include <covey/train/session.hpp>
+
+#include <ATen/core/grad_mode.h>
+#include <ATen/ops/zeros_like.h>
+#include <c10/core/DeviceGuard.h>
+#include <c10/util/ScopeExit.h>
+#include <c10/util/accumulate.h>
+#include <torch/csrc/autograd/autograd.h>
+#include <torch/csrc/autograd/function.h>
+#include <torch/csrc/autograd/function_hook.h>
+#include <torch/csrc/autograd/variable.h>
+#include <torch/nn/module.h>
+#include <torch/optim/optimizer.h>
+
+#include <algorithm>
+#include <cmath>
+#include <span>
+#include <unordered_set>
+
+namespace covey::libtorch {
+
+namespace detail {
+
+constexpr const char* used_outside =
+    "shard_parameters: a parameter was used outside with_parameters, or a tensor that depends on it was not returned from there";
+
+template <class Storage>
+concept lockable_storage = requires(Storage& storage) { storage.clear_data_ptr_access_error_msg_(); };
+
+/// Makes every access to the elements of a tensor throw, or allows it again.
+template <class Storage = c10::StorageImpl>
+void set_locked(const at::Tensor& tensor, [[maybe_unused]] bool is_locked) {
+    [[maybe_unused]] Storage* const storage = tensor.storage().unsafeGetStorageImpl();
+    if constexpr (lockable_storage<Storage>) {
+        if (is_locked) storage->release_data_and_set_meta_custom_data_ptr_error_msg_(used_outside);  // despite its name, it frees nothing
+        if (!is_locked) storage->clear_data_ptr_access_error_msg_();
+    }
+}
+
+/// Returns the factor between two samples of a gradient, if it is the same for enough elements.
+inline std::optional<double> exact_factor(const at::Tensor& before, const at::Tensor& after, double tolerance) {
+    if (before.sizes() != after.sizes() || before.count_nonzero().item<std::int64_t>() < 3) return std::nullopt;
+    const double factor = after.norm().item<double>() / before.norm().item<double>();
+    return after.allclose(before.mul(factor), tolerance, 0) ? std::optional(factor) : std::nullopt;
+}
+
+/// Between passes each parameter holds this rank's piece, so that optimizers, freezing and clearing need not know about sharding.
+///
+/// `with_parameters` cuts the autograd graph behind its results. The backward pass runs the parts in reverse, which gives the ranks one
+/// order of collective operations even if their graphs differ.
+class sharded_strategy final : public parallel_strategy {
+public:
+    using parallel_strategy::parallel_strategy;
+
+    /// Returns the strategy whose forward pass runs on this thread, or null.
+    static sharded_strategy*& current() noexcept {
+        thread_local sharded_strategy* running = nullptr;
+        return running;
+    }
+
+    task<void> synchronize() override {
+        if (!lockable_storage<c10::StorageImpl>)
+            throw error(errc::bad_argument, "shard_parameters: this libtorch is too old; use a newer one");
+        tensor_list buffers = distinct(m_model->buffers());
+        co_await require_agreement(hash_combine(hash_of_layout(m_parameters), hash_of_layout(buffers)),
+                                   "data_parallel: the ranks have different models");
+        co_await broadcast(std::move(buffers), 0);
+        for (const at::Tensor& each : m_parameters) {
+            tensor_list one(1, each);
+            if (piece_of(each) == nullptr) co_await broadcast(std::move(one), 0);
+            keep_piece(each, m_run->rank(), ranks());
+            const std::vector<std::int64_t>& shape = piece_of(each)->shape;
+            const at::Tensor mine = each.variable_data(), rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
+            m_slots.push_back({mine, rows, rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape)});
+            release(m_slots.size() - 1);
+        }
+    }
+
+    task<at::Tensor> forward(unique_function<at::Tensor()> compute) override {
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            if (m_parameters[i].is_alias_of(m_slots[i].mine)) continue;
+            throw error(errc::bad_argument, "shard_parameters: a parameter was converted or moved; do that before it is sharded");
+        }
+        co_await drop_unreachable_calls();
+        const auto run = [&] {
+            const auto end = c10::make_scope_exit([this] {
+                current() = nullptr;
+                lock_pieces(false);
+            });
+            current() = this;
+            lock_pieces(true);
+            return compute();
+        };
+        at::Tensor result = co_await run_linked(run, -1);
+        co_await require_agreement(0, different_calls);
+        co_return result;
+    }
+
+    tensor_list run_gathered(const tensor_list& parameters, unique_function<tensor_list()>& compute) {
+        call made{indices_of(parameters)};
+        if (made.parameters.empty()) return compute();
+        if (m_is_gathered)
+            throw error(errc::bad_argument, "with_parameters: the calls are nested; list all parameters in the outer one only");
+        std::uint64_t hash = at::GradMode::is_enabled() ? 1 : 2;
+        for (const std::size_t each : made.parameters) hash = hash_combine(hash + 1, each);
+        wait(require_agreement(hash, different_calls));
+
+        const auto end = c10::make_scope_exit([&] { release(made.parameters); });
+        acquire(made.parameters);
+        tensor_list results = compute();
+        for (at::Tensor& each : results) {
+            if (each.defined() && each.requires_grad() && at::GradMode::is_enabled()) each = made.cut(each);
+            if (each.defined()) each = each.clone();  // it may be a view of a parameter, and a leaf cannot be changed in place
+        }
+        for (const std::size_t i : made.parameters) {  // keeps changes in place
+            m_slots[i].mine.copy_(m_slots[i].rows[static_cast<std::int64_t>(m_run->rank())]);
+        }
+        if (at::GradMode::is_enabled()) m_calls.push_back(made);
+        return results;
+    }
+
+    void accumulate(const at::Tensor& /*loss*/, double /*weight*/) override { throw error(errc::bad_argument, local_pass); }
+
+    task<void> backward(at::Tensor loss, double weight) override {
+        check_pass(loss, weight);
+        const bool has_changed = m_parameter_sample.defined() && !m_parameter_sample.equal(sample(m_parameters));
+        std::uint64_t hash = hash_combine(hash_of_layout(m_parameters), m_calls.size());
+        for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
+        co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
+        if (has_changed)
+            throw error(errc::bad_argument, "shard_parameters: call data_parallel::step(optimizer) instead of optimizer.step()");
+        if (std::exchange(m_have_gradients_expired, false)) {
+            for (const at::Tensor& each : m_parameters) each.mutable_grad().reset();
+        }
+        const auto run = [&] {
+            run_backward(loss, weight);
+            return at::Tensor();
+        };
+        co_await run_linked(run, weight);
+        co_await finish_gradients();
+        m_parameter_sample = sample(m_parameters);
+    }
+
+    task<void> step(torch::optim::Optimizer* optimizer) override {
+        const std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
+        co_await check_clipping();
+        optimizer->step();
+        optimizer->zero_grad();
+        note_step(is_updated);
+        forget_samples();
+        m_have_gradients_expired = true;
+        tensor_list buffers = distinct(m_model->buffers());
+        co_await broadcast(std::move(buffers), 0);
+    }
+
+private:
+    static constexpr const char* different_calls =
+        "with_parameters: the ranks made different calls; make each on all ranks, also on those without samples for it";
+    static constexpr const char* local_pass =
+        "shard_parameters: a backward pass needs all ranks; call data_parallel::backward for every micro-batch, once for each forward pass";
+
+    /// What belongs to one parameter.
+    struct slot {
+        at::Tensor mine;
+        at::Tensor rows, whole;  // share a storage, which is empty and locked unless the parameter is gathered
+        // During a backward pass, the parameter holds only this rank's whole gradient, and has no hooks.
+        at::Tensor sum{};
+        at::Tensor withheld{};  // the earlier gradient of a parameter with hooks
+        bool is_hooked = false;
+        at::Tensor gradient_sample{};  // from a backward pass until the step
+    };
+
+    /// A call of `with_parameters` whose backward pass has not run.
+    struct call {
+        std::vector<std::size_t> parameters;
+        tensor_list outputs{}, leaves{};  // the rest of the graph begins at the leaves
+        std::shared_ptr<bool> takes_gradients = std::make_shared<bool>(false);
+
+        at::Tensor cut(const at::Tensor& output) {
+            outputs.push_back(output);
+            leaves.push_back(output.detach().requires_grad_());
+            leaves.back().register_hook([is_allowed = takes_gradients](const at::Tensor& /*gradient*/) {
+                if (!*is_allowed) throw error(errc::bad_argument, local_pass);
+            });
+            return leaves.back();
+        }
+    };
+
+    void forget_samples() noexcept override { m_parameter_sample.reset(); }
+
+    std::vector<std::size_t> indices_of(const tensor_list& parameters) const {
+        std::vector<std::size_t> indices;
+        for (const at::Tensor& each : distinct(parameters)) {
+            const auto found = m_indices.find(each.unsafeGetTensorImpl());
+            if (found != m_indices.end()) {
+                indices.push_back(found->second);
+            } else if (piece_of(each) != nullptr) {
+                throw error(errc::bad_argument, "with_parameters: a sharded parameter belongs to another model; register both in one");
+            }
+        }
+        return indices;
+    }
+
+    /// A piece that is used in place of its parameter could be broadcast without an error, so pieces are locked during a pass.
+    void lock_pieces(bool is_locked) {
+        m_are_pieces_locked = is_locked;
+        for (const slot& each : m_slots) set_locked(each.mine, is_locked);
+    }
+
+    void acquire(std::span<const std::size_t> indices) {
+        m_is_gathered = true;
+        for (const std::size_t i : indices) {
+            const slot& each = m_slots[i];
+            set_locked(each.mine, false);
+            set_locked(each.rows, false);
+            const c10::DeviceGuard on_device(each.rows.device());
+            each.rows.storage().set_data_ptr_noswap(each.rows.storage().allocator()->allocate(each.rows.nbytes()));
+            wait(gather(each.rows, each.mine));
+            m_parameters[i].set_data(each.whole);
+        }
+    }
+
+    /// Frees the memory even though the graph has saved views of it. The backward pass fills the same storage again.
+    void release(std::size_t index) {
+        const slot& each = m_slots[index];
+        m_parameters[index].set_data(each.mine);
+        each.rows.storage().set_data_ptr_noswap(at::DataPtr(nullptr, each.rows.device()));
+        set_locked(each.rows, true);
+        set_locked(each.mine, m_are_pieces_locked);
+    }
+
+    void release(std::span<const std::size_t> indices) {
+        for (const std::size_t each : indices) release(each);
+        m_is_gathered = false;
+    }
+
+    /// Forgets forward passes whose results are gone.
+    task<void> drop_unreachable_calls() {
+        if (m_calls.empty()) co_return;
+        std::vector<std::uint8_t> is_kept(m_calls.size());
+        for (std::size_t i = m_calls.size(); i-- > 0;) {  // in reverse, because the graph of a call holds the leaves of earlier ones
+            call& each = m_calls[i];
+            is_kept[i] =
+                std::any_of(each.leaves.begin(), each.leaves.end(), [](const at::Tensor& leaf) { return leaf.use_count() > 1; }) ? 1 : 0;
+            if (is_kept[i] != 0) continue;
+            each.outputs.clear();
+            each.leaves.clear();
+        }
+        co_await m_run->all_reduce(is_kept, maximum);
+        for (std::size_t i = m_calls.size(); i-- > 0;) {
+            if (is_kept[i] == 0) m_calls.erase(m_calls.begin() + static_cast<std::ptrdiff_t>(i));
+        }
+    }
+
+    void run_backward(const at::Tensor& loss, double weight) {
+        std::vector<std::vector<std::unique_ptr<torch::autograd::FunctionPreHook>>> hooks(m_slots.size());
+        const auto swap_hooks = [&] {
+            for (std::size_t i = 0; i < hooks.size(); ++i) hooks[i].swap(torch::autograd::impl::hooks(m_parameters[i]));
+        };
+        swap_hooks();
+        lock_pieces(true);
+        const auto end = c10::make_scope_exit([&] {
+            swap_hooks();
+            lock_pieces(false);
+            for (const call& each : m_calls) *each.takes_gradients = false;
+        });
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            slot& each = m_slots[i];
+            each.is_hooked = !hooks[i].empty();
+            each.sum = each.withheld = at::Tensor();
+            std::swap(each.is_hooked ? each.withheld : each.sum, m_parameters[i].mutable_grad());
+        }
+        for (const call& each : m_calls) *each.takes_gradients = true;
+
+        if (loss.defined()) require_gathered({loss}, {});
+        // The graph is retained because the operations between two calls may lead to several later ones.
+        if (weight != 0 || (m_link->is_in_graphs() && loss.requires_grad())) loss.backward({}, true);
+        for (std::size_t i = m_calls.size(); i-- > 0;) {
+            const tensor_list& leaves = m_calls[i].leaves;
+            std::array<std::uint8_t, 1> is_reached{};
+            is_reached[0] = std::any_of(leaves.begin(), leaves.end(), [](const at::Tensor& each) { return each.grad().defined(); }) ? 1 : 0;
+            wait(m_run->all_reduce(is_reached, maximum));
+            if (is_reached[0] == 0) continue;  // it may belong to the next micro-batch
+            *m_calls[i].takes_gradients = false;
+            backward_through(m_calls[i], weight);
+            m_calls.erase(m_calls.begin() + static_cast<std::ptrdiff_t>(i));
+        }
+        for (const at::Tensor& each : m_parameters) require_no_gradient(each);
+    }
+
+    /// Refuses a graph that leads to other parameters than these, whose pieces libtorch would take for the whole.
+    void require_gathered(const tensor_list& roots, std::span<const std::size_t> gathered) const {
+        std::unordered_set<const torch::autograd::Node*> seen{nullptr};
+        std::vector<const torch::autograd::Node*> open;
+        const auto reach = [&](const torch::autograd::Node* node) {
+            if (seen.insert(node).second) open.push_back(node);
+        };
+        for (const at::Tensor& each : roots) reach(each.grad_fn().get());
+        while (!open.empty()) {
+            const torch::autograd::Node* const node = open.back();
+            open.pop_back();
+            for (const torch::autograd::Edge& edge : node->next_edges()) reach(edge.function.get());
+        }
+        seen.erase(nullptr);
+        for (const std::size_t i : gathered) seen.erase(torch::autograd::impl::try_get_grad_accumulator(m_parameters[i]).get());
+        for (const at::Tensor& each : m_parameters) {
+            if (seen.contains(torch::autograd::impl::try_get_grad_accumulator(each).get())) throw error(errc::bad_argument, used_outside);
+        }
+    }
+
+    /// Catches what the graph does not show, such as a backward pass within a custom function.
+    static void require_no_gradient(const at::Tensor& parameter) {
+        if (parameter.grad().defined()) throw error(errc::bad_argument, used_outside);
+    }
+
+    void backward_through(const call& part, double weight) {
+        tensor_list outputs, gradients;
+        for (std::size_t i = 0; i < part.leaves.size(); ++i) {
+            const at::Tensor gradient = std::exchange(part.leaves[i].mutable_grad(), {});
+            if (!gradient.defined() && !m_link->is_in_graphs()) continue;
+            outputs.push_back(part.outputs[i]);
+            gradients.push_back(gradient.defined() ? gradient : at::zeros_like(part.leaves[i]));
+        }
+        require_gathered(outputs, part.parameters);
+        for (const std::size_t i : part.parameters) require_no_gradient(m_parameters[i]);
+        {
+            const auto end = c10::make_scope_exit([&] { release(part.parameters); });
+            acquire(part.parameters);
+            if (!outputs.empty()) torch::autograd::backward(outputs, gradients, true);
+        }
+        std::vector<std::uint8_t> is_used;
+        for (const std::size_t i : part.parameters) {
+            if (weight == 0) m_parameters[i].mutable_grad().reset();
+            is_used.push_back(m_parameters[i].grad().defined() ? 1 : 0);
+        }
+        wait(m_run->all_reduce(is_used, maximum));
+        for (std::size_t i = 0; i < is_used.size(); ++i) {
+            if (is_used[i] != 0) reduce(part.parameters[i], weight);
+        }
+    }
+
+    void reduce(std::size_t index, double weight) {
+        slot& each = m_slots[index];
+        at::Tensor rows = each.mine.new_zeros(each.rows.sizes());
+        if (m_parameters[index].grad().defined())
+            copy_overlap(rows, 0, std::exchange(m_parameters[index].mutable_grad(), {}).to_dense(), 0);
+        rows = written(rows.mul_(weight).to(m_wire_type.value_or(rows.scalar_type())));
+        wait(m_run->watch(m_group->reduce_scatter(rows), "the reduction of gradients"));
+        if (!each.sum.defined()) each.sum = at::zeros_like(each.mine);
+        each.sum.add_(rows[static_cast<std::int64_t>(m_run->rank())]);
+    }
+
+    /// Runs the hooks on whole gradients. Spreads NaN to all pieces of a gradient that is not finite, so that the ranks skip alike.
+    task<void> finish_gradients() {
+        std::vector<std::uint8_t> is_infinite(m_slots.size());
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            slot& each = m_slots[i];
+            if (each.is_hooked && each.sum.defined()) {
+                at::Tensor whole = each.sum;
+                co_await join(&whole, piece_of(each.mine)->shape);
+                copy_overlap(each.sum, piece_of(each.mine)->begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
+            }
+            if (each.withheld.defined()) each.sum = each.sum.defined() ? each.sum.add_(each.withheld) : each.withheld;
+            each.withheld.reset();
+            is_infinite[i] = each.sum.defined() && !each.sum.isfinite().all().item<bool>() ? 1 : 0;
+        }
+        co_await m_run->all_reduce(is_infinite, maximum);
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            slot& each = m_slots[i];
+            if (is_infinite[i] != 0 && each.sum.defined()) each.sum.fill_(NAN);
+            each.gradient_sample = sample({each.sum});
+            m_parameters[i].mutable_grad() = std::exchange(each.sum, {});
+        }
+    }
+
+    /// Refuses gradients that each rank has scaled by the norm of its own pieces.
+    task<void> check_clipping() {
+        const auto tolerance = [this](std::size_t index) { return m_slots[index].mine.element_size() > 2 ? 1e-5 : 2e-2; };
+        std::vector<double> bounds(2 * m_slots.size(), HUGE_VAL);
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            const at::Tensor before = std::exchange(m_slots[i].gradient_sample, {});
+            const std::optional<double> factor =
+                before.defined() ? exact_factor(before, sample({m_parameters[i].grad()}), tolerance(i)) : std::nullopt;
+            if (!factor) continue;
+            bounds[2 * i] = *factor;
+            bounds[2 * i + 1] = -*factor;
+        }
+        co_await m_run->all_reduce(bounds, minimum);
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            if (-bounds[2 * i + 1] <= (1 + tolerance(i)) * bounds[2 * i]) continue;
+            throw error(
+                errc::bad_argument,
+                "shard_parameters: the ranks scaled their pieces of a gradient differently; clip with data_parallel::clip_grad_norm");
+        }
+    }
+
+    std::vector<slot> m_slots;
+    std::vector<call> m_calls;
+    bool m_is_gathered = false;
+    bool m_are_pieces_locked = false;
+    bool m_have_gradients_expired = false;
+    at::Tensor m_parameter_sample;  // from a backward pass until the step
+};
+
+COVEY_INLINE std::unique_ptr<parallel_strategy> make_sharded_strategy(train::session& run, torch::nn::Module& model,
+                                                                      const data_parallel_options& options,
+                                                                      std::shared_ptr<tensor_group> group) {
+    return std::make_unique<sharded_strategy>(run, model, options, std::move(group));
+}
+
+COVEY_INLINE tensor_list parameters_of(const torch::nn::Module& layer) { return layer.parameters(); }
+
+COVEY_INLINE tensor_list run_gathered(const tensor_list& parameters, unique_function<tensor_list()> compute) {
+    if (sharded_strategy::current() != nullptr) return sharded_strategy::current()->run_gathered(parameters, compute);
+    if (std::any_of(parameters.begin(), parameters.end(), [](const at::Tensor& each) { return piece_of(each) != nullptr; }))
+        throw error(errc::bad_argument, "with_parameters: the parameters are sharded; run the model within data_parallel::forward");
+    return compute();
+}
+
+}  // namespace detail
+
+COVEY_INLINE void shard(torch::nn::Module& layer, const train::session& run) {
+    for (const at::Tensor& each : detail::distinct(layer.parameters())) detail::keep_piece(each, run.rank(), run.size());
+}
+
+}  // namespace covey::libtorch
