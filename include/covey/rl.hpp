@@ -4,6 +4,7 @@
 #include <covey/rl/cartpole.hpp>
 #include <covey/rl/environment.hpp>
 #include <covey/rl/mlp_policy.hpp>
+#include <covey/rl/normalization.hpp>
 #include <covey/rl/policy.hpp>
 #include <covey/rl/replay_buffer.hpp>
 #include <covey/rl/returns.hpp>

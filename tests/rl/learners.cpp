@@ -5,6 +5,7 @@
 
 // libtorch and Catch2 both define CHECK.
 #pragma push_macro("CHECK")
+#include <ATen/CPUGeneratorImpl.h>
 #include <torch/nn/modules/batchnorm.h>
 #include <torch/nn/modules/linear.h>
 #pragma pop_macro("CHECK")
@@ -174,6 +175,76 @@ TEST_CASE("a step of DQN follows the textbook loss") {
     }
 }
 
+TEST_CASE("a step of SAC follows the textbook losses") {
+    const rl::spaces shapes{.observation_size = 2, .action_low = {-1, 0}, .action_high = {1, 4}};
+    for (std::uint64_t seed = 0; seed < 8; ++seed) {
+        CAPTURE(seed);
+        covey::random_source random(seed);
+        // Only the last transition remains in the buffer.
+        rl::learner learner =
+            rl::sac(shapes, {.replay_capacity = 1, .batch_size = 1, .warmup_steps = 0, .train_interval = 9, .mlp = linear_model});
+        rl::detail::learner_state state = rl::detail::decode_state(learner.save());
+        state.parameters = random_values(12, random, 0.5);
+        std::copy_n(random_values(20, random).begin(), 20, state.target_parameters.begin());
+        state.target_parameters.at(40) = std::log(0.3F);
+        learner.restore(rl::detail::encode_state(state));
+        const rl::rollout batch = random_rollout(shapes, 9, random);
+        const rl::update_statistics statistics = learner.update(batch);
+        const rl::detail::learner_state after = rl::detail::decode_state(learner.save());
+        const at::Tensor before = torch::tensor(state.target_parameters), stored = torch::tensor(after.target_parameters);
+
+        const at::Tensor actor = torch::tensor(state.parameters).requires_grad_(),
+                         critics = before.slice(0, 0, 10).clone().requires_grad_();
+        const at::Generator noise = at::detail::createCPUGenerator(covey::random_source(covey::hash_combine(covey::mix64(0), 0)).next());
+        const auto values = [](const at::Tensor& both, const at::Tensor& observation, const at::Tensor& action) {
+            return both.view({2, 5}).mv(at::cat({observation, action, at::ones({1})}));
+        };
+        at::Tensor log_density;
+        const auto soft_value = [&](const at::Tensor& both, const at::Tensor& observation) {
+            const at::Tensor outputs = at::cat({observation, at::ones({1})}).matmul(actor.view({3, 4}));
+            const at::Tensor normal = at::randn({2}, noise), deviation = outputs.slice(0, 2).exp();
+            const at::Tensor action = (outputs.slice(0, 0, 2) + deviation * normal).to(at::kDouble).tanh();
+            const at::Tensor density = (-normal.square() / 2).exp() / (deviation * std::sqrt(2 * std::numbers::pi)) / (1 - action.square());
+            log_density = density.log().sum().to(at::kFloat);
+            return values(both, observation, action.to(at::kFloat)).min() - 0.3 * log_density;
+        };
+        const at::Tensor observation = tensor_of(batch.observations, 2)[-1];
+        const double next = soft_value(before.slice(0, 10, 20), tensor_of(batch.final_observations, 2)[-1]).item<double>();
+        const double target = batch.rewards.back() + (batch.endings.back() == rl::ending::terminated ? 0 : 0.99 * next);
+        const at::Tensor taken = torch::tensor({batch.actions[16], std::max(batch.actions[17], 0.0F) / 2 - 1});
+        const at::Tensor value_loss = (values(critics, observation, taken) - target).square().mean();
+        const at::Tensor policy_loss = -soft_value(stored.slice(0, 0, 10), observation);
+        (value_loss + policy_loss).backward();
+
+        CHECK(statistics.value_loss == Approx(value_loss.item<double>()).margin(1e-4));
+        CHECK(statistics.policy_loss == Approx(policy_loss.item<double>()).margin(1e-4));
+        CHECK(torch::tensor(after.first_moments).allclose(0.1 * actor.grad(), 1e-3, 1e-5));
+        CHECK(stored.slice(0, 20, 30).allclose(0.1 * critics.grad(), 1e-3, 1e-5));
+        CHECK(stored.slice(0, 10, 20).allclose(0.995 * before.slice(0, 10, 20) + 0.005 * stored.slice(0, 0, 10), 0, 1e-6));
+        CHECK(after.target_parameters.at(41) == Approx(0.1 * (2 - log_density.item<double>())).margin(1e-4));
+        CHECK((after.target_parameters[40] < state.target_parameters[40]) == (after.target_parameters[41] > 0));
+    }
+}
+
+TEST_CASE("forbidden actions are not taken, and affect neither the ratios nor the targets of an update") {
+    constexpr rl::input_options masked{.has_action_mask = true};
+    const rl::spaces shapes{.observation_size = 2, .discrete_actions = 2};
+    for (const float allowed : {0.0F, 1.0F}) {
+        const std::vector<float> mask{1 - allowed, allowed};
+        rl::rollout batch{0, 1, {0}, mask, {allowed}, {0}, {0}, {rl::ending::cut}, mask};
+        CHECK(rl::impala(shapes, {.discount = 0, .inputs = masked}).update(batch).policy_loss == 0);  // the action was certain
+        const rl::dqn_options options{.discount = 1, .warmup_steps = 0, .train_interval = 1, .is_double = allowed == 0, .inputs = masked};
+        for (std::uint64_t seed = 0; seed < 8; ++seed) {
+            rl::dqn_options seeded = options;
+            seeded.seed = seed;
+            CHECK(rl::dqn(shapes, seeded).update(batch).value_loss == Approx(0).margin(1e-9));  // the same action follows
+        }
+        CHECK(rl::ppo(shapes, {.inputs = masked}).policy().best_action(shapes, mask)[0] == allowed);
+        batch.actions[0] = 1 - allowed;
+        CHECK_THROWS_WITH(rl::ppo(shapes, {.inputs = masked}).update(batch), Contains("its mask forbids"));
+    }
+}
+
 // [loop]
 covey::task<double> train_slider(rl::learner& learner, std::uint32_t rollout_steps, std::uint64_t total_steps) {
     const int time_limit = 10;  // for the constructor of each slider
@@ -310,6 +381,63 @@ TEST_CASE("a learner restores format 1") {
     CHECK(learner.policy().best_action(rl::cartpole::spaces(), std::array{0.0F, 0.0F, 0.0F, -1.0F})[0] == 0);
 }
 
+TEST_CASE("a learner restores the frozen state of a network with buffers") {
+    rl::learner learner = rl::impala(shapes_of(true), {}, rl::network_of<stateful>());
+    learner.restore(covey::as_bytes_view(sample_file("learner-1-buffers.bin")));
+    const auto weights = rl::state_dict(learner.policy());
+    CHECK(learner.steps() == 32);
+    CHECK(std::get<0>(weights.at("order").sort()).equal(at::arange(32)));
+    CHECK((weights.at("norm.num_batches_tracked").item<int>() == 1 && weights.at("norm.running_mean").any().item<bool>()));
+    CHECK((covey::as_text(learner.save()) == sample_file("learner-1-buffers.bin")));
+}
+
+constexpr rl::input_options normalizing{.normalize_observations = true, .normalize_rewards = true};
+
+rl::learner small_sac(const rl::network_factory& factory = {}, rl::input_options inputs = normalizing) {
+    return rl::sac(shapes_of(false), {.batch_size = 4, .warmup_steps = 5, .mlp = {.hidden_layers = 1, .hidden_size = 3}, .inputs = inputs},
+                   factory);
+}
+
+TEST_CASE("SAC and the statistics of normalization continue exactly, and reach the policy and its export") {
+    for (const rl::network_factory& factory : {rl::network_factory(), rl::network_of<shared_trunk>()}) {
+        covey::random_source random(1);
+        rl::learner original = small_sac(factory), restored = small_sac(factory);
+        const rl::rollout first = random_rollout(shapes_of(false), 12, random), second = random_rollout(shapes_of(false), 12, random);
+        original.update(first);
+        restored.restore(original.save());
+        CHECK_THROWS_WITH(restored.restore(small_sac(factory, {}).save()), Contains("other `inputs`"));
+        original.update(second);
+        restored.update(second);
+        CHECK((restored.save() == original.save()));
+
+        covey::byte_buffer bytes;
+        covey::wire::encode(bytes, restored.policy());
+        auto policy = covey::wire::decode<rl::network_policy>(bytes.view());
+        const auto weights = rl::state_dict(policy);
+        const at::Tensor seen = at::cat({tensor_of(first.observations, 2), tensor_of(second.observations, 2)});
+        CHECK(weights.at("observation_mean").allclose(seen.mean(0), 0, 1e-6));
+        CHECK(weights.at("observation_scale").allclose(1 / seen.std(0, false), 1e-5));
+        const std::vector<float> observation{0.3F, -70};
+        const at::Tensor limit = weights.at("observation_limit");
+        const at::Tensor input =
+            ((tensor_of(observation, 2) - weights.at("observation_mean")) * weights.at("observation_scale")).clamp(-limit, limit);
+        const auto layer = [&weights](const at::Tensor& in, const std::string& name) {
+            return at::linear(in, weights.at(name + ".weight"), weights.at(name + ".bias"));
+        };
+        const at::Tensor outputs = factory ? layer(layer(input, "hidden").tanh(), "last") : layer(layer(input, "0").tanh(), "2");
+        CHECK(outputs.slice(1, 0, 2).tanh().allclose(tensor_of(policy.best_action(shapes_of(false), observation), 2), 0, 1e-5));
+    }
+}
+
+TEST_CASE("a learner restores format 2") {
+    rl::learner learner = small_sac();
+    learner.restore(covey::as_bytes_view(sample_file("learner-2.bin")));
+    covey::random_source random(1);
+    const at::Tensor seen = tensor_of(random_rollout(shapes_of(false), 12, random).observations, 2);
+    CHECK(rl::state_dict(learner.policy()).at("observation_mean").allclose(seen.mean(0), 0, 1e-6));
+    CHECK((covey::as_text(learner.save()) == sample_file("learner-2.bin")));
+}
+
 TEST_CASE("learners name invalid options, and apply no infinite gradient") {
     const rl::spaces& shapes = shapes_of(true);
     CHECK_THROWS_WITH(rl::ppo({}), Contains("observation_size"));
@@ -321,6 +449,11 @@ TEST_CASE("learners name invalid options, and apply no infinite gradient") {
     CHECK_THROWS_WITH(rl::impala(shapes, {.rho_max = 0}), Contains("rho_max"));
     CHECK_THROWS_WITH(rl::dqn(shapes, {.train_interval = 0}), Contains("train_interval"));
     CHECK_THROWS_WITH(rl::dqn(shapes_of(false)), Contains("discrete"));
+    CHECK_THROWS_WITH(rl::sac(shapes), Contains("continuous"));
+    CHECK_THROWS_WITH(rl::sac({.observation_size = 1, .action_low = {0}, .action_high = {INFINITY}}), Contains("finite"));
+    CHECK_THROWS_WITH(rl::sac(shapes_of(false), {.temperature = 0}), Contains("temperature"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.inputs = {.has_action_mask = true}}), Contains("has_action_mask"));
+    CHECK_THROWS_WITH(rl::ppo(shapes, {.inputs = {.limit = NAN}}), Contains("inputs.limit"));
 
     covey::random_source random(1);
     rl::rollout batch = random_rollout(shapes, 8, random);

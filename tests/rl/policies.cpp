@@ -116,6 +116,8 @@ TEST_CASE("a learner saved in format 1 can be read, and a damaged or newer one c
     std::string newer = frozen;
     newer[4] = 2;
     CHECK_THROWS_WITH(decode(newer), Contains("format 2"));
+    newer[4] = 3;
+    CHECK_THROWS_WITH(decode(newer), Contains("format 3; use a newer covey"));
 }
 
 }  // namespace covey_test_rl::policies

@@ -22,6 +22,15 @@ struct action_sampler {
 
     /// Fills the batch from `spaces.output_size()` outputs for each row. Throws errc::bad_argument for other sizes and non-finite outputs.
     void choose(std::span<const float> outputs, const action_batch& batch) const;
+    /// The same among the discrete actions that the end of each observation allows; see `input_options::has_action_mask`. Also throws
+    /// if it allows none.
+    void choose_allowed(std::span<const float> outputs, const action_batch& batch) const;
+    /// The same from twice as many outputs: the means, and then the logarithms of the deviations. Each draw goes through tanh and is
+    /// stretched to the bounds, which must be finite. With probability `epsilon` the action is uniform instead.
+    void choose_squashed(std::span<const float> outputs, const action_batch& batch) const;
+
+    static constexpr float log_std_min = -20;  ///< the lowest value that `choose_squashed` uses
+    static constexpr float log_std_max = 2;    ///< the highest
 };
 
 /// A policy whose result for a row does not depend on the other rows, not even in its rounding.

@@ -1,8 +1,10 @@
 // The stored form of a learner.
 #pragma once
 
+#include <covey/rl/normalization.hpp>
 #include <covey/rl/replay_buffer.hpp>
 
+#include <optional>
 #include <string>
 
 namespace covey::rl::detail {
@@ -16,11 +18,13 @@ struct learner_state {
     std::vector<float> parameters{};     ///< followed by the bytes of the buffers
     std::vector<float> first_moments{};
     std::vector<float> second_moments{};
-    std::vector<float> target_parameters{};
+    std::vector<float> target_parameters{};  ///< for SAC, also the rest of what it learns
     transitions replay{};
+    std::optional<normalizer> inputs{};  ///< only in format 2
 };
 
-/// Returns "CVRL", a 32-bit format version, the 64-bit FNV-1a hash of the rest, and the state in the wire format.
+/// Returns "CVRL", a 32-bit format version, the 64-bit FNV-1a hash of the rest, and the state in the wire format. Uses format 1
+/// unless the state has `inputs`.
 std::vector<std::byte> encode_state(const learner_state& state);
 /// Throws errc::bad_message.
 learner_state decode_state(std::span<const std::byte> bytes);

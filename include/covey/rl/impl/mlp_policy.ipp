@@ -78,22 +78,72 @@ inline double choose_normally(std::span<const float> means, std::span<const floa
     return log_density;
 }
 
-}  // namespace detail
-
-void action_sampler::choose(std::span<const float> outputs, const action_batch& batch) const {
-    const std::size_t width = batch.spaces.output_size();
-    detail::require(width != 0 && outputs.size() == batch.size() * width && log_std.size() == batch.spaces.action_low.size(),
+inline void check_outputs(std::span<const float> outputs, std::size_t width, bool fits, float epsilon, const action_batch& batch) {
+    detail::require(width != 0 && outputs.size() == batch.size() * width && fits,
                     "the policy does not fit the environment's actions; create it with the environment's spaces");
     detail::require(batch.actions.size() == batch.size() * batch.spaces.action_size() && batch.log_probabilities.size() == batch.size(),
                     "action_batch: the outputs need one row for each random source");
     detail::require(detail::is_fraction(epsilon), "action_sampler: epsilon must be from 0 to 1");
     detail::require(detail::all_finite(outputs), "the policy's network has an output that is not finite; lower the learning rate");
+}
+
+inline choice choose_discretely(const action_sampler& how, std::span<const float> outputs, bool is_greedy, random_source& random) {
+    return how.has_action_values ? choose_by_values(outputs, is_greedy ? 0 : how.epsilon, random)
+                                 : choose_by_logits(outputs, is_greedy, random);
+}
+
+}  // namespace detail
+
+void action_sampler::choose_allowed(std::span<const float> outputs, const action_batch& batch) const {
+    const std::size_t width = batch.spaces.discrete_actions;
+    detail::check_outputs(outputs, width, batch.observations.size() == batch.size() * batch.spaces.observation_size, epsilon, batch);
+    std::vector<float> allowed, theirs;
+    for (std::size_t i = 0; i < batch.size(); ++i) {
+        const std::span<const float> mask = detail::mask_of(batch.observations, i, batch.spaces);
+        allowed.clear();
+        theirs.clear();
+        for (std::size_t action = 0; action < width; ++action) {
+            if (mask[action] == 0) continue;
+            allowed.push_back(static_cast<float>(action));
+            theirs.push_back(outputs[i * width + action]);
+        }
+        detail::require(!allowed.empty(), "has_action_mask: an observation allows no action; end the episode instead");
+        const detail::choice chosen = detail::choose_discretely(*this, theirs, batch.is_greedy, batch.random[i]);
+        batch.actions[i] = allowed[chosen.action];
+        batch.log_probabilities[i] = static_cast<float>(chosen.log_probability);
+    }
+}
+
+void action_sampler::choose_squashed(std::span<const float> outputs, const action_batch& batch) const {
+    const std::vector<float>&low = batch.spaces.action_low, &high = batch.spaces.action_high;
+    const std::size_t width = low.size();
+    detail::check_outputs(outputs, 2 * width, high.size() == width && detail::all_finite(low) && detail::all_finite(high), epsilon, batch);
+    for (std::size_t i = 0; i < batch.size(); ++i) {
+        const std::span<const float> row = detail::row_of(outputs, i, 2 * width);
+        const bool is_uniform = !batch.is_greedy && batch.random[i].chance(epsilon);
+        double log_density = 0;
+        for (std::size_t j = 0; j < width; ++j) {
+            const float log_deviation = std::clamp(row[width + j], log_std_min, log_std_max);
+            float raw = 0;
+            const double log_normal =
+                detail::choose_normally(row.subspan(j, 1), {&log_deviation, 1}, batch.is_greedy, batch.random[i], {&raw, 1});
+            const double size = std::abs(raw), log_slope = 2 * (std::numbers::ln2 - size - std::log1p(std::exp(-2 * size)));
+            const double unit = is_uniform ? 2 * batch.random[i].uniform() - 1 : std::tanh(raw), radius = (double{high[j]} - low[j]) / 2;
+            batch.actions[i * width + j] = static_cast<float>(low[j] + (unit + 1) * radius);
+            log_density += (is_uniform ? -std::numbers::ln2 : log_normal - log_slope) - std::log(radius);
+        }
+        batch.log_probabilities[i] = static_cast<float>(log_density);
+    }
+}
+
+void action_sampler::choose(std::span<const float> outputs, const action_batch& batch) const {
+    const std::size_t width = batch.spaces.output_size();
+    detail::check_outputs(outputs, width, log_std.size() == batch.spaces.action_low.size(), epsilon, batch);
     for (std::size_t i = 0; i < batch.size(); ++i) {
         const std::span<const float> row = detail::row_of(outputs, i, width);
         detail::choice chosen;
         if (batch.spaces.is_discrete()) {
-            chosen = has_action_values ? detail::choose_by_values(row, batch.is_greedy ? 0 : epsilon, batch.random[i])
-                                       : detail::choose_by_logits(row, batch.is_greedy, batch.random[i]);
+            chosen = detail::choose_discretely(*this, row, batch.is_greedy, batch.random[i]);
             batch.actions[i] = static_cast<float>(chosen.action);
         } else {
             const std::span<float> action = detail::row_of(batch.actions, i, width);

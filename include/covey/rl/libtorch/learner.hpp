@@ -17,14 +17,14 @@ class algorithm;
 /// What an update did. The losses are means over its gradient steps, and 0 without any.
 struct update_statistics {
     std::uint64_t gradient_steps = 0;  ///< in this update
-    double policy_loss = 0;            ///< without the entropy bonus; 0 for DQN
+    double policy_loss = 0;            ///< without the entropy bonus, except for SAC; 0 for DQN
     double value_loss = 0;             ///< without its weight
 };
 
 /// Owns a network and its optimizer. Equal options and rollouts give equal results. Movable; not thread-safe.
 class learner {
 public:
-    /// For `ppo`, `impala` and `dqn`.
+    /// For `ppo`, `impala`, `dqn` and `sac`.
     explicit learner(std::unique_ptr<detail::algorithm> method) noexcept;
     /// Leaves `other` fit only for assignment and destruction. @{
     learner(learner&& other) noexcept;
@@ -40,10 +40,11 @@ public:
     /// Returns the number of transitions that it has been given.
     std::uint64_t steps() const noexcept;
 
-    /// Returns the parameters and buffers, the state of the optimizer, the counters and, for DQN, the target network and the replay buffer.
+    /// Returns the parameters and buffers, the state of the optimizer, the counters, the statistics of normalization, and any
+    /// target networks and replay buffer.
     std::vector<std::byte> save() const;
     /// Continues from the result of `save`, with the options of this learner. Throws, and changes nothing: errc::bad_message for damaged
-    /// bytes or a newer format, and errc::bad_argument for another algorithm, network or spaces.
+    /// bytes or a newer format, and errc::bad_argument for another algorithm, network, spaces or `inputs`.
     void restore(std::span<const std::byte> saved);
 
 private:
@@ -56,5 +57,7 @@ learner ppo(const spaces& shapes, const ppo_options& options = {}, const network
 learner impala(const spaces& shapes, const impala_options& options = {}, const network_factory& factory = {});
 /// Returns a deep Q-learner (Mnih et al. 2015) with a replay buffer and the Huber loss. Throws as `ppo`, and for continuous actions.
 learner dqn(const spaces& shapes, const dqn_options& options = {}, const network_factory& factory = {});
+/// Returns a soft actor-critic learner (Haarnoja et al. 2018). Throws as `ppo`, and unless the actions are continuous and bounded.
+learner sac(const spaces& shapes, const sac_options& options = {}, const network_factory& factory = {});
 
 }  // namespace covey::rl

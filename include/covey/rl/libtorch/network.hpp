@@ -69,15 +69,17 @@ private:
 
 }  // namespace detail
 
-/// Returns the last argument of `ppo`, `impala` or `dqn`. The outputs are those of `spaces::output_size`, followed by the value for PPO and
-/// IMPALA. The generator of libtorch is seeded from the options of the learner while N is constructed.
+/// Returns the last argument of a learner's function. The outputs are those of `spaces::output_size`, followed by the value for PPO and
+/// IMPALA, or by as many logarithms of deviations for SAC. The generator of libtorch is seeded from the options of the learner while N is
+/// constructed.
 template <network N>
 network_factory network_of() {
     return network_factory::value_type::of<&detail::erased_network<N>::make>();
 }
 
 /// Returns a copy of a policy's weights under PyTorch's names, for `libtorch::write_safetensors`. The default network is named as a
-/// `torch.nn.Sequential` of linear layers and activations. Continuous actions add "log_std".
+/// `torch.nn.Sequential` of linear layers and activations. Continuous actions add "log_std", except for SAC. Normalization adds
+/// "observation_mean", "observation_scale" and "observation_limit"; see `observation_scaler`.
 std::map<std::string, at::Tensor> state_dict(const network_policy& policy);
 
 }  // namespace covey::rl

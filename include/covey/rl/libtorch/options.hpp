@@ -2,8 +2,10 @@
 #pragma once
 
 #include <covey/rl/mlp_policy.hpp>
+#include <covey/rl/normalization.hpp>
 
 #include <cstdint>
+#include <limits>
 #include <type_traits>
 
 namespace covey::rl {
@@ -37,6 +39,7 @@ struct ppo_options {
     double entropy_weight = 0;      ///< of the entropy bonus
     optimizer_options optimizer{};  ///< see there
     mlp_options mlp{};              ///< unused if a network is supplied
+    input_options inputs{};         ///< see there
 };
 
 /// Options of `impala`, which takes one gradient step for each rollout.
@@ -50,6 +53,7 @@ struct impala_options {
     double entropy_weight = 0.01;   ///< of the entropy bonus
     optimizer_options optimizer{};  ///< see there
     mlp_options mlp{};              ///< unused if a network is supplied
+    input_options inputs{};         ///< see there
 };
 
 /// Options of `dqn`.
@@ -67,8 +71,26 @@ struct dqn_options {
     bool is_double = true;                     ///< the current network chooses the next action, and the target network values it
     optimizer_options optimizer{};             ///< see there
     mlp_options mlp{};                         ///< unused if a network is supplied
+    input_options inputs{};                    ///< see there
+};
+
+/// Options of `sac`.
+struct sac_options {
+    std::uint64_t seed = 0;                     ///< determines the initial parameters, the minibatches and their noise
+    double discount = 0.99;                     ///< from 0 to 1
+    std::uint32_t replay_capacity = 1'000'000;  ///< transitions kept
+    std::uint32_t batch_size = 256;             ///< transitions in a gradient step
+    std::uint64_t warmup_steps = 100;           ///< transitions with uniform actions, before the first gradient step
+    std::uint32_t train_interval = 1;           ///< transitions for each gradient step
+    double target_rate = 0.005;                 ///< the fraction by which the target critics follow in each step
+    double temperature = 1;                     ///< the first weight of the entropy; positive
+    bool adapts_temperature = true;             ///< steers the entropy of each component, stretched to [-1, 1], towards `target_entropy`
+    double target_entropy = -1;                 ///< finite
+    optimizer_options optimizer{.gradient_norm_max = std::numeric_limits<double>::infinity(), .epsilon = 1e-8};  ///< for all three parts
+    mlp_options mlp{.hidden_size = 256, .activation = activation::relu};  ///< of each critic, and of the actor unless one is supplied
+    input_options inputs{};                                               ///< see there
 };
 static_assert(std::is_trivially_destructible_v<ppo_options> && std::is_trivially_destructible_v<impala_options> &&
-              std::is_trivially_destructible_v<dqn_options>);
+              std::is_trivially_destructible_v<dqn_options> && std::is_trivially_destructible_v<sac_options>);
 
 }  // namespace covey::rl

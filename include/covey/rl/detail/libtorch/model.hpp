@@ -32,7 +32,7 @@ public:
     /// Returns the mean entropy.
     at::Tensor entropy(const at::Tensor& head) const;
 
-    network_policy policy(action_sampler sampler, std::uint32_t threads) const;
+    network_policy policy(action_sampler sampler, std::uint32_t threads, policy_adapter adapter) const;
     const at::Tensor& parameters() const noexcept { return m_flat; }
     /// A backward pass adds to this.
     const at::Tensor& gradient() const noexcept { return m_gradient; }

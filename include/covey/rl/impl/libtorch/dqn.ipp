@@ -15,7 +15,7 @@ namespace detail {
 class dqn_algorithm final : public algorithm {
 public:
     dqn_algorithm(const spaces& given, const dqn_options& options, const network_factory& factory)
-        : algorithm("dqn", given, false, options, factory),
+        : algorithm("dqn", given, head::action_values, options, factory),
           m_options(options),
           m_target(given, false, options.mlp, factory, options.seed),
           m_replay(given, options.replay_capacity) {}
@@ -24,9 +24,9 @@ private:
     void learn(const rollout& batch) override {
         m_replay.add(batch);
         random_source random(hash_combine(mix64(m_options.seed), steps()));
-        for (std::uint64_t done = steps_due(steps()); done < steps_due(steps() + batch.size()); ++done) {
+        for (std::uint64_t done = steps_due(m_options, steps()); done < steps_due(m_options, steps() + batch.size()); ++done) {
             if (gradient_steps() % m_options.target_interval == 0) m_target.set_state(network().state());
-            const transitions drawn = m_replay.sample(m_options.batch_size, random);
+            const transitions drawn = normalized(m_replay.sample(m_options.batch_size, random));
             const at::Tensor values = network().forward(to_tensor(drawn.observations, shapes().observation_size)).head;
             const at::Tensor taken = values.gather(1, to_tensor(drawn.actions).to(at::kLong));
             const at::Tensor loss = at::huber_loss(taken, targets(drawn), at::Reduction::Mean, m_options.huber_delta);
@@ -34,16 +34,11 @@ private:
         }
     }
 
-    /// Returns the number of gradient steps for that many transitions.
-    std::uint64_t steps_due(std::uint64_t seen) const noexcept {
-        return (seen - std::min(seen, m_options.warmup_steps)) / m_options.train_interval;
-    }
-
     at::Tensor targets(const transitions& drawn) const {
         const at::NoGradGuard no_graph;
         const at::Tensor next = to_tensor(drawn.next_observations, shapes().observation_size);
-        const at::Tensor values = m_target.forward(next).head;
-        const at::Tensor best = (m_options.is_double ? network().forward(next).head : values).argmax(1, true);
+        const at::Tensor values = predict(m_target, next).head;
+        const at::Tensor best = (m_options.is_double ? predict(network(), next).head : values).argmax(1, true);
         return to_tensor(drawn.rewards).addcmul_(to_tensor(drawn.continues), values.gather(1, best), m_options.discount);
     }
 
@@ -74,7 +69,7 @@ private:
 }  // namespace detail
 
 learner dqn(const spaces& shapes, const dqn_options& options, const network_factory& factory) {
-    detail::require(shapes.is_discrete(), "dqn: the actions must be discrete; use ppo or impala");
+    detail::require(shapes.is_discrete(), "dqn: the actions must be discrete; use ppo, impala or sac");
     detail::require(detail::is_fraction(options.discount), "dqn: discount must be from 0 to 1");
     detail::require(options.replay_capacity >= 1, "dqn: replay_capacity must be at least 1");
     detail::require(options.batch_size >= 1, "dqn: batch_size must be at least 1");

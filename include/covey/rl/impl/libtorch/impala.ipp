@@ -14,11 +14,12 @@ namespace detail {
 class impala_algorithm final : public algorithm {
 public:
     impala_algorithm(const spaces& given, const impala_options& options, const network_factory& factory)
-        : algorithm("impala", given, true, options, factory), m_options(options) {}
+        : algorithm("impala", given, head::actor_critic, options, factory), m_options(options) {}
 
 private:
-    void learn(const rollout& batch) override {
-        const model::outputs predicted = network().forward(to_tensor(batch.observations, shapes().observation_size));
+    void learn(const rollout& raw) override {
+        const rollout batch = normalized(raw);
+        const model::outputs predicted = predict(network(), to_tensor(batch.observations, shapes().observation_size));
         const at::Tensor current = network().log_probabilities(predicted.head, to_tensor(batch.actions, shapes().action_size()));
         std::vector<float> ratios = to_vector(current);
         for (std::size_t i = 0; i < batch.size(); ++i) ratios[i] = std::exp(ratios[i] - batch.log_probabilities[i]);

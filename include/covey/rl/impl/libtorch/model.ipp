@@ -217,10 +217,10 @@ at::Tensor model::entropy(const at::Tensor& head) const {
     return logarithms.exp().mul(logarithms).sum().div(-head.size(0));
 }
 
-network_policy model::policy(action_sampler sampler, std::uint32_t threads) const {
+network_policy model::policy(action_sampler sampler, std::uint32_t threads, policy_adapter adapter) const {
     if (m_log_std.defined()) sampler.log_std = to_vector(m_log_std);
     const std::span<const float> needed = elements(m_flat).first(m_policy_size);
-    return {{m_sizes, m_activation, with_buffers(needed), std::move(sampler)}, m_factory, threads};
+    return {{m_sizes, m_activation, with_buffers(needed), std::move(sampler)}, m_factory, threads, std::move(adapter)};
 }
 
 std::vector<float> model::with_buffers(std::span<const float> parameters) const {

@@ -36,9 +36,15 @@ struct policy_access {
             all.emplace(std::to_string(2 * layer) + ".bias", to_tensor(left.subspan(count, outputs)).view({-1}));
             left = left.subspan(count + outputs);
         }
-        const std::vector<float>& log_std = weights.sampler.log_std;
-        require(log_std.empty() || all.emplace("log_std", to_tensor(log_std).view({-1})).second,
-                "state_dict: the network has a tensor named log_std; rename it");
+        const auto add = [&all](const std::string& name, std::span<const float> values) {
+            if (values.empty() || all.emplace(name, to_tensor(values).view({-1})).second) return;
+            throw error(errc::bad_argument, "state_dict: the network has a tensor named " + name + "; rename it");
+        };
+        const observation_scaler& scaler = of.m_adapter.scaler;
+        add("log_std", weights.sampler.log_std);
+        add("observation_mean", scaler.mean);
+        add("observation_scale", scaler.scale);
+        add("observation_limit", {&scaler.limit, scaler.mean.empty() ? 0U : 1U});
         return all;
     }
 };
@@ -48,17 +54,26 @@ struct policy_access {
 std::map<std::string, at::Tensor> state_dict(const network_policy& policy) { return detail::policy_access::state_dict(policy); }
 
 void network_policy::act(const action_batch& batch) {
-    if (!m_factory) return m_weights.act(batch);
+    detail::require(!m_weights.sizes.empty() && m_weights.sizes[0] == batch.spaces.observation_size,
+                    "the policy does not fit the environment's observations; create it with the environment's spaces");
+    const std::vector<float> inputs = m_adapter.scaler(batch.observations);
+    const std::size_t width = batch.spaces.output_size() * (m_adapter.is_squashed ? 2 : 1);
+    const std::vector<float> outputs = m_factory ? run_network(inputs, width) : m_weights.forward(inputs);
+    if (m_adapter.is_squashed) return m_weights.sampler.choose_squashed(outputs, batch);
+    if (m_adapter.has_action_mask) return m_weights.sampler.choose_allowed(outputs, batch);
+    m_weights.sampler.choose(outputs, batch);
+}
+
+std::vector<float> network_policy::run_network(std::span<const float> observations, std::size_t width) {
     const std::vector<std::uint32_t>& sizes = m_weights.sizes;
-    const auto head_size = static_cast<std::int64_t>(batch.spaces.output_size());
-    detail::require(sizes.size() == 2 && sizes[0] == batch.spaces.observation_size &&
-                        sizes[1] == head_size + (m_weights.sampler.has_action_values ? 0 : 1),
+    const bool has_value = !m_weights.sampler.has_action_values && !m_adapter.is_squashed;
+    detail::require(sizes.size() == 2 && sizes[1] == width + (has_value ? 1 : 0),
                     "the policy does not fit the environment; create it with the environment's spaces");
     detail::use_threads(m_threads);
     const at::NoGradGuard no_graph;
     if (m_network == nullptr) m_network = detail::policy_access::make_supplied(*this);
-    const at::Tensor outputs = detail::run_network(*m_network, detail::to_tensor(batch.observations, sizes[0]), sizes[1]);
-    m_weights.sampler.choose(detail::to_vector(outputs.narrow(1, 0, head_size)), batch);
+    const at::Tensor outputs = detail::run_network(*m_network, detail::to_tensor(observations, sizes[0]), sizes[1]);
+    return detail::to_vector(outputs.narrow(1, 0, static_cast<std::int64_t>(width)));
 }
 
 std::vector<float> network_policy::best_action(const spaces& shapes, std::span<const float> observation) {

@@ -26,10 +26,11 @@ inline void standardize(std::span<float> values) {
 class ppo_algorithm final : public algorithm {
 public:
     ppo_algorithm(const spaces& given, const ppo_options& options, const network_factory& factory)
-        : algorithm("ppo", given, true, options, factory), m_options(options) {}
+        : algorithm("ppo", given, head::actor_critic, options, factory), m_options(options) {}
 
 private:
-    void learn(const rollout& batch) override {
+    void learn(const rollout& raw) override {
+        const rollout batch = normalized(raw);
         std::vector<float> targets = network().values(batch.observations);
         const std::vector<float> next_values = successors(batch.endings, targets, network().values(batch.final_observations));
         const std::vector<float> advantages =
@@ -49,7 +50,7 @@ private:
     }
 
     void step(const rollout& batch, std::span<const float> advantages, std::span<const float> targets, std::span<const std::size_t> rows) {
-        const model::outputs predicted = network().forward(select_rows(batch.observations, shapes().observation_size, rows));
+        const model::outputs predicted = predict(network(), select_rows(batch.observations, shapes().observation_size, rows));
         const at::Tensor current = network().log_probabilities(predicted.head, select_rows(batch.actions, shapes().action_size(), rows));
         const at::Tensor weights = select_rows(advantages, 1, rows);
         const std::span<float> weight = elements(weights);
