@@ -130,6 +130,7 @@ TEST_CASE("a step of PPO or IMPALA follows the textbook loss") {
 
         at::Tensor policy_loss;
         at::Tensor targets;
+        at::Tensor excess = at::zeros({});
         if (is_ppo) {
             const at::Tensor raw = tensor_of(rl::generalized_advantages(path, 0.99, 0.95));
             const at::Tensor advantages = (raw - raw.mean()) / raw.std();
@@ -139,13 +140,14 @@ TEST_CASE("a step of PPO or IMPALA follows the textbook loss") {
             const rl::vtrace_result corrected = rl::vtrace(path, vector_of(ratios));
             policy_loss = -(model.log_probabilities() * tensor_of(corrected.advantages)).mean();
             targets = tensor_of(corrected.targets);
+            if (!shapes.is_discrete()) excess = (model.head(batch.observations).abs() - 1).relu();
         }
         const at::Tensor value_loss = (values - targets).square().mean();
         const rl::update_statistics statistics = learner.update(batch);
         CHECK(statistics.gradient_steps == 1);
         CHECK(statistics.policy_loss == Approx(policy_loss.item<double>()).margin(1e-4));
         CHECK(statistics.value_loss == Approx(value_loss.item<double>()).margin(1e-4));
-        model.check_step(policy_loss + 0.5 * value_loss - 0.1 * model.entropy(), learner);
+        model.check_step(policy_loss + 0.5 * value_loss - 0.1 * model.entropy() + 0.1 * excess.square().mean(), learner);
     }
 }
 
@@ -447,6 +449,7 @@ TEST_CASE("learners name invalid options, and apply no infinite gradient") {
     CHECK_THROWS_WITH(rl::ppo(shapes, {.mlp = {.hidden_size = 0}}), Contains("hidden_size"));
     CHECK_THROWS_WITH(rl::impala(shapes, {.optimizer = {.learning_rate = -1}}), Contains("learning_rate"));
     CHECK_THROWS_WITH(rl::impala(shapes, {.rho_max = 0}), Contains("rho_max"));
+    CHECK_THROWS_WITH(rl::impala(shapes, {.bounds_weight = -1}), Contains("bounds_weight"));
     CHECK_THROWS_WITH(rl::dqn(shapes, {.train_interval = 0}), Contains("train_interval"));
     CHECK_THROWS_WITH(rl::dqn(shapes_of(false)), Contains("discrete"));
     CHECK_THROWS_WITH(rl::sac(shapes), Contains("continuous"));

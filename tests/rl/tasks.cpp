@@ -160,5 +160,6 @@ void check_five_seeds(const std::string& algorithm) {
 
 TEST_CASE("SAC reaches -250 on Pendulum with each of five seeds") { check_five_seeds("SAC"); }
 TEST_CASE("PPO reaches -250 on Pendulum with each of five seeds") { check_five_seeds("PPO"); }
+TEST_CASE("IMPALA reaches -250 on Pendulum with each of five seeds") { check_five_seeds("IMPALA"); }
 
 }  // namespace covey_test_rl::tasks

@@ -54,6 +54,9 @@ struct impala_options {
     optimizer_options optimizer{};  ///< see there
     mlp_options mlp{};              ///< unused if a network is supplied
     input_options inputs{};         ///< see there
+    /// Of the mean squared distance by which the means of continuous actions exceed their bounds. Out there all draws are clipped
+    /// alike, so nothing else would bring a mean back.
+    double bounds_weight = 0.1;
 };
 
 /// Options of `dqn`.

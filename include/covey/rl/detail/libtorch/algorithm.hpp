@@ -19,6 +19,7 @@ struct actor_critic_loss {
     at::Tensor targets;
     double value_weight = 0;
     double entropy_weight = 0;
+    double bounds_weight = 0;
 };
 
 /// Adam's state for a flat tensor.

@@ -113,6 +113,12 @@ void algorithm::minimize(const actor_critic_loss& terms) {
     const at::Tensor value_loss = at::mse_loss(terms.predicted.values, terms.targets);
     at::Tensor loss = terms.log_probabilities.mul(terms.weights).sum().add(value_loss, terms.value_weight);
     if (terms.entropy_weight != 0) loss = loss.sub(m_model.entropy(terms.predicted.head), terms.entropy_weight);
+    if (terms.bounds_weight != 0 && !m_spaces.is_discrete()) {
+        const at::Tensor& means = terms.predicted.head;
+        const std::size_t width = m_spaces.action_size();
+        const at::Tensor allowed = means.detach().clamp(to_tensor(m_spaces.action_low, width), to_tensor(m_spaces.action_high, width));
+        loss = loss.add(at::mse_loss(means, allowed), terms.bounds_weight);
+    }
     minimize(loss, terms.policy_loss, elements(value_loss)[0]);
 }
 

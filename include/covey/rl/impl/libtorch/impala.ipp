@@ -30,7 +30,8 @@ private:
                                                {m_options.discount, m_options.lambda, m_options.rho_max, m_options.trace_max});
         const at::Tensor weights = to_tensor(corrected.advantages).div_(-static_cast<double>(batch.size()));
         const auto loss = current.detach().mul(weights).sum().item<double>();
-        minimize({predicted, current, weights, loss, to_tensor(corrected.targets), m_options.value_weight, m_options.entropy_weight});
+        minimize({predicted, current, weights, loss, to_tensor(corrected.targets), m_options.value_weight, m_options.entropy_weight,
+                  m_options.bounds_weight});
     }
 
     impala_options m_options;
@@ -45,6 +46,7 @@ learner impala(const spaces& shapes, const impala_options& options, const networ
     detail::require(options.trace_max > 0, "impala: trace_max must be positive");
     detail::require(detail::is_weight(options.value_weight), "impala: value_weight must be finite and not negative");
     detail::require(detail::is_weight(options.entropy_weight), "impala: entropy_weight must be finite and not negative");
+    detail::require(detail::is_weight(options.bounds_weight), "impala: bounds_weight must be finite and not negative");
     detail::use_threads(options.optimizer.threads);
     return learner(std::make_unique<detail::impala_algorithm>(shapes, options, factory));
 }
