@@ -4,8 +4,12 @@
 
 #include <covey/core/config.hpp>
 
+#include <support/skip.hpp>
+
 #include <algorithm>
 #include <map>
+#include <numeric>
+#include <sstream>
 
 namespace covey_test_tune_samplers {
 
@@ -112,22 +116,63 @@ TEST_CASE("TPE approaches a Pareto front, which is exactly the undominated trial
     CHECK(found.best(1).number == found.pareto_front().back().number);
 }
 
+/// Returns how much of ZDT1's best hypervolume these objectives leave uncovered.
+double zdt1_gap(std::vector<std::vector<double>> points) {
+    std::sort(points.begin(), points.end());
+    double gap = 10 - 1.0 / 3, ceiling = 10;  // the reference point is (1, 10)
+    for (const std::vector<double>& each : points) {
+        if (each[1] < ceiling) gap -= (1 - each[0]) * (std::exchange(ceiling, each[1]) - each[1]);
+    }
+    return gap;
+}
+
+double search_zdt1(std::uint64_t seed) {
+    const tune::results found = search({.seed = seed, .objectives = {tune::minimize, tune::minimize}}, [](const auto& ask) {
+        const double x = ask("x0", real_range());
+        double g = 1;
+        for (int i = 1; i < 5; ++i) g += ask("x" + std::to_string(i), real_range()) * 9 / 4;
+        return std::vector<double>{x, g * (1 - std::sqrt(x / g))};
+    });
+    std::vector<std::vector<double>> points;
+    for (const trial_record& each : found.pareto_front()) points.push_back(each.values);
+    return zdt1_gap(std::move(points));
+}
+
 TEST_CASE("TPE leaves a mean hypervolume gap below 0.6 on ZDT1 after 100 trials", "[tune][busy]") {
     const std::uint64_t seeds = COVEY_SANITIZED ? 5 : 30;
     double gap = 0;
-    for (std::uint64_t seed = 0; seed < seeds; ++seed) {
-        const tune::results found = search({.seed = seed, .objectives = {tune::minimize, tune::minimize}}, [](const auto& ask) {
-            const double x = ask("x0", real_range());
-            double g = 1;
-            for (int i = 1; i < 5; ++i) g += ask("x" + std::to_string(i), real_range()) * 9 / 4;
-            return std::vector<double>{x, g * (1 - std::sqrt(x / g))};
-        });
-        double ceiling = 10;  // the reference point is (1, 10)
-        gap += 10 - 1.0 / 3;
-        for (const trial_record& each : found.pareto_front())
-            gap -= (1 - each.values[0]) * (std::exchange(ceiling, each.values[1]) - each.values[1]);
-    }
+    for (std::uint64_t seed = 0; seed < seeds; ++seed) gap += search_zdt1(seed);
     CHECK(gap / static_cast<double>(seeds) < 0.6);
+}
+
+TEST_CASE("over 30 seeds, TPE is at least as good as Optuna's on Hartmann-6 and ZDT1", "[tune][busy][timeout=1800]") {
+    if (variable("COVEY_TEST_TUNE_LONG").empty()) return skip("it takes minutes; set COVEY_TEST_TUNE_LONG=1");
+    if (variable("COVEY_TEST_PYTHON").empty()) return skip("Optuna is not installed; run tools/deps baselines");
+    constexpr std::size_t seeds = 30;
+    process python({variable("COVEY_TEST_PYTHON"), "-B", sample("optuna_searches.py"), std::to_string(seeds)});
+    REQUIRE(python.wait(std::chrono::seconds(1700)) == 0);
+    std::istringstream printed(python.out());
+    std::array<std::vector<double>, 2> ours, theirs;
+    for (std::uint64_t seed = 0; seed < seeds; ++seed) {
+        printed >> theirs[0].emplace_back();
+        std::vector<std::vector<double>> points(100, std::vector<double>(2));
+        for (std::vector<double>& each : points) printed >> each[0] >> each[1];
+        REQUIRE(printed.good());
+        theirs[1].push_back(zdt1_gap(std::move(points)));
+        ours[0].push_back(search({.trials = 300, .seed = seed}, hartmann_objective).best().value());
+        ours[1].push_back(search_zdt1(seed));
+    }
+    const auto mean = [](const std::vector<double>& all) { return std::accumulate(all.begin(), all.end(), 0.0) / seeds; };
+    const auto median = [](std::vector<double> all) {
+        std::sort(all.begin(), all.end());
+        return (all[seeds / 2 - 1] + all[seeds / 2]) / 2;
+    };
+    for (std::size_t i = 0; i < 2; ++i) {
+        WARN((i == 0 ? "Hartmann-6" : "ZDT1") << ": mean " << mean(ours[i]) << " against " << mean(theirs[i]) << ", median "
+                                              << median(ours[i]) << " against " << median(theirs[i]));
+        CHECK(mean(ours[i]) <= mean(theirs[i]));
+        CHECK(median(ours[i]) <= median(theirs[i]));
+    }
 }
 
 TEST_CASE("concurrent TPE trials keep away from each other", "[tune]") {
