@@ -4,7 +4,7 @@ if(NOT TARGET covey::libtorch)
   return()
 endif()
 
-covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp safetensors.cpp state.cpp tensors.cpp ../cluster/process.cpp
+covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp safetensors.cpp sharding.cpp state.cpp tensors.cpp ../cluster/process.cpp
   ENVIRONMENT OMP_NUM_THREADS=1)
 target_link_libraries(test_libtorch PRIVATE covey::libtorch)
 file(COPY samples/ DESTINATION ${PROJECT_BINARY_DIR}/corpus/libtorch)
@@ -15,4 +15,10 @@ endif()
 if(TARGET peerd AND TARGET train_fashion_mnist)
   target_sources(test_libtorch PRIVATE examples.cpp)
   add_dependencies(test_libtorch peerd train_fashion_mnist train_pipeline)
+endif()
+if(TARGET train_fashion_mnist)
+  find_package(ZLIB REQUIRED)
+  add_executable(finetune_resnet EXCLUDE_FROM_ALL programs/finetune_resnet.cpp)  # for resnet.py, in .ci/full
+  target_link_libraries(finetune_resnet PRIVATE covey::compiled covey::libtorch ZLIB::ZLIB)
+  covey_test_code(finetune_resnet)
 endif()
