@@ -1,6 +1,7 @@
 // Reading and committing on S3.
 #include <data/io_support.hpp>
 #include <data/s3_server.hpp>
+#include <storage/mock_s3.hpp>
 #include <support/skip.hpp>
 
 #include <arrow/filesystem/filesystem.h>
@@ -137,6 +138,41 @@ TEST_CASE("files are read from S3 and committed to it", "[data][io]") {
     check_commits(objects);
     check_resuming(objects);
     check_credentials(server);
+}
+
+TEST_CASE("the S3 client follows the settings of the environment, and outlasts a short outage", "[data][io]") {
+    if (s3_server::unavailable().starts_with("Arrow")) return skip(s3_server::unavailable());
+    using storage::mock_reply;
+    using storage::mock_s3;
+    const mock_reply found{.headers = "Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT\r\n"};
+    const auto list = [] { return list_files(at("s3://bucket/a.csv")).files.size(); };
+    SECTION("an outage") {
+        mock_s3 server({{mock_reply::drop}, {mock_reply::drop}, {mock_reply::drop}, found});
+        server.variables.set("AWS_MAX_ATTEMPTS", "many");
+        CHECK_THROWS_WITH(list(), Contains("AWS_MAX_ATTEMPTS"));
+        server.variables.set("AWS_MAX_ATTEMPTS", "4");
+        CHECK(list() == 1);
+        for (const std::string& request : server.requests()) CHECK(request.starts_with("HEAD /bucket/a.csv "));  // and no listing
+    }
+    SECTION("a proxy") {
+        mock_s3 proxy({found});
+        const std::string address = std::getenv("AWS_ENDPOINT_URL");
+        proxy.variables.set("http_proxy", address);
+        proxy.variables.set("no_proxy", "example.org");
+        CHECK(list() == 1);
+        CHECK(proxy.requests().back().starts_with("HEAD " + address + "/bucket/a.csv "));
+        proxy.variables.set("no_proxy", "example.org, 127.0.0.0/8");
+        CHECK(list() == 1);
+        CHECK(proxy.requests().back().starts_with("HEAD /bucket/a.csv "));
+    }
+    SECTION("an empty variable") {
+        mock_s3 server({found});
+        // The mock is the proxy too, so that a request for another endpoint cannot leave this host.
+        for (const char* name : {"http_proxy", "https_proxy"}) server.variables.set(name, std::getenv("AWS_ENDPOINT_URL"));
+        server.variables.set("AWS_ENDPOINT_URL_S3", "");
+        CHECK(list() == 1);
+        CHECK(server.requests().back().starts_with("HEAD /bucket/a.csv "));
+    }
 }
 
 }  // namespace io_s3_test

@@ -62,7 +62,9 @@ inline file_format detect_format(const std::vector<input_file>& files) {
 
 inline bool is_delta_table(const source& from) {
     if (from.format != file_format::automatic) return from.format == file_format::delta;
-    return from.paths.size() == 1 && (locate(from.paths.front()) / delta_log_name).info().IsDirectory();
+    if (from.paths.size() != 1) return false;
+    const location where = locate(from.paths.front());
+    return !where.info().IsFile() && (where / delta_log_name).info().IsDirectory();  // reading a file needs no right to list a bucket
 }
 
 }  // namespace covey::data::detail::io

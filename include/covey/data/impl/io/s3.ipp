@@ -6,16 +6,21 @@
 
 #include <arrow/filesystem/filesystem.h>
 #include <arrow/util/config.h>
+#include <arrow/util/string.h>
 #include <arrow/util/uri.h>
 #ifdef ARROW_S3
 #include <arrow/filesystem/s3fs.h>
 #endif
 
+#include <algorithm>
 #include <array>
+#include <charconv>
 #include <csignal>
 #include <cstdlib>
 #include <map>
 #include <mutex>
+
+#include <arpa/inet.h>
 
 namespace covey::data::detail::io {
 
@@ -23,30 +28,93 @@ using file_system_ptr = std::shared_ptr<arrow::fs::FileSystem>;
 
 #ifdef ARROW_S3
 
-/// Gives up on an unreachable endpoint quickly, and waits longer for one that is throttling.
+/// Gives up on an unreachable endpoint sooner than on one that is throttling.
 class bounded_retries final : public arrow::fs::S3RetryStrategy {
 public:
-    bool ShouldRetry(const AWSErrorDetail& error, std::int64_t retries) override {
+    explicit bounded_retries(std::int64_t attempts) noexcept : m_attempts(attempts) {}
+
+    bool ShouldRetry(const AWSErrorDetail& error, std::int64_t retries) override { return error.should_retry && retries + 1 < m_attempts; }
+    std::int64_t CalculateDelayBeforeNextRetry(const AWSErrorDetail& error, std::int64_t retries) override {
         constexpr int network_connection = 99;  // Aws::Client::CoreErrors::NETWORK_CONNECTION
-        return error.should_retry && retries < (error.error_type == network_connection ? 2 : 6);
-    }
-    std::int64_t CalculateDelayBeforeNextRetry(const AWSErrorDetail&, std::int64_t retries) override {
         using std::chrono::milliseconds;
-        return util::backoff{milliseconds(100), milliseconds(3200)}.at(static_cast<std::uint64_t>(retries)) / milliseconds(1);
+        const util::backoff pauses{milliseconds(100), milliseconds(error.error_type == network_connection ? 800 : 3200)};
+        return pauses.at(static_cast<std::uint64_t>(retries)) / milliseconds(1);
     }
+
+private:
+    std::int64_t m_attempts;
 };
 
-/// Returns the value of the first of two environment variables that is set.
-inline std::string environment(const char* preferred, const char* fallback) {
-    for (const char* name : {preferred, fallback}) {
+/// Returns the first of these environment variables that is not empty.
+inline std::string environment(std::initializer_list<const char*> names) {
+    for (const char* name : names) {
         if (const char* value = std::getenv(name); value != nullptr && *value != '\0') return value;
     }
     return {};
 }
 
+/// The environment variables of a connection. They mean the same to covey::storage.
+struct s3_settings {
+    std::string endpoint = environment({"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
+    std::string region = environment({"AWS_REGION", "AWS_DEFAULT_REGION"});
+    std::string identity = environment({"AWS_ACCESS_KEY_ID", "AWS_PROFILE"});
+    std::string ca_bundle = environment({"AWS_CA_BUNDLE"});
+    std::string attempts = environment({"AWS_MAX_ATTEMPTS"});
+    std::string timeout = environment({"COVEY_S3_TIMEOUT_SECONDS"});
+    std::string http_proxy = environment({"http_proxy", "all_proxy", "ALL_PROXY"});
+    std::string https_proxy = environment({"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"});
+    std::string no_proxy = environment({"no_proxy", "NO_PROXY"});
+
+    auto operator<=>(const s3_settings&) const = default;
+};
+
+inline arrow::Result<std::int64_t> count_setting(const std::string& text, const char* name, std::int64_t usual, std::int64_t max) {
+    std::int64_t value = text.empty() ? usual : 0;
+    const char* const end = text.data() + text.size();
+    if (std::from_chars(text.data(), end, value).ptr == end && value >= 1 && value <= max) return value;
+    return arrow::Status::Invalid(name, " must be a number from 1 to ", max);
+}
+
+/// Returns true if an entry of `no_proxy` is `*`, the host, a domain above it, or an IPv4 network that has it.
+inline bool bypasses_proxy(const std::string& no_proxy, const std::string& host) {
+    return std::ranges::any_of(arrow::internal::SplitString(no_proxy, ','), [&host](std::string_view given) {
+        const std::string entry = arrow::internal::AsciiToLower(arrow::internal::TrimString(std::string(given)));
+        if (const std::size_t slash = entry.find('/'); slash != std::string::npos) {
+            in_addr network{};
+            in_addr address{};
+            unsigned bits = 33;
+            std::from_chars(entry.data() + slash + 1, entry.data() + entry.size(), bits);
+            return bits <= 32 && ::inet_pton(AF_INET, entry.substr(0, slash).c_str(), &network) == 1 &&
+                   ::inet_pton(AF_INET, host.c_str(), &address) == 1 &&
+                   std::uint64_t{ntohl(network.s_addr ^ address.s_addr)} >> (32 - bits) == 0;
+        }
+        return entry == "*" || (!entry.empty() && ("." + host).ends_with(entry.starts_with('.') ? entry : "." + entry));
+    });
+}
+
+inline arrow::Status choose_proxy(const s3_settings& settings, const std::string& bucket, arrow::fs::S3Options& options) {
+    const auto with_scheme = [](const std::string& scheme, const std::string& url) {
+        return url.find("://") == std::string::npos ? scheme + "://" + url : url;
+    };
+    const std::string amazon = bucket + ".s3." + options.region + ".amazonaws.com";
+    arrow::util::Uri server;
+    if (!server.Parse(with_scheme(options.scheme, options.endpoint_override.empty() ? amazon : options.endpoint_override)).ok()) {
+        return arrow::Status::Invalid("the endpoint must have the form https://host:port or http://host:port");
+    }
+    const std::string& proxy = server.scheme() == "http" ? settings.http_proxy : settings.https_proxy;
+    if (proxy.empty() || bypasses_proxy(settings.no_proxy, arrow::internal::AsciiToLower(server.host()))) return arrow::Status::OK();
+    arrow::Result<arrow::fs::S3ProxyOptions> parsed = arrow::fs::S3ProxyOptions::FromUri(with_scheme("http", proxy));
+    // Arrow's message would quote the password.
+    if (!parsed.ok()) return arrow::Status::Invalid("http_proxy and https_proxy must have the form http://host:port");
+    options.proxy_options = *std::move(parsed);
+    constexpr int usual_port = 1080;  // as in curl
+    if (options.proxy_options.port < 0) options.proxy_options.port = options.proxy_options.scheme == "https" ? 443 : usual_port;
+    return arrow::Status::OK();
+}
+
 struct s3_connections {
     std::mutex mutex;
-    std::map<std::array<std::string, 6>, file_system_ptr> open;
+    std::map<std::pair<std::array<std::string, 3>, s3_settings>, file_system_ptr> open;
 
     /// Never destroyed, because the exit handler uses it.
     static s3_connections& instance() {
@@ -71,9 +139,14 @@ inline void initialize_s3() {
     check(arrow::fs::InitializeS3(options), "cannot initialize S3");
 }
 
-inline arrow::Result<file_system_ptr> connect_s3(const std::string& bucket, const std::string& credentials, std::string query) {
-    const std::string region = environment("AWS_REGION", "AWS_DEFAULT_REGION");
-    if (!region.empty() && ("&" + query).find("&region=") == std::string::npos) query += (query.empty() ? "region=" : "&region=") + region;
+inline arrow::Result<file_system_ptr> connect_s3(const s3_settings& settings, const std::string& bucket, const std::string& credentials,
+                                                 std::string query) {
+    const auto set_default = [&query](const std::string& name, const std::string& value) {
+        if (value.empty() || ("&" + query).find("&" + name + "=") != std::string::npos) return;
+        query.append(query.empty() ? "" : "&").append(name).append("=").append(arrow::util::UriEscape(value));
+    };
+    set_default("region", settings.region);
+    set_default("endpoint_override", settings.endpoint);  // Arrow would take an empty AWS_ENDPOINT_URL_S3 for Amazon
     arrow::util::Uri uri;
     // Arrow's message would quote the URI.
     if (!uri.Parse("s3://" + bucket + (query.empty() ? "" : "?" + query)).ok()) {
@@ -87,8 +160,12 @@ inline arrow::Result<file_system_ptr> connect_s3(const std::string& bucket, cons
     }
     if (options.region.empty()) options.region = "us-east-1";
     options.connect_timeout = 2;
-    options.request_timeout = 10;  // without progress
-    options.retry_strategy = std::make_shared<bounded_retries>();
+    ARROW_ASSIGN_OR_RAISE(const std::int64_t timeout, count_setting(settings.timeout, "COVEY_S3_TIMEOUT_SECONDS", 10, 86'400));
+    ARROW_ASSIGN_OR_RAISE(const std::int64_t attempts, count_setting(settings.attempts, "AWS_MAX_ATTEMPTS", 8, 100));
+    options.request_timeout = static_cast<double>(timeout);  // without progress
+    options.retry_strategy = std::make_shared<bounded_retries>(attempts);
+    if (options.tls_ca_file_path.empty()) options.tls_ca_file_path = settings.ca_bundle;
+    ARROW_RETURN_NOT_OK(choose_proxy(settings, bucket, options));
     options.background_writes = false;  // background writes queue without a limit
     options.allow_delayed_open = true;  // a small file takes one request
     options.check_directory_existence_before_creation = true;
@@ -98,17 +175,12 @@ inline arrow::Result<file_system_ptr> connect_s3(const std::string& bucket, cons
 
 /// Returns the cached file system for a bucket.
 inline file_system_ptr s3_file_system(const std::string& bucket, const std::string& credentials, const std::string& query) {
-    const std::array<std::string, 6> key{bucket,
-                                         credentials,
-                                         query,
-                                         environment("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
-                                         environment("AWS_REGION", "AWS_DEFAULT_REGION"),
-                                         environment("AWS_ACCESS_KEY_ID", "AWS_PROFILE")};
+    const std::pair<std::array<std::string, 3>, s3_settings> key{{bucket, credentials, query}, {}};
     s3_connections& connections = s3_connections::instance();
     const std::lock_guard lock(connections.mutex);
     if (const auto found = connections.open.find(key); found != connections.open.end()) return found->second;
     initialize_s3();
-    arrow::Result<file_system_ptr> system = connect_s3(bucket, credentials, query);
+    arrow::Result<file_system_ptr> system = connect_s3(key.second, bucket, credentials, query);
     // Exit handlers run in reverse order, so this one must be registered after the first client has created Arrow's static objects.
     if (connections.open.empty()) (void)std::atexit(finalize_s3);
     return connections.open.emplace(key, value_of(std::move(system), "cannot connect to s3://" + bucket)).first->second;
