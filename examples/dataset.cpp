@@ -14,7 +14,9 @@ constexpr const char* usage = R"(usage: dataset count PATH [OPTION...]      prin
        dataset show PATH [OPTION...]       prints the first rows
        dataset convert IN OUT [OPTION...]  writes Parquet: one file if OUT ends in .parquet, otherwise a folder.
                                            If OUT ends in .csv or .jsonl, it is a file of that format
+       dataset to-delta IN OUT [OPTION...] writes a Delta Lake table
 options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta, --column-types a=string,b=double
+to write: --append, --partition-by a,b
 for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252
 )";
 
@@ -62,6 +64,10 @@ request parse(std::span<const std::string> args) {
             asked.writing.overwrite = true;
         } else if (arg == "--resume") {
             asked.writing.resume = true;
+        } else if (arg == "--append") {
+            asked.writing.append = true;
+        } else if (arg == "--partition-by") {
+            asked.writing.partition_by = value();
         } else if (arg == "--skip-bad") {
             asked.reading.on_bad_input = data::bad_input::skip;
         } else if (arg == "--format") {
@@ -85,8 +91,9 @@ request parse(std::span<const std::string> args) {
         }
     }
     const std::string command = asked.words.empty() ? "" : asked.words[0];
-    if (command != "count" && command != "show" && command != "convert") throw std::invalid_argument("name a command");
-    if (asked.words.size() != (command == "convert" ? 3 : 2)) throw std::invalid_argument("wrong number of paths");
+    const bool writes = command == "convert" || command == "to-delta";
+    if (command != "count" && command != "show" && !writes) throw std::invalid_argument("name a command");
+    if (asked.words.size() != (writes ? 3 : 2)) throw std::invalid_argument("wrong number of paths");
     return asked;
 }
 
@@ -108,9 +115,10 @@ covey::task<int> dataset(covey::peer& self) {
     } else {
         const std::string& out = asked.words[2];
         asked.writing.run.show_progress = ::isatty(STDERR_FILENO) != 0;
-        const auto write = out.ends_with(".csv")     ? &data::dataset<>::write_csv
-                           : out.ends_with(".jsonl") ? &data::dataset<>::write_json_lines
-                                                     : &data::dataset<>::write_parquet;
+        const auto write = asked.words[0] == "to-delta" ? &data::dataset<>::write_delta
+                           : out.ends_with(".csv")      ? &data::dataset<>::write_csv
+                           : out.ends_with(".jsonl")    ? &data::dataset<>::write_json_lines
+                                                        : &data::dataset<>::write_parquet;
         co_await (rows.*write)(out, asked.writing);
     }
     co_return 0;

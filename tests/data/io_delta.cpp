@@ -2,6 +2,9 @@
 #include <data/io_support.hpp>
 
 #include <arrow/compute/expression.h>
+#include <arrow/util/crc32.h>
+#include <arrow/util/key_value_metadata.h>
+#include <nlohmann/json.hpp>
 
 namespace io_delta_test {
 using namespace covey_test;
@@ -130,24 +133,128 @@ TEST_CASE("unsupported Delta features are refused by name", "[data][io]") {
         CHECK(rows_at(delta.path()) == strings{"1"});
     }
 
-    // A file is identified by its path and its deletion vector.
-    const std::string vector = R"(,"deletionVector":{"storageType":"u","pathOrInlineDv":"ab","offset":1}}})";
-    delta.commit(1, {plain.substr(0, plain.size() - 2) + vector, R"({"remove":{"path":"a.parquet"}})"});
-    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("deletionVectors"));
-    delta.commit(2, {plain, R"({"remove":{"path":"a.parquet")" + vector});
-    CHECK(rows_at(delta.path()) == strings{"1"});
-    delta.commit(2, {R"({"sidecar":{"path":"b.parquet"}})"});
-    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("v2Checkpoint"));
-    delta.commit(2, {});
-
     delta.commit(0, {R"({"protocol":{"minReaderVersion":4}})", columns});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("reader version 4"));
     delta.commit(0, {R"({"protocol":{"minReaderVersion":1e30}})", columns});
     CHECK_THROWS_WITH(rows_at(delta.path()), Contains("reader version 1e+30"));
-    delta.commit(0, {R"({"protocol":{"minReaderVersion":2}})", metadata({{"id", "long"}}, "", R"("delta.columnMapping.mode":"name")")});
-    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("columnMapping"));
-    delta.write(table::log_name(9, ".checkpoint.80a083e8-7026-4e79-81be-64bd76c43a11.json"), "");
-    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("v2Checkpoint"));
+    delta.commit(0, {R"({"protocol":{"minReaderVersion":2}})", metadata({{"id", "long"}}, "", R"("delta.columnMapping.mode":"hash")")});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("column mapping mode \"hash\""));
+    delta.commit(0, {with_feature("variantType"), metadata({{"id", "variant"}})});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("the type variant"));
+}
+
+TEST_CASE("a Delta checkpoint may have its files in sidecars", "[data][io]") {
+    const table delta;
+    delta.write(table::log_name(9, ".checkpoint.80a083e8-7026-4e79-81be-64bd76c43a11.json"),
+                protocol + ("\n" + metadata({{"id", "long"}})) + "\n" + R"({"sidecar":{"path":"side%20car.parquet"}})");
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("side car.parquet") && Contains("missing"));
+    delta.checkpoint(0, ".side", delta.add("a.parquet", ids({1}), "[]"));
+    std::filesystem::create_directory(delta.file("_delta_log/_sidecars"));
+    std::filesystem::rename(delta.file(table::log_name(0, ".side")), delta.file("_delta_log/_sidecars/side car.parquet"));
+    delta.commit(10, {delta.add("b.parquet", ids({2}))});
+    CHECK(rows_at(delta.path()) == strings{"1", "2"});
+}
+
+std::string little_endian(std::uint64_t value, int size) {
+    std::string bytes;
+    for (int i = 0; i < size; ++i) bytes += static_cast<char>(value >> (8 * i));
+    return bytes;
+}
+
+std::string big_endian(std::uint64_t value) {
+    const std::string bytes = little_endian(value, 4);
+    return {bytes.rbegin(), bytes.rend()};
+}
+
+TEST_CASE("Delta deletion vectors remove rows, however the file is split", "[data][io]") {
+    // A list with 3 and 65,535; bits for every other row of the next 65,536; and a run of ten rows from 131,073.
+    std::string bitmap =
+        little_endian(1'681'511'377, 4) + little_endian(1, 8) + little_endian(0, 4) + little_endian(12'347 + (2 << 16), 4) + '\4';
+    for (const unsigned word : {0U, 1U, 1U, 32'767U, 2U, 9U, 3U, 65'535U}) bitmap += little_endian(word, 2);
+    bitmap.append(8192, '\x55');
+    for (const unsigned word : {1U, 1U, 9U}) bitmap += little_endian(word, 2);
+    const std::string stored =
+        "\1" + big_endian(bitmap.size()) + bitmap + big_endian(arrow::internal::crc32(0, bitmap.data(), bitmap.size()));
+    std::vector<std::int64_t> all(140'000);
+    std::iota(all.begin(), all.end(), 0);
+    std::vector<std::int64_t> kept = all;
+    std::erase_if(kept,
+                  [](std::int64_t n) { return n == 3 || n == 65'535 || (n >> 16 == 1 && n % 2 == 0) || (n > 131'072 && n < 131'083); });
+
+    const table delta;
+    const std::string vector_file = "ab/deletion_vector_d2c639aa-8816-431a-aaf6-d3fe2512ff61.bin";
+    const std::string plain = delta.add("a.parquet", ids(all));
+    const auto with = [](const std::string& action, const std::string& vector) {
+        return action.substr(0, action.size() - 2) + R"(,"deletionVector":{)" + vector + "}}}";
+    };
+    const std::string remove = R"({"remove":{"path":"a.parquet"}})";
+    const std::string counts = R"(","offset":1,"cardinality":32780,"sizeInBytes":)" + std::to_string(bitmap.size());
+    const std::string relative = R"("storageType":"u","pathOrInlineDv":"ab^-aqEH.-t@S}K{vb[*k^)" + counts;
+    delta.write(vector_file, stored);
+    delta.commit(0, {protocol, metadata({{"id", "long"}}), plain});
+    for (const std::string& vector : {R"("storageType":"p","pathOrInlineDv":"file:)" + delta.file(vector_file) + counts, relative}) {
+        delta.commit(1, {with(plain, vector), remove});  // a file is identified by its path and its vector
+        CHECK(scan(at(delta.path()), {.split_bytes = 1, .batch_bytes = 10'000}).whole()->Equals(*ids(kept)));
+        CHECK(scan(at(delta.path()), {.columns = std::vector<int>()}).count() == std::ssize(kept));
+    }
+    CHECK_THROWS_WITH(scan(with_row_type(delta.path(), {arrow::field("id", arrow::int8())})), Contains("row 129"));
+    for (const std::size_t at : {0U, 4U, 5U, 100U}) {
+        delta.write(vector_file, std::string(stored).replace(at, 1, "x"));
+        CHECK_THROWS_WITH(rows_at(delta.path()), Contains(vector_file) && Contains("damaged"));
+    }
+    delta.write(vector_file, stored.substr(0, 100));
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("ends too soon"));
+    delta.commit(2, {plain, with(remove, relative)});
+    CHECK(scan(at(delta.path())).count() == std::ssize(all));
+
+    const std::string few = delta.add("a.parquet", ids({0, 1, 2, 3}));
+    const std::string row_2 =
+        R"("storageType":"i","sizeInBytes":34,"pathOrInlineDv":"^Bg9^0rr910000000000iXQKl0rr91000005c8Xg0SSi2","cardinality":)";
+    delta.commit(2, {with(few, row_2 + "1")});
+    CHECK(rows_at(delta.path()) == strings{"0", "1", "3"});
+    delta.commit(2, {with(few, row_2 + "2")});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("another number of rows"));
+    delta.commit(2, {with(few, row_2 + "-1")});
+    CHECK_THROWS_WITH(rows_at(delta.path()), Contains("invalid deletion vector"));
+}
+
+TEST_CASE("Delta column mapping finds renamed columns by their physical names or ids", "[data][io]") {
+    using nlohmann::json;
+    const auto declared = [](const char* name, const json& type, const char* physical, int id) {
+        return json{
+            {"name", name}, {"type", type}, {"metadata", {{"delta.columnMapping.physicalName", physical}, {"delta.columnMapping.id", id}}}};
+    };
+    const auto struct_of = [](const std::vector<json>& fields) { return json{{"type", "struct"}, {"fields", fields}}; };
+    // `a` and `b` have exchanged their names, and `c` was dropped and added again.
+    const json members{{"type", "array"}, {"elementType", struct_of({declared("new", "long", "x", 5), declared("y", "long", "z", 9)})}};
+    const json columns = struct_of({declared("a", "long", "b", 2), declared("b", "long", "a", 1), declared("c", "long", "c2", 8),
+                                    declared("l", members, "m", 4), declared("day", "integer", "p", 7)});
+    for (const std::string mode : {"name", "id"}) {
+        CAPTURE(mode);
+        const auto stored = [&mode](const std::string& name, const type_ptr& type, int id) {
+            return arrow::field(mode == "id" ? "other " + name : name, type,
+                                arrow::key_value_metadata({"PARQUET:field_id"}, {std::to_string(id)}));
+        };
+        const type_ptr number = arrow::int64();
+        const batch rows = make_batch({stored("a", number, 1), stored("b", number, 2), stored("c", number, 3),
+                                       stored("m", arrow::list(arrow::struct_({stored("y", number, 6), stored("x", number, 5)})), 4),
+                                       arrow::field("_change_type", number)},
+                                      "[[1, 2, 3, [[6, 5]], 0]]");
+        const table delta;
+        const json definition{{"schemaString", columns.dump()},
+                              {"partitionColumns", json::array({"day"})},
+                              {"configuration", {{"delta.columnMapping.mode", mode}}}};
+        delta.commit(0, {R"({"protocol":{"minReaderVersion":2}})", json{{"metaData", definition}}.dump(),
+                         delta.add("a.parquet", rows, R"({"p":"7"})")});
+        const contents found = scan(at(delta.path()));
+        CHECK(found.whole()->Equals(*make_batch(found.schema->fields(), R"([[2, 1, null, [{"new": 5}], 7]])")));
+        for (const std::int64_t value : {1, 2}) {
+            const auto filter = arrow::compute::equal(arrow::compute::field_ref("a"), arrow::compute::literal(value));
+            CHECK(scan(at(delta.path()), {.filter = &filter}).count() == value - 1);
+        }
+        delta.commit(1, {delta.add("b.parquet", ids({1}))});
+        if (mode == "id") CHECK_THROWS_WITH(rows_at(delta.path()), Contains("b.parquet") && Contains("by their ids"));
+    }
 }
 
 }  // namespace io_delta_test

@@ -200,6 +200,10 @@ public:
         return detail::write_rows(m_plan, file_format::json_lines, path, options);
     }
     /// @}
+    /// Writes the rows as one version of a Delta Lake table, which is created if it does not exist.
+    task<void> write_delta(std::string_view table, write_options options = {}) const {
+        return detail::write_rows(m_plan, file_format::delta, table, options);
+    }
 
 private:
     template <row_or_batch>

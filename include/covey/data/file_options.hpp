@@ -10,7 +10,7 @@
 
 namespace covey::data {
 
-/// The formats that can be read. Parquet, CSV and JSON Lines can also be written.
+/// The formats that can be read. Parquet, CSV, JSON Lines and Delta Lake can also be written.
 enum class file_format : std::uint8_t {
     automatic,   ///< chosen from the files' extensions, or `delta` for a folder with a `_delta_log`
     parquet,     ///< Apache Parquet

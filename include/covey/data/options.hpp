@@ -49,11 +49,13 @@ static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
-    bool overwrite = false;     ///< replaces an existing dataset when the new one is complete
-    bool resume = false;        ///< keeps finished partitions after a failure, and skips them in the next run
-    option_text compression{};  ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
-    csv_write_options csv{};    ///< for `write_csv`
-    run_options run{};          ///< budget, progress and statistics
+    bool overwrite = false;      ///< replaces an existing dataset when the new one is complete
+    bool resume = false;         ///< keeps finished partitions after a failure, and skips them in the next run
+    option_text compression{};   ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};     ///< for `write_csv`
+    run_options run{};           ///< budget, progress and statistics
+    bool append = false;         ///< adds the rows to a folder or table with the same columns, or creates it
+    option_text partition_by{};  ///< columns such as "year,month", whose values become folders named `key=value`
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

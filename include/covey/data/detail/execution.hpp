@@ -74,7 +74,7 @@ private:
 struct partition_result {
     std::int64_t rows = 0;
     std::vector<block> blocks{};  ///< if the sink stores them
-    std::string path{};           ///< if it has written a file
+    std::vector<written_file> files{};
     std::vector<operator_counts> counts{};
     std::vector<bad_record> skipped{};
 };

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/arrow_fwd.hpp>
+#include <covey/data/detail/source.hpp>
 #include <covey/data/file_options.hpp>
 
 #include <cstdint>
@@ -17,9 +18,17 @@ struct output_format {
     file_format format = file_format::parquet;
     std::string compression{};  ///< an Arrow codec name; empty: snappy for Parquet, and none otherwise
     csv_write_options csv{};
+    std::vector<std::string> partition_by{};  ///< the rows are sorted by these columns
+    std::string table_schema{};               ///< saved; of the Delta table that the rows are appended to
 };
 
-/// Writes one file. Destroying it before `finish` has returned removes the file.
+struct written_file {
+    std::string path{};
+    std::int64_t rows = 0;
+    partition_list values{};
+};
+
+/// Writes one file at a time. Destroying it removes the one that is not finished.
 class batch_writer {
 public:
     virtual ~batch_writer() = default;
@@ -27,9 +36,12 @@ public:
     virtual void write(const batch& rows) = 0;
     /// Completes the file and makes it durable.
     virtual void finish() = 0;
+    /// Returns what it has finished. An encoder returns nothing.
+    virtual std::vector<written_file> files() const { return {}; }
 };
 
-/// Creates a file. The writer buffers about `buffer_bytes` at most.
+/// Creates a file. For a Delta table or with `partition_by`, it creates one beside that path for each value of those columns that has
+/// rows. The writer buffers about `buffer_bytes` at most.
 std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::string& path, const schema_ptr& schema,
                                           std::int64_t buffer_bytes);
 
@@ -42,6 +54,7 @@ struct output_request {
     std::string fingerprint{};                        ///< of the plan; a resumed run must have the same
     std::string layout{};                             ///< a short text that the first run stores for those that resume it
     std::vector<std::string> earlier_fingerprints{};  ///< of the same plan in earlier releases
+    bool append = false;
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -65,13 +78,22 @@ public:
     virtual std::map<std::size_t, std::int64_t> finished() const = 0;
     /// Returns a new absolute path for one attempt to write a partition.
     virtual std::string stage(std::size_t partition) = 0;
-    /// Durably accepts an attempt as the partition's file. An empty `staged` means that the partition has no file.
-    virtual void accept(std::size_t partition, const std::string& staged, std::int64_t rows) = 0;
+    /// Records the saved schema of the rows. Throws if they cannot be appended to the output.
+    virtual void set_columns(const std::string& schema) = 0;
+    /// Durably accepts the files of an attempt as those of the partition.
+    virtual void accept_files(std::size_t partition, const std::vector<written_file>& staged) = 0;
+    /// The same for one file, or for none if `staged` is empty.
+    void accept(std::size_t partition, const std::string& staged, std::int64_t rows) {
+        accept_files(partition, std::vector<written_file>(staged.empty() ? 0 : 1, {staged, rows}));
+    }
     /// Publishes the accepted files, and removes all other attempts. Files without rows are left out, unless none has any.
     virtual void commit() = 0;
     /// Removes the staged files, except the accepted ones of a resumable write.
     virtual void abort() noexcept = 0;
 };
+
+/// Fills in what an append takes from the existing output: the partition columns, and the columns of a Delta table.
+void adopt_format(output_request& request);
 
 /// Begins or resumes a write. Throws if the output exists and may not be replaced, or the options are invalid.
 std::unique_ptr<output_transaction> begin_output(const output_request& request);

@@ -28,19 +28,32 @@ struct source {
     std::string row_schema{};
 };
 
+/// Where the positions of a file's deleted rows are, in a Delta table.
+struct deletion_vector {
+    std::string path{};  ///< empty if the log has the bytes
+    std::string inline_bytes{};
+    std::int64_t offset = 0;
+    std::int64_t size = 0;
+    std::int64_t rows = 0;
+};
+
+/// The columns that a file has from its folders or from a table's log, with their values as text.
+using partition_list = std::vector<std::pair<std::string, std::optional<std::string>>>;
+
 struct input_file {
     std::string path{};  ///< absolute, or a URI without credentials and options
     std::int64_t size = 0;
     std::int64_t modified = 0;  ///< in nanoseconds
-    std::vector<std::pair<std::string, std::optional<std::string>>> partition_values{};
+    partition_list partition_values{};
     std::string credentials{};  ///< the "key:secret" of an S3 URI; never print it
     std::string options{};      ///< the query of an S3 URI
+    std::optional<deletion_vector> deleted{};
 };
 
 struct listing {
     file_format format = file_format::automatic;  ///< of the files; never `automatic` or `delta`
     std::vector<input_file> files{};              ///< in a stable order
-    std::string schema{};                         ///< saved; set if the table declares it
+    std::string schema{};                         ///< saved; set if the table declares it, with its column mapping
     std::string partition_schema{};               ///< saved; keep it in a listing that has only some of the files
 };
 

@@ -94,6 +94,7 @@ struct task_output {
     std::vector<block> blocks{};
     std::vector<operator_counts> counts{};
     std::vector<bad_record> skipped{};
+    std::vector<written_file> files{};
 };
 
 /// Returns true for an error that running the work again may cure.

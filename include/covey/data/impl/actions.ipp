@@ -6,6 +6,8 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/sched/blocking.hpp>
 
+#include <arrow/util/string.h>
+
 #include <algorithm>
 #include <exception>
 #include <sstream>
@@ -199,17 +201,31 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
         if (finished.contains(index)) co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
         const partition_result result = co_await last->run_partition(index, &paths);
         run->record(env, result);
-        auto accept = [&] { to->accept(index, result.path, result.rows); };
+        auto accept = [&] {
+            to->set_columns(last->schema());
+            to->accept_files(index, result.files);
+        };
         co_await blocking(accept);
     };
     co_await last->for_partitions(0, last->partitions(), write);
     co_await run->pools.stop();
 }
 
+inline std::string output_name(const output_request& request) {
+    std::string name = request.append ? "append" : "write";
+    name += request.how.format == file_format::delta ? " to a Delta table" : " files";
+    for (const std::string& key : request.how.partition_by) name.append(", by ").append(key);
+    return name;
+}
+
 inline task<void> write_output(plan what, output_request request, run_options options) {
     const task_context& here = co_await get_context();
+    auto adopt = [&request] { adopt_format(request); };
+    co_await blocking(adopt);
+    const std::vector<std::string>& keys = request.how.partition_by;
+    if (!keys.empty()) what = make_plan(step::operation(sort_step{{keys.begin(), keys.end()}}), {what});
     const sink output{.what = sink::kind::file, .format = request.how};
-    const auto run = std::make_shared<execution>(here, optimize(what, output, "write files"), options);
+    const auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options);
     for (const std::string& text : run->what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
     request.fingerprint = request.earlier_fingerprints.back();
     request.layout = layout_text(run->layout);
@@ -229,6 +245,11 @@ inline task<void> write_output(plan what, output_request request, run_options op
 
 COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options) {
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
+    request.append = options.append;
+    for (const std::string_view key : arrow::internal::SplitString(options.partition_by, ',')) {
+        std::string name = arrow::internal::TrimString(std::string(key));
+        if (!name.empty()) request.how.partition_by.push_back(std::move(name));
+    }
     return write_output(std::move(what), std::move(request), options.run);
 }
 

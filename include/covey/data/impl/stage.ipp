@@ -100,7 +100,7 @@ private:
         std::erase_if(spec.steps,
                       [this](const step& each) { return std::ranges::find(m_omitted_steps, each.id) != m_omitted_steps.end(); });
         if (is_last(i)) spec.output = m_stage.output();
-        if (spec.output.what == sink::kind::file) spec.output.path = m_staged = m_consumer->new_path(m_index);
+        if (spec.output.what == sink::kind::file) spec.output.path = m_consumer->new_path(m_index);
 
         std::vector<byte_object> near;
         for (const slice_group& group : feed->groups) {
@@ -149,7 +149,7 @@ private:
 
     task<void> deliver(task_output* output) {
         m_stage.report_schema(output->schema);
-        if (!output->schema.empty()) m_result.path = m_staged;
+        m_result.files = std::move(output->files);
         if (m_stage.output().what != sink::kind::stream) {
             m_result.rows += output->rows;
             m_result.blocks.insert(m_result.blocks.end(), output->blocks.begin(), output->blocks.end());
@@ -213,7 +213,6 @@ private:
     const partition_input* m_input = nullptr;
     std::vector<peer_id> m_candidates;
     std::vector<link> m_links;
-    std::string m_staged;
     partition_result m_result;
     bool m_is_done = false;
 };

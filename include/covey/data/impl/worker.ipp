@@ -245,7 +245,10 @@ private:
         }
         co_await flush(service, output);
         const stopwatch timing(m_counts.back());
-        if (m_writer != nullptr) m_writer->finish();
+        if (m_writer != nullptr) {
+            m_writer->finish();
+            output->files = m_writer->files();
+        }
         co_return task_output::state::done;
     }
 

@@ -1,59 +1,15 @@
 // The current snapshot of a Delta Lake table: the last complete checkpoint, and the commits after it.
 #pragma once
 
-#include <covey/data/impl/io/column_types.ipp>
+#include <covey/data/impl/io/delta_types.ipp>
 #include <covey/data/impl/io/folders.ipp>
 #include <covey/data/impl/io/json_writer.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
+#include <covey/data/uuid.hpp>
 
 #include <nlohmann/json.hpp>
 
 namespace covey::data::detail::io {
-
-[[noreturn]] inline void refuse_delta(const location& table, const std::string& what) {
-    fail(table.path,
-         "the Delta table uses " + what + ", which covey does not support; remove it from the table, or export the table to Parquet");
-}
-
-/// Converts a type of Delta's schema serialization.
-inline type_ptr delta_type(const nlohmann::json& type, const location& table) {
-    if (type.is_string()) {
-        static const std::map<std::string, type_ptr> types{{"string", arrow::utf8()},
-                                                           {"long", arrow::int64()},
-                                                           {"integer", arrow::int32()},
-                                                           {"short", arrow::int16()},
-                                                           {"byte", arrow::int8()},
-                                                           {"float", arrow::float32()},
-                                                           {"double", arrow::float64()},
-                                                           {"boolean", arrow::boolean()},
-                                                           {"binary", arrow::binary()},
-                                                           {"date", arrow::date32()},
-                                                           {"void", arrow::null()},
-                                                           {"timestamp", arrow::timestamp(arrow::TimeUnit::MICRO, "UTC")},
-                                                           {"timestamp_ntz", arrow::timestamp(arrow::TimeUnit::MICRO)}};
-        std::string name = type.get<std::string>();
-        std::erase(name, ' ');
-        if (const auto found = types.find(name); found != types.end()) return found->second;
-        if (type_ptr decimal = parse_decimal_type(name)) return decimal;
-        refuse_delta(table, "the type " + name);
-    }
-    const std::string kind = type.at("type").get<std::string>();
-    if (kind == "array") return arrow::list(delta_type(type.at("elementType"), table));
-    if (kind == "map") return arrow::map(delta_type(type.at("keyType"), table), delta_type(type.at("valueType"), table));
-    if (kind != "struct") refuse_delta(table, "the type " + kind);
-    arrow::FieldVector fields;
-    for (const nlohmann::json& field : type.at("fields")) {
-        fields.push_back(arrow::field(field.at("name").get<std::string>(), delta_type(field.at("type"), table)));
-    }
-    return arrow::struct_(fields);
-}
-
-/// Returns a member of an object, or null.
-inline const nlohmann::json& json_member(const nlohmann::json& object, const std::string& name) {
-    static const nlohmann::json null;
-    const auto found = object.find(name);
-    return found == object.end() ? null : *found;
-}
 
 /// Returns an entry of a map, which is an object in a commit and an array of entries in a checkpoint. An empty string counts as null.
 inline std::optional<std::string> delta_entry(const nlohmann::json& map, const std::string& key) {
@@ -68,7 +24,30 @@ inline std::optional<std::string> delta_entry(const nlohmann::json& map, const s
 /// The result of applying actions in order.
 class delta_snapshot {
 public:
+    struct live_file {
+        std::string uri;  ///< as the log has it
+        std::int64_t size = 0;
+        std::int64_t modified = 0;
+        nlohmann::json partition_values;
+        nlohmann::json deletions;  ///< null, or the descriptor of the deletion vector
+    };
+
     explicit delta_snapshot(location table) : m_table(std::move(table)) {}
+
+    const nlohmann::json& protocol() const { return m_protocol; }
+    const nlohmann::json& metadata() const { return m_metadata; }
+    const std::map<std::string, live_file>& live_files() const { return m_files; }
+
+    /// Applies a part of a checkpoint, and the sidecar files that it names.
+    void apply_checkpoint(const input_file& file) {
+        file.path.ends_with(".json") ? apply_commit(file) : apply_parquet(file);
+        for (const std::string& name : std::exchange(m_sidecars, {})) {
+            const location sidecar = m_table / delta_log_name / "_sidecars" / name;
+            const arrow::fs::FileInfo info = sidecar.info();
+            if (!info.IsFile()) fail(sidecar.path, "this part of the checkpoint is missing; restore the Delta log");
+            apply_parquet(file_at(sidecar, info));
+        }
+    }
 
     void apply_commit(const input_file& file) {
         const std::string text = location_of(file).read();
@@ -79,15 +58,18 @@ public:
         }
     }
 
-    void apply_checkpoint(const input_file& file) {
+    void apply_parquet(const input_file& file) {
         // Removals in a checkpoint are tombstones, and statistics are large, so neither is read.
-        static constexpr std::array<std::string_view, 11> wanted{"add.path.",
+        static constexpr std::array<std::string_view, 14> wanted{"add.path.",
                                                                  "sidecar.path.",
                                                                  "add.size.",
                                                                  "add.modificationTime.",
                                                                  "add.partitionValues.",
                                                                  "add.deletionVector.",
                                                                  "protocol.",
+                                                                 "metaData.id.",
+                                                                 "metaData.name.",
+                                                                 "metaData.description.",
                                                                  "metaData.schemaString.",
                                                                  "metaData.partitionColumns.",
                                                                  "metaData.configuration.",
@@ -115,22 +97,47 @@ public:
         }
     }
 
+    /// Returns "none", "name" or "id". The setting counts only if the protocol has the feature.
+    std::string column_mapping() const {
+        const nlohmann::json& features = json_member(m_protocol, "readerFeatures");
+        const bool has_feature =
+            std::any_of(features.begin(), features.end(), [](const nlohmann::json& each) { return each == "columnMapping"; });
+        if (!has_feature && m_protocol.at("minReaderVersion") != 2) return "none";
+        std::string mode = arrow::internal::AsciiToLower(
+            delta_entry(json_member(m_metadata, "configuration"), "delta.columnMapping.mode").value_or("none"));
+        if (mode != "none" && mode != "name" && mode != "id") refuse_delta(m_table, "the column mapping mode " + in_quotes(mode));
+        return mode;
+    }
+
+    schema_ptr columns(bool marks_required) const {
+        const nlohmann::json all = nlohmann::json::parse(m_metadata.at("schemaString").get<std::string>());
+        return arrow::schema(delta_type(all, m_table, {column_mapping(), marks_required})->fields());
+    }
+
+    std::vector<std::string> partition_columns() const {
+        const nlohmann::json& names = json_member(m_metadata, "partitionColumns");
+        return names.is_null() ? std::vector<std::string>() : names.get<std::vector<std::string>>();
+    }
+
+    /// Throws unless the table can be read.
     listing files() const {
         try {
             check_protocol();
-            const nlohmann::json columns = nlohmann::json::parse(m_metadata.at("schemaString").get<std::string>());
-            listing result{.format = file_format::parquet, .schema = save_schema(arrow::schema(delta_type(columns, m_table)->fields()))};
+            const schema_ptr schema = columns(false);
+            std::vector<std::pair<std::string, std::string>> keys;  // the name of each partition column, and its key in the log
+            for (const std::string& name : partition_columns()) {
+                keys.emplace_back(
+                    name, has_column_mapping(*schema) ? metadata_of(*schema->field(column_index(*schema, name)), physical_name_key) : name);
+            }
+            listing result{.format = file_format::parquet, .schema = save_schema(schema)};
             for (const auto& [path, live] : m_files) {
-                if (!live.deletion_vector.empty()) refuse_delta(m_table, "the table feature deletionVectors");
                 input_file& file = result.files.emplace_back(input_file{.path = path,
                                                                         .size = live.size,
                                                                         .modified = live.modified,
                                                                         .credentials = m_table.credentials,
                                                                         .options = m_table.options});
-                for (const nlohmann::json& column : json_member(m_metadata, "partitionColumns")) {
-                    const std::string name = column.get<std::string>();
-                    file.partition_values.emplace_back(name, delta_entry(live.partition_values, name));
-                }
+                for (const auto& [name, key] : keys) file.partition_values.emplace_back(name, delta_entry(live.partition_values, key));
+                if (!live.deletions.is_null()) file.deleted = locate_deletions(path, live.deletions);
             }
             return result;
         } catch (const nlohmann::json::exception& error) {
@@ -139,15 +146,36 @@ public:
     }
 
 private:
-    struct live_file {
-        std::int64_t size = 0;
-        std::int64_t modified = 0;
-        nlohmann::json partition_values;
-        std::string deletion_vector;  // its id, or empty
-    };
+    deletion_vector locate_deletions(const std::string& file, const nlohmann::json& descriptor) const {
+        constexpr std::size_t uuid_characters = 20;
+        const auto reject = [&file] { fail(file, "the Delta log has an invalid deletion vector for this file; restore the log"); };
+        const auto count = [&](const char* name, std::uint64_t max) {
+            const nlohmann::json& value = json_member(descriptor, name);
+            if (!value.is_number_unsigned() || value.get<std::uint64_t>() > max) reject();
+            return value.get<std::int64_t>();
+        };
+        deletion_vector found{.offset = json_member(descriptor, "offset").is_null() ? 0 : count("offset", INT32_MAX),
+                              .size = count("sizeInBytes", INT32_MAX),
+                              .rows = count("cardinality", INT64_MAX)};
+        const nlohmann::json& storage = json_member(descriptor, "storageType");
+        const std::string text = delta_entry(descriptor, "pathOrInlineDv").value_or("");
+        if (storage == "p") {
+            found.path = resolve(text);
+        } else if (storage == "i") {
+            found.inline_bytes = decode_z85(text).value_or("");
+            if (std::ssize(found.inline_bytes) < std::max<std::int64_t>(found.size, 1)) reject();
+        } else {
+            const std::string folder = text.substr(0, text.size() - std::min(text.size(), uuid_characters));
+            const std::string id = decode_z85(text.substr(folder.size())).value_or("");
+            uuid::byte_array bytes{};
+            if (storage != "u" || id.size() != bytes.size()) reject();
+            std::memcpy(bytes.data(), id.data(), bytes.size());
+            found.path = ((folder.empty() ? m_table : m_table / folder) / ("deletion_vector_" + uuid(bytes).text() + ".bin")).path;
+        }
+        return found;
+    }
 
-    static std::string deletion_vector_id(const nlohmann::json& action) {
-        const nlohmann::json& vector = json_member(action, "deletionVector");
+    static std::string deletion_vector_id(const nlohmann::json& vector) {
         if (vector.is_null()) return {};
         return json_member(vector, "storageType").dump() + json_member(vector, "pathOrInlineDv").dump() +
                json_member(vector, "offset").dump();
@@ -159,21 +187,26 @@ private:
         };
         try {
             const nlohmann::json action = nlohmann::json::parse(text);
-            if (!json_member(action, "sidecar").is_null()) refuse_delta(m_table, "the sidecar files of the table feature v2Checkpoint");
+            if (const auto& sidecar = json_member(action, "sidecar"); !sidecar.is_null()) {
+                m_sidecars.push_back(base_name(arrow::util::UriUnescape(sidecar.at("path").get<std::string>())));
+            }
             if (const auto& protocol = json_member(action, "protocol"); !protocol.is_null()) m_protocol = protocol;
             if (const auto& metadata = json_member(action, "metaData"); !metadata.is_null()) m_metadata = metadata;
             if (const auto& remove = json_member(action, "remove"); !remove.is_null()) {
                 // A commit that changes a file's deletion vector adds and removes the same path, in any order.
-                const auto live = m_files.find(resolve(remove));
-                if (live != m_files.end() && live->second.deletion_vector == deletion_vector_id(remove)) m_files.erase(live);
+                const auto live = m_files.find(resolve(remove.at("path").get<std::string>()));
+                if (live != m_files.end() &&
+                    deletion_vector_id(live->second.deletions) == deletion_vector_id(json_member(remove, "deletionVector")))
+                    m_files.erase(live);
             }
             if (const auto& add = json_member(action, "add"); !add.is_null()) {
                 const nlohmann::json& time = json_member(add, "modificationTime");
                 const auto milliseconds = static_cast<std::int64_t>(time.is_null() ? 0 : std::clamp(time.get<double>(), 0.0, 9e12));
                 const nlohmann::json& size = add.at("size");
                 if (!size.is_number_unsigned() || size.get<std::uint64_t>() > INT64_MAX) reject("a file's size is not a count");
-                m_files[resolve(add)] = {size.get<std::int64_t>(), milliseconds * 1'000'000, json_member(add, "partitionValues"),
-                                         deletion_vector_id(add)};
+                const std::string uri = add.at("path").get<std::string>();
+                m_files[resolve(uri)] = {uri, size.get<std::int64_t>(), milliseconds * 1'000'000, json_member(add, "partitionValues"),
+                                         json_member(add, "deletionVector")};
             }
         } catch (const nlohmann::json::exception& error) {
             reject(error.what());
@@ -181,8 +214,7 @@ private:
     }
 
     /// An action's path is a URI, relative to the table or absolute.
-    std::string resolve(const nlohmann::json& action) const {
-        const std::string uri = action.at("path").get<std::string>();
+    std::string resolve(const std::string& uri) const {
         const std::string path = arrow::util::UriUnescape(uri);
         const std::size_t colon = uri.find(":/");
         const std::string scheme = colon < uri.find('/') ? uri.substr(0, colon) : "";
@@ -197,7 +229,7 @@ private:
     void check_protocol() const {
         const nlohmann::json& version = m_protocol.at("minReaderVersion");
         if (version.get<double>() > 3) refuse_delta(m_table, "reader version " + version.dump());
-        // Those that covey cannot read are refused where the snapshot uses them.
+        // A variant column is refused where the schema has one.
         static const std::set<std::string> supported{
             "timestampNtz", "typeWidening", "typeWidening-preview", "vacuumProtocolCheck", "deletionVectors",         "columnMapping",
             "v2Checkpoint", "variantType",  "variantType-preview",  "variantShredding",    "variantShredding-preview"};
@@ -207,9 +239,6 @@ private:
                 refused.append(refused.empty() ? "" : ", ").append(feature.get<std::string>());
         }
         if (!refused.empty()) refuse_delta(m_table, "the table feature " + refused);
-        if (delta_entry(json_member(m_metadata, "configuration"), "delta.columnMapping.mode").value_or("none") != "none") {
-            refuse_delta(m_table, "the table feature columnMapping");
-        }
         const std::string provider = delta_entry(json_member(m_metadata, "format"), "provider").value_or("parquet");
         if (provider != "parquet") refuse_delta(m_table, "the file format " + provider);
     }
@@ -218,6 +247,7 @@ private:
     nlohmann::json m_protocol;
     nlohmann::json m_metadata;
     std::map<std::string, live_file> m_files;
+    std::vector<std::string> m_sidecars;
 };
 
 /// The files of a log, by version.
@@ -225,7 +255,6 @@ struct delta_log {
     std::map<std::int64_t, input_file> commits;
     /// The parts of each checkpoint, by its version and number of parts.
     std::map<std::pair<std::int64_t, std::int64_t>, std::map<std::int64_t, input_file>> checkpoints;
-    bool has_v2_checkpoint = false;
     std::int64_t latest = -1;
 
     explicit delta_log(const location& folder) {
@@ -239,12 +268,10 @@ struct delta_log {
                 commits[version] = file;
             } else if (words[1] != "checkpoint" || (words.back() != "parquet" && words.back() != "json")) {
                 continue;
-            } else if (words.size() == 3) {
+            } else if (words.size() <= 4) {  // the fourth word is a UUID
                 checkpoints[{version, 1}][1] = file;
             } else if (words.size() == 5 && number(words[2], 10) > 0 && number(words[2], 10) <= number(words[3], 10)) {
                 checkpoints[{version, number(words[3], 10)}][number(words[2], 10)] = file;
-            } else {
-                has_v2_checkpoint = true;
             }
             latest = std::max(latest, version);
         }
@@ -259,8 +286,7 @@ struct delta_log {
     }
 };
 
-inline listing list_delta(const location& table) {
-    const delta_log log(table / delta_log_name);
+inline delta_snapshot read_snapshot(const location& table, const delta_log& log) {
     if (log.latest < 0) fail(table.path, "this is not a Delta table, because it has no commits in _delta_log; check the path");
     delta_snapshot snapshot(table);
     std::int64_t version = -1;
@@ -271,14 +297,15 @@ inline listing list_delta(const location& table) {
     while (version < log.latest) {
         const auto commit = log.commits.find(++version);
         if (commit == log.commits.end()) {
-            if (log.has_v2_checkpoint) refuse_delta(table, "the table feature v2Checkpoint");
             fail(table.path, "version " + std::to_string(version) +
                                  " is missing from the Delta log, and no complete checkpoint covers it; "
                                  "restore the log");
         }
         snapshot.apply_commit(commit->second);
     }
-    return snapshot.files();
+    return snapshot;
 }
+
+inline listing list_delta(const location& table) { return read_snapshot(table, delta_log(table / delta_log_name)).files(); }
 
 }  // namespace covey::data::detail::io

@@ -1,89 +1,149 @@
 // How staged files become the output: by a rename locally, and by copies and a manifest on S3.
 #pragma once
 
+#include <covey/data/impl/io/column_types.ipp>
+#include <covey/data/impl/io/parquet_reader.ipp>
 #include <covey/data/impl/io/records.ipp>
 #include <covey/data/impl/io/storage.ipp>
 
+#include <map>
 #include <set>
 
 #include <sys/stat.h>
 
 namespace covey::data::detail::io {
 
+/// Returns "part-00007" for the eighth of `count` files.
+inline std::string part_name(std::size_t index, std::size_t count) {
+    const std::string number = std::to_string(index);
+    return "part-" + std::string(std::max<std::size_t>(5, std::to_string(count - 1).size()) - number.size(), '0') + number;
+}
+
+/// Returns true if the types differ only where one of them is unknown, or in how text is stored.
+inline bool is_same_type(const arrow::DataType& a, const arrow::DataType& b) {
+    if (a.id() == arrow::Type::NA || b.id() == arrow::Type::NA || (arrow::is_string(a.id()) && arrow::is_string(b.id()))) return true;
+    if (a.num_fields() == 0 || a.id() != b.id() || a.id() == arrow::Type::FIXED_SIZE_LIST) return a.Equals(b);
+    return std::ranges::equal(a.fields(), b.fields(), [&a](const auto& x, const auto& y) {
+        return (a.id() != arrow::Type::STRUCT || x->name() == y->name()) && is_same_type(*x->type(), *y->type());
+    });
+}
+
+inline bool is_same_partitioning(const std::vector<std::string>& a, const std::vector<std::string>& b) {
+    return std::ranges::equal(a, b,
+                              [](const std::string& x, const std::string& y) { return arrow::internal::AsciiEqualsCaseInsensitive(x, y); });
+}
+
+[[noreturn]] inline void fail_partitioning(const location& target, const std::vector<std::string>& existing) {
+    fail(target.path, "cannot append, because the output is " +
+                          (existing.empty() ? "not partitioned" : "partitioned by " + arrow::internal::JoinStrings(existing, ",")) +
+                          "; leave out `partition_by`, or overwrite the output");
+}
+
+/// Gives files their final names, in folders that may not exist yet.
+class file_placer {
+public:
+    void add(const location& from, const location& to, std::int64_t bytes) {
+        if (!to.is_remote() && m_folders.insert(to.parent().path).second) create_folder(to.parent());
+        duplicate(from, to, bytes);
+    }
+    void sync() const {
+        for (const std::string& folder : m_folders) sync_path({folder});
+    }
+
+private:
+    std::set<std::string> m_folders;
+};
+
 /// The final place of a write, and its staging folder.
 class destination {
 public:
-    destination(location target, bool single_file, bool overwrite)
-        : m_target(std::move(target)), m_single_file(single_file), m_overwrite(overwrite) {
+    destination(location target, bool single_file, const output_request& request)
+        : m_target(std::move(target)),
+          m_single_file(single_file),
+          m_overwrite(request.overwrite),
+          m_append(request.append),
+          m_how(request.how) {
         if (!m_target.is_remote()) resolve_local();
         const bool inside = m_target.is_remote() && !single_file;
         m_staging = inside ? m_target / staging_name : m_target.parent() / ("." + base_name(m_target.path) + std::string(staging_name));
     }
+    destination(const destination&) = delete;
+    destination& operator=(const destination&) = delete;
+    virtual ~destination() = default;
 
     const location& target() const { return m_target; }
     const location& staging() const { return m_staging; }
     location record_file() const { return m_staging / write_record_name; }
+    bool overwrites() const { return m_overwrite; }
+    bool appends() const { return m_append; }
+    const output_format& format() const { return m_how; }
 
-    std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_record<manifest>(m_target / manifest_name); }
+    /// Returns the last write that was committed.
+    virtual std::optional<manifest> committed() const {
+        return m_single_file ? std::nullopt : find_record<manifest>(m_target / manifest_name);
+    }
 
-    /// Returns the names of the files that the commit replaces. Throws if they may not be replaced.
-    std::vector<std::string> check_replaceable() const {
-        const arrow::fs::FileInfo info = m_target.info();
-        if (info.type() == arrow::fs::FileType::NotFound) return {};
-        if (m_single_file ? !info.IsFile() : !info.IsDirectory()) {
-            fail(m_target.path, m_single_file ? "the output is one file, but this is not a regular file; choose another path"
-                                              : "the output is a folder, but this is a file; choose another path");
-        }
-        std::vector<arrow::fs::FileInfo> entries;
-        if (!m_single_file) entries = m_target.entries();
-        std::erase_if(entries, [](const arrow::fs::FileInfo& entry) { return entry.base_name() == staging_name; });
-        if (!m_overwrite && (m_single_file || !entries.empty())) {
-            fail(m_target.path, "the output already exists; set `overwrite` to replace it, or choose another path");
-        }
-        const std::optional<manifest> old = committed();
-        std::set<std::string> listed;
-        if (old) {
-            for (const partition_file& file : old->files) listed.insert(file.name);
-        }
-        std::vector<std::string> names;
-        for (const arrow::fs::FileInfo& entry : entries) {
-            std::string name = entry.base_name();
-            if (name == manifest_name) continue;
-            const bool is_data = old ? listed.contains(name) : name.starts_with("part-") && format_of(name) != file_format::automatic;
-            const bool is_marker = name == "_SUCCESS" || (name.starts_with('.') && name.ends_with(".crc"));
-            if (!entry.IsFile() || !(is_data || is_marker)) {
-                fail(m_target.path, "cannot overwrite the folder, because " + in_quotes(name) +
-                                        " is not part of a dataset; move it away, or choose another path");
+    /// Throws if the output exists and may not be changed.
+    virtual void check_writable() { existing_files(); }
+
+    /// Returns the saved schema that the output has once rows of these columns are written. Throws if they cannot be appended.
+    virtual std::string columns_with(const std::string& schema) const {
+        const std::optional<manifest> old = m_append ? committed() : std::nullopt;
+        const schema_ptr before = old ? columns_of(*old) : nullptr;
+        if (before == nullptr) return schema;
+        const schema_ptr added = load_schema(schema);
+        arrow::FieldVector fields = before->fields();
+        for (auto& field : fields) {
+            const auto own = added->GetFieldByName(field->name());
+            // A footer has the types that Parquet made of those written.
+            const bool fits = own != nullptr && (old->write.schema.empty() || is_same_type(*field->type(), *own->type()));
+            const type_ptr merged = fits ? merged_type(field->type(), own->type()) : nullptr;
+            if (merged == nullptr || added->num_fields() != before->num_fields()) {
+                fail(m_target.path, "cannot append rows with the columns (" + describe(*added) + ") to a dataset with (" +
+                                        describe(*before) + "); make them agree with select and cast, or overwrite the output");
             }
-            names.push_back(std::move(name));
+            field = field->WithType(merged);
         }
-        return names;
+        return save_schema(arrow::schema(std::move(fields)));
     }
 
     /// Publishes staged files atomically. They stay in the staging folder, so that an interrupted commit can be repeated.
-    void publish(write_record& record, const std::vector<partition_file>& staged) const {
-        std::vector<std::string> replaced = check_replaceable();
+    virtual void publish(write_record& record, std::vector<partition_file> staged) const {
+        std::vector<std::string> replaced = existing_files();
         if (m_single_file) return publish_file(staged.front());
+        manifest result{record.write, m_append ? committed().value_or(manifest{}).files : std::vector<partition_file>()};
+        // A file without rows only keeps the columns of an empty dataset.
+        const auto is_empty = [](const partition_file& file) { return file.rows == 0; };
+        if (!std::ranges::all_of(staged, is_empty)) std::erase_if(result.files, is_empty);
+        if (!result.files.empty()) std::erase_if(staged, is_empty);
+        std::set<std::string> kept;
+        for (const partition_file& file : result.files) kept.insert(file.name);
+        std::erase_if(replaced, [&kept](const std::string& name) { return kept.contains(name); });
+
         // S3 has no rename, so the files of the old manifest must stay intact until the new one is written.
         const std::string suffix = m_target.is_remote() && !replaced.empty() ? "-" + record.write.id : "";
-        const std::size_t width = std::max<std::size_t>(5, std::to_string(staged.empty() ? 0 : staged.size() - 1).size());
-        manifest result{record.write, staged};
-        for (std::size_t i = 0; i < staged.size(); ++i) {
-            const std::string number = std::to_string(i);
-            result.files[i].name = "part-" + std::string(width - number.size(), '0');
-            result.files[i].name.append(number).append(suffix).append(record.write.extension);
+        std::vector<std::pair<location, std::size_t>> origins;  // of the result's files
+        for (std::size_t i = 0; i < result.files.size() && !m_target.is_remote(); ++i)
+            origins.emplace_back(m_target / result.files[i].name, i);
+        const std::size_t count = result.files.size() + staged.size();
+        for (partition_file& file : staged) {
+            origins.emplace_back(m_staging / file.name, result.files.size());
+            file.name = hive_folders(std::exchange(file.values, {}));
+            file.name.append(part_name(result.files.size(), count)).append(suffix).append(record.write.extension);
+            if (m_target.is_remote()) record.publishing.push_back(file.name);
+            result.files.push_back(std::move(file));
         }
         const location folder = m_target.is_remote() ? m_target : m_staging / "_publish";
         if (m_target.is_remote()) {
-            for (const partition_file& file : result.files) record.publishing.push_back(file.name);
             record.replaced = std::move(replaced);
             store(record_file(), record_text(record));
         } else {
             remove_path(folder);
             create_folder(folder);
         }
-        for (std::size_t i = 0; i < staged.size(); ++i)
-            duplicate(m_staging / staged[i].name, folder / result.files[i].name, staged[i].bytes);
+        file_placer placer;
+        for (const auto& [origin, index] : origins) placer.add(origin, folder / result.files[index].name, result.files[index].bytes);
+        placer.sync();
         store(folder / manifest_name, record_text(result));
         if (!m_target.is_remote()) publish_folder(folder);
     }
@@ -105,7 +165,75 @@ public:
         remove_path(m_staging);
     }
 
+protected:
+    /// Returns the files and folders of the output by their paths below it, without the staging folder.
+    std::map<std::string, arrow::fs::FileInfo> entries(bool recursive) const {
+        std::map<std::string, arrow::fs::FileInfo> found;
+        for (arrow::fs::FileInfo& entry : m_target.entries(recursive)) {
+            std::string name = entry.path().substr(m_target.native().size() + 1);
+            if (name.substr(0, name.find('/')) != staging_name) found.emplace(std::move(name), std::move(entry));
+        }
+        return found;
+    }
+
+    [[noreturn]] void fail_exists() const {
+        fail(m_target.path, std::string("the output already exists; set `overwrite` to replace it") +
+                                (m_single_file ? "" : " or `append` to add to it") + ", or choose another path");
+    }
+
 private:
+    /// Returns the names of the files that are there. Throws if they may not be replaced or added to.
+    std::vector<std::string> existing_files() const {
+        const arrow::fs::FileInfo info = m_target.info();
+        if (info.type() == arrow::fs::FileType::NotFound) return {};
+        if (m_single_file ? !info.IsFile() : !info.IsDirectory()) {
+            fail(m_target.path, m_single_file ? "the output is one file, but this is not a regular file; choose another path"
+                                              : "the output is a folder, but this is a file; choose another path");
+        }
+        if (!m_overwrite && !m_append && (m_single_file || !entries(false).empty())) fail_exists();
+        if (m_single_file) return {};
+        const std::optional<manifest> old = committed();
+        if (m_append && old) check_appendable(old->write);
+        std::set<std::string> listed;
+        if (old) {
+            for (const partition_file& file : old->files) listed.insert(file.name);
+        }
+        const auto is_partition = [](const auto& entry) {
+            return entry.second.IsDirectory() && base_name(entry.first).find('=') != std::string::npos;
+        };
+        std::vector<std::string> names;
+        for (const auto& each : entries(old && std::ranges::any_of(entries(false), is_partition))) {
+            const std::string& name = each.first;
+            if (name == manifest_name || (old && is_partition(each))) continue;
+            const bool is_data = old ? listed.contains(name) : name.starts_with("part-") && format_of(name) != file_format::automatic;
+            const bool is_marker = name == "_SUCCESS" || (name.starts_with('.') && name.ends_with(".crc"));
+            if (m_append && !old) fail(m_target.path, "cannot append to a folder that covey has not written; choose another path");
+            if (!each.second.IsFile() || !(is_data || is_marker)) {
+                fail(m_target.path, std::string(m_append ? "cannot append to" : "cannot overwrite") + " the folder, because " +
+                                        in_quotes(name) + " is not part of a dataset; move it away, or choose another path");
+            }
+            names.push_back(name);
+        }
+        return names;
+    }
+
+    void check_appendable(const write_identity& old) const {
+        if (format_of(old.extension) != m_how.format) {
+            fail(m_target.path,
+                 "cannot append, because the files there end in " + old.extension + "; write that format, or overwrite the output");
+        }
+        if (!is_same_partitioning(old.partition_by, m_how.partition_by)) fail_partitioning(m_target, old.partition_by);
+    }
+
+    /// Returns null for text files of a release that did not record their columns.
+    schema_ptr columns_of(const manifest& old) const {
+        if (!old.write.schema.empty() || old.files.empty() || m_how.format != file_format::parquet) return load_schema(old.write.schema);
+        const location first = m_target / old.files[0].name;
+        schema_ptr schema;
+        first.check(open_parquet_file(file_at(first, first.info()))->GetSchema(&schema), "cannot read the Parquet schema");
+        return plain_schema(*schema);
+    }
+
     location set_aside() const { return m_staging / "_replaced"; }
 
     /// A rename must replace the target of a symbolic link, and cannot replace a mount point.
@@ -129,7 +257,7 @@ private:
     }
 
     void publish_folder(const location& folder) const {
-        if (!m_overwrite || !m_target.exists()) {
+        if ((!m_overwrite && !m_append) || !m_target.exists()) {
             rename_path(folder, m_target);  // fails if the target has any entry
         } else if (!rename_with(folder, m_target, RENAME_EXCHANGE)) {
             remove_path(set_aside());
@@ -143,6 +271,8 @@ private:
     location m_staging;
     bool m_single_file;
     bool m_overwrite;
+    bool m_append;
+    output_format m_how;
 };
 
 }  // namespace covey::data::detail::io

@@ -53,8 +53,22 @@ public:
     /// Returns the files by path.
     std::map<std::string, input_file>& files() { return m_files; }
 
+    /// Returns the type that a partition column of a file was written with, or null if no manifest that was seen tells.
+    type_ptr recorded_type(const std::string& file, const std::string& column) const {
+        const auto found = m_committed.find(file.substr(0, file.rfind('/')));
+        const auto field =
+            found == m_committed.end() || found->second.columns == nullptr ? nullptr : found->second.columns->GetFieldByName(column);
+        return field == nullptr ? nullptr : field->type();
+    }
+
 private:
     using entry_map = std::map<std::string, arrow::fs::FileInfo>;
+
+    /// What a manifest says about its folder, or about one below that.
+    struct committed_folder {
+        std::set<std::string> names;
+        schema_ptr columns;
+    };
 
     static bool is_link_cycle(const location& folder) {
         std::error_code error;
@@ -83,28 +97,42 @@ private:
     }
 
     /// On S3, only the manifest tells which files are committed. Locally all are, and the manifest reveals those that are lost.
-    static void apply_manifest(const location& folder, entry_map& entries) {
-        if (!entries.contains(std::string(manifest_name))) {
-            if (entries.contains(std::string(staging_name)) && (folder / staging_name / write_record_name).exists()) {
-                fail(folder.path, "the write of this folder is not committed; wait for it, resume it, or write the folder again");
-            }
-            return;
+    void apply_manifest(const location& folder, entry_map& entries) {
+        if (entries.contains(std::string(manifest_name))) {
+            add_manifest(folder);
+        } else if (entries.contains(std::string(staging_name)) && (folder / staging_name / write_record_name).exists() &&
+                   !entries.contains(std::string(delta_log_name))) {
+            fail(folder.path, "the write of this folder is not committed; wait for it, resume it, or write the folder again");
         }
-        std::set<std::string> names;
-        const auto committed = read_record<manifest>(folder / manifest_name);
-        for (const partition_file& file : committed.files) {
-            if (!entries.contains(file.name)) {
-                fail((folder / file.name).path, "the file is missing from its dataset; restore it, or remove " +
-                                                    std::string(manifest_name) + " to read the files that are left");
-            }
-            names.insert(file.name);
+        const auto committed = m_committed.find(folder.path);
+        if (committed == m_committed.end()) return;
+        const std::set<std::string>& names = committed->second.names;
+        for (const std::string& name : names) {
+            if (entries.contains(name)) continue;
+            fail((folder / name).path, "the file is missing from its dataset; restore it, or remove " + std::string(manifest_name) +
+                                           " to read the files that are left");
         }
         if (folder.is_remote()) std::erase_if(entries, [&names](const auto& entry) { return !names.contains(entry.first); });
+    }
+
+    void add_manifest(const location& folder) {
+        const auto committed = read_record<manifest>(folder / manifest_name);
+        const schema_ptr columns = load_schema(committed.write.schema);
+        m_committed.try_emplace(folder.path);
+        for (const partition_file& file : committed.files) {
+            location at = folder;
+            for (const std::string_view name : arrow::internal::SplitString(file.name, '/')) {
+                m_committed[at.path].names.emplace(name);
+                m_committed[at.path].columns = committed.write.partition_by.empty() ? nullptr : columns;
+                at = at / name;
+            }
+        }
     }
 
     bool m_refuses_tables;
     std::map<std::string, entry_map> m_folders;
     std::set<std::string> m_checked;
+    std::map<std::string, committed_folder> m_committed;
     std::map<std::string, input_file> m_files;
 };
 

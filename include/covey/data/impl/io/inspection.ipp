@@ -24,12 +24,16 @@ inline schema_ptr path_columns(const source& from, const input_file& file) {
 class file_inspector {
 public:
     file_inspector(const source& from, const listing& files, std::int64_t split_bytes, const arrow_expression* filter)
-        : m_from(from), m_format(files.format), m_split_bytes(std::max<std::int64_t>(split_bytes, 1)), m_row(load_schema(from.row_schema)) {
+        : m_from(from),
+          m_format(files.format),
+          m_split_bytes(std::max<std::int64_t>(split_bytes, 1)),
+          m_row(load_schema(from.row_schema)),
+          m_table(load_schema(files.schema)) {
         if (filter != nullptr) add_conjuncts(*filter, m_conjuncts);
         const schema_ptr declared = declared_types(from);
         arrow::FieldVector fixed = declared->fields();
-        if (const schema_ptr table = load_schema(files.schema)) {
-            for (const auto& field : table->fields()) {
+        if (m_table != nullptr) {
+            for (const auto& field : m_table->fields()) {
                 if (find_column(*declared, field->name()) < 0) fixed.push_back(field);
             }
         }
@@ -60,7 +64,7 @@ public:
 private:
     file_layout read_layout(const input_file& file) const {
         switch (m_format) {
-            case file_format::parquet: return inspect_parquet(file, m_split_bytes, m_conjuncts, *m_fixed);
+            case file_format::parquet: return inspect_parquet(file, m_split_bytes, m_conjuncts, *m_fixed, m_table);
             case file_format::csv: return inspect_csv(m_from, file, m_split_bytes);
             case file_format::json_lines: return inspect_json(m_from, file, m_split_bytes);
             case file_format::ipc: return inspect_ipc(file, m_split_bytes);
@@ -74,6 +78,7 @@ private:
     file_format m_format;
     std::int64_t m_split_bytes;
     schema_ptr m_row;
+    schema_ptr m_table;
     schema_ptr m_fixed;
     std::vector<arrow_expression> m_conjuncts;
 };

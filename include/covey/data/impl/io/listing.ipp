@@ -16,7 +16,9 @@ inline std::size_t written_part(const std::string& text, const location& where) 
     return start.path == "/" ? 0 : start.path.size();
 }
 
-inline void add_files(const source& from, const std::string& text, std::vector<input_file>& files) {
+/// `recorded` gets the type that each partition column was written with, or null unless all files agree.
+inline void add_files(const source& from, const std::string& text, std::vector<input_file>& files,
+                      std::map<std::string, type_ptr>& recorded) {
     const location where = locate(text);
     const std::size_t written = written_part(text, where);
     const std::size_t wildcard = where.path.find_first_of("*?[", written);
@@ -40,6 +42,11 @@ inline void add_files(const source& from, const std::string& text, std::vector<i
     }
     for (auto& [path, file] : finder.files()) {
         if (from.hive_partitions) file.partition_values = parse_hive_path(std::string_view(path).substr(written));
+        for (const auto& entry : file.partition_values) {
+            const type_ptr own = finder.recorded_type(path, entry.first);
+            type_ptr& known = recorded.try_emplace(entry.first, own).first->second;
+            if (known != nullptr && (own == nullptr || !own->Equals(*known))) known = nullptr;
+        }
         files.push_back(std::move(file));
     }
 }
@@ -75,14 +82,19 @@ COVEY_INLINE listing list_files(const source& from) {
     if (from.paths.empty()) throw data_error("there is nothing to read; give at least one path");
     initialize_arrow();
     listing result{.format = from.format};
+    std::map<std::string, type_ptr> recorded;
     if (io::is_delta_table(from)) {
         if (from.paths.size() > 1) throw data_error("a Delta table has one path; read each table by itself");
         result = io::list_delta(io::locate(from.paths.front()));
     } else {
-        for (const std::string& path : from.paths) io::add_files(from, path, result.files);
+        for (const std::string& path : from.paths) io::add_files(from, path, result.files, recorded);
         if (result.format == file_format::automatic) result.format = io::detect_format(result.files);
     }
-    result.partition_schema = save_schema(io::partition_schema(from, result));
+    arrow::FieldVector fields;
+    for (const auto& [name, type] : recorded) {
+        if (type != nullptr) fields.push_back(arrow::field(name, type));
+    }
+    result.partition_schema = save_schema(io::partition_schema(from, result, arrow::schema(std::move(fields))));
     return result;
 }
 

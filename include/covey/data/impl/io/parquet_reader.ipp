@@ -1,7 +1,10 @@
 // Reading Parquet. A split is a range of row groups.
 #pragma once
 
+#include <covey/data/detail/columns.hpp>
 #include <covey/data/impl/io/bad_input.ipp>
+#include <covey/data/impl/io/column_mapping.ipp>
+#include <covey/data/impl/io/deletion_vector.ipp>
 #include <covey/data/impl/io/pruning.ipp>
 
 #include <parquet/arrow/reader.h>
@@ -81,14 +84,20 @@ inline std::int64_t decoded_bytes(const parquet::RowGroupMetaData& group, int le
     }
 }
 
+/// `table` is null, or has the declared columns. If it maps them, the details of each split are the file's columns by the table's names.
 inline file_layout inspect_parquet(const input_file& file, std::int64_t split_bytes, const std::vector<arrow_expression>& conjuncts,
-                                   const arrow::Schema& fixed) {
+                                   const arrow::Schema& fixed, const schema_ptr& table) {
     const auto reader = open_parquet_file(file);
     const std::shared_ptr<parquet::FileMetaData> footer = reader->parquet_reader()->metadata();
     footer_cache::instance().add(file, footer);
     file_layout layout;
     check(reader->GetSchema(&layout.schema), "cannot read the Parquet schema");
-    const row_group_pruner pruner(conjuncts, reader->manifest(), file, fixed);
+    std::string details;
+    if (table != nullptr && has_column_mapping(*table)) {
+        layout.schema = arrow::schema(mapped_fields(layout.schema->fields(), table->fields()));
+        details = save_schema(layout.schema);
+    }
+    const row_group_pruner pruner(conjuncts, reader->manifest(), file, *layout.schema, fixed);
     std::int64_t next_row = 0;
     for (int index = 0; index < footer->num_row_groups(); ++index) {
         const std::unique_ptr<parquet::RowGroupMetaData> group = footer->RowGroup(index);
@@ -97,7 +106,7 @@ inline file_layout inspect_parquet(const input_file& file, std::int64_t split_by
         std::int64_t bytes = 0;
         for (int leaf = 0; leaf < group->num_columns(); ++leaf) bytes += decoded_bytes(*group, leaf);
         if (layout.splits.empty() || layout.splits.back().end != index || layout.splits.back().bytes + bytes > split_bytes) {
-            layout.splits.push_back({.file = file, .begin = index, .first_row = first_row, .rows = 0});
+            layout.splits.push_back({.file = file, .begin = index, .first_row = first_row, .rows = 0, .details = details});
         }
         split& last = layout.splits.back();
         last.end = index + 1;
@@ -111,6 +120,7 @@ class parquet_reader final : public file_reader {
 public:
     parquet_reader(const split& part, file_request request)
         : m_part(part), m_request(std::move(request)), m_next_group(part.begin), m_next_row(part.first_row), m_run_end(part.first_row) {
+        if (part.file.deleted) m_deleted.emplace(part.file, part.first_row, part.rows);
         const int columns = m_request.columns->num_fields();
         if (columns == 0) {
             open_file(part.file);  // throws if the file has changed
@@ -124,12 +134,16 @@ public:
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
         arrow::FieldVector fields;
         for (const parquet::arrow::SchemaField& column : m_file->manifest().schema_fields) fields.push_back(column.field);
-        const arrow::Schema own(std::move(fields));
+        const arrow::Schema own(part.details.empty() ? std::move(fields) : load_schema(part.details)->fields());
         std::set<int> wanted;
         for (const auto& field : m_request.columns->fields()) wanted.insert(find_column(own, field->name()));
+        wanted.erase(-1);
+        arrow::FieldVector read;
         for (const int index : wanted) {
-            if (index >= 0) add_leaves(m_file->manifest().schema_fields[static_cast<std::size_t>(index)]);
+            add_leaves(m_file->manifest().schema_fields.at(static_cast<std::size_t>(index)));
+            read.push_back(own.field(index));
         }
+        if (!part.details.empty()) m_mapped = arrow::schema(std::move(read));
     }
 
     batch next() override {
@@ -143,7 +157,7 @@ public:
                 const batch rows = value_of(m_batches->Next());
                 if (rows == nullptr) throw data_error("the data ends before the row count in the footer");
                 if (m_has_variable_size) resize_batches(*rows);
-                return advance(rows);
+                return advance(m_mapped == nullptr ? rows : mapped(*rows));
             } catch (const std::exception& error) {
                 bad_record record = blame_contents(m_part.file, error);
                 if (m_next_row >= m_run_end) throw data_error(std::move(record));
@@ -156,7 +170,10 @@ public:
         return nullptr;
     }
 
-    std::string position(std::int64_t row) const override { return "row " + std::to_string(m_batch_row + row + 1); }
+    std::string position(std::int64_t row) const override {
+        if (m_deleted) row = m_kept_rows.at(static_cast<std::size_t>(row));
+        return "row " + std::to_string(m_batch_row + row + 1);
+    }
 
 private:
     void add_leaves(const parquet::arrow::SchemaField& column) {
@@ -165,9 +182,23 @@ private:
         for (const parquet::arrow::SchemaField& child : column.children) add_leaves(child);
     }
 
+    batch mapped(const arrow::RecordBatch& rows) const {
+        arrow::ArrayDataVector columns = rows.column_data();
+        for (std::size_t i = 0; i < columns.size(); ++i) columns[i] = with_names_of(m_mapped->fields().at(i)->type(), columns[i]);
+        return arrow::RecordBatch::Make(m_mapped, rows.num_rows(), std::move(columns));
+    }
+
+    /// Returns the rows that are not deleted.
     batch advance(batch rows) {
         m_batch_row = std::exchange(m_next_row, m_next_row + rows->num_rows());
-        return rows;
+        if (!m_deleted) return rows;
+        m_kept_rows.clear();
+        std::string keep;
+        for (std::int64_t row = 0; row < rows->num_rows(); ++row) {
+            keep.push_back(m_deleted->contains(m_batch_row + row) ? '\0' : '\1');
+            if (keep.back() != 0) m_kept_rows.push_back(row);
+        }
+        return rows->num_columns() == 0 ? rows_without_columns(std::ssize(m_kept_rows)) : filter_rows(rows, keep);
     }
 
     /// Starts to read the next row groups: small ones together, unless each must be skipped by itself.
@@ -208,6 +239,9 @@ private:
     std::shared_ptr<parquet::FileMetaData> m_footer;
     std::unique_ptr<arrow::RecordBatchReader> m_batches;
     std::vector<int> m_leaves;
+    schema_ptr m_mapped;  // the columns that are read, if the table has other names for them
+    std::optional<deleted_rows> m_deleted;
+    std::vector<std::int64_t> m_kept_rows;  // of the last batch, if some rows are deleted
     bool m_has_variable_size = false;
     std::int64_t m_next_group;
     std::int64_t m_next_row;

@@ -12,7 +12,7 @@
 
 namespace covey::data::detail::io {
 
-using partition_list = decltype(input_file::partition_values);
+inline constexpr std::string_view hive_null = "__HIVE_DEFAULT_PARTITION__";
 
 /// Returns the `key=value` folders of a file's path. If a key repeats, the innermost folder counts.
 inline partition_list parse_hive_path(std::string_view path) {
@@ -24,11 +24,22 @@ inline partition_list parse_hive_path(std::string_view path) {
         if (equals == 0 || equals == std::string_view::npos) continue;
         std::string key = arrow::util::UriUnescape(folder.substr(0, equals));
         std::optional<std::string> value = arrow::util::UriUnescape(folder.substr(equals + 1));
-        if (*value == "__HIVE_DEFAULT_PARTITION__") value.reset();
+        if (*value == hive_null) value.reset();
         std::erase_if(values, [&key](const auto& earlier) { return earlier.first == key; });
         values.emplace_back(std::move(key), std::move(value));
     }
     return values;
+}
+
+/// The inverse of `parse_hive_path`. The result is empty or ends with a slash.
+inline std::string hive_folders(const partition_list& values) {
+    std::string path;
+    for (const auto& [key, value] : values) {
+        std::string name = arrow::util::UriEscape(key);
+        if (is_hidden(name)) name.replace(0, 1, name[0] == '_' ? "%5F" : "%2E");
+        path.append(name).append("=").append(value ? arrow::util::UriEscape(*value) : std::string(hive_null)).append("/");
+    }
+    return path;
 }
 
 inline bool is_canonical_integer(const std::string& text) {
@@ -36,8 +47,8 @@ inline bool is_canonical_integer(const std::string& text) {
     return std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc() && std::to_string(value) == text;
 }
 
-/// Returns the partition columns with their final types.
-inline schema_ptr partition_schema(const source& from, const listing& files) {
+/// Returns the partition columns with their final types. `recorded` has those that the columns were written with.
+inline schema_ptr partition_schema(const source& from, const listing& files, const schema_ptr& recorded = nullptr) {
     if (!files.partition_schema.empty()) return load_schema(files.partition_schema);
     arrow::FieldVector fields;
     for (const input_file& file : files.files) {
@@ -49,7 +60,7 @@ inline schema_ptr partition_schema(const source& from, const listing& files) {
             }
         }
     }
-    for (const schema_ptr& fixed : {load_schema(files.schema), declared_types(from)}) {
+    for (const schema_ptr& fixed : {recorded, load_schema(files.schema), declared_types(from)}) {
         for (auto& field : fields) {
             const int index = fixed == nullptr ? -1 : find_column(*fixed, field->name());
             if (index >= 0) field = field->WithType(fixed->field(index)->type());

@@ -93,21 +93,22 @@ inline bool looks_up_floats(const arrow_expression& condition) {
 /// Prunes the row groups of one Parquet file.
 class row_group_pruner {
 public:
-    /// `fixed` has the types that the row type, the table or the user gives to columns.
+    /// `own` has the file's columns by the table's names. `fixed` has the types that the row type, the table or the user gives to columns.
     row_group_pruner(const std::vector<arrow_expression>& conjuncts, const parquet::arrow::SchemaManifest& manifest, const input_file& file,
-                     const arrow::Schema& fixed) {
+                     const arrow::Schema& own, const arrow::Schema& fixed) {
         if (conjuncts.empty()) return;
         arrow::FieldVector fields;
-        for (const parquet::arrow::SchemaField& column : manifest.schema_fields) {
+        for (std::size_t i = 0; i < manifest.schema_fields.size(); ++i) {
+            const parquet::arrow::SchemaField& column = manifest.schema_fields[i];
             const type_ptr type = plain_type(column.field->type());
-            const std::string& name = column.field->name();
+            const std::string& name = own.fields().at(i)->name();
             const int index = find_column(fixed, name);
             const type_ptr& final_type = index < 0 ? type : fixed.field(index)->type();
             const bool keeps_order = final_type->Equals(*type) || (arrow::is_numeric(type->id()) && arrow::is_numeric(final_type->id()));
             const bool from_path = std::ranges::any_of(file.partition_values, [&name](const auto& entry) {
                 return arrow::internal::AsciiEqualsCaseInsensitive(entry.first, name);
             });
-            const bool is_another = index >= 0 && fixed.field(index)->name() != name && has_column(manifest, fixed.field(index)->name());
+            const bool is_another = index >= 0 && fixed.field(index)->name() != name && own.GetFieldIndex(fixed.field(index)->name()) >= 0;
             if (is_another || !column.is_leaf() || !keeps_order || from_path || !has_usable_statistics(type->id())) continue;
             fields.push_back(arrow::field(index < 0 ? name : fixed.field(index)->name(), final_type));
             m_leaves.push_back(column.column_index);
@@ -145,10 +146,6 @@ public:
 
 private:
     static constexpr std::size_t guarantees_max = 16;
-
-    static bool has_column(const parquet::arrow::SchemaManifest& manifest, const std::string& name) {
-        return std::ranges::any_of(manifest.schema_fields, [&name](const auto& each) { return each.field->name() == name; });
-    }
 
     static bool has_usable_statistics(arrow::Type::type id) {
         return arrow::is_integer(id) || arrow::is_base_binary_like(id) || arrow::is_decimal(id) || id == arrow::Type::BOOL ||

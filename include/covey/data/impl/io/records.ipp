@@ -1,16 +1,18 @@
 // The stored formats of output: the manifest of a committed folder, and the records of a write in progress.
 #pragma once
 
-#include <covey/data/impl/io/location.ipp>
+#include <covey/data/impl/io/partitions.ipp>
 #include <covey/wire/json.hpp>
 
+#include <arrow/util/base64.h>
 #include <nlohmann/json.hpp>
 
 #include <optional>
 
 namespace covey::data::detail::io {
 
-inline constexpr int record_version = 1;
+/// Version 2 is only for records with partition columns, so that earlier releases can read the others.
+inline constexpr int record_version = 2;
 inline constexpr std::string_view manifest_name = "_covey_manifest.json";
 inline constexpr std::string_view staging_name = "_covey_staging";
 inline constexpr std::string_view write_record_name = "_write.json";
@@ -22,14 +24,22 @@ struct write_identity {
     std::string fingerprint{};
     std::string layout{};
     std::optional<std::string> inputs{};
+    std::string schema{};  ///< saved; empty if unknown
+    std::vector<std::string> partition_by{};
 };
 
-/// The file of one partition.
+/// A file of one partition.
 struct partition_file {
     std::size_t partition = 0;
-    std::string name{};  ///< empty if the partition has no file
+    std::string name{};  ///< below the folder; empty if the partition has no file
     std::int64_t rows = 0;
     std::int64_t bytes = 0;
+    partition_list values{};  ///< of a staged file; a committed one has them in its name
+};
+
+/// The files of a partition that is finished. There is at least one entry.
+struct accepted_files {
+    std::vector<partition_file> files{};
 };
 
 /// The files of a committed folder.
@@ -53,11 +63,22 @@ inline nlohmann::json encode(const write_identity& write) {
                         {"fingerprint", arrow::util::UriEscape(write.fingerprint)},
                         {"layout", arrow::util::UriEscape(write.layout)}};
     if (write.inputs) json["inputs"] = arrow::util::UriEscape(*write.inputs);
+    if (!write.schema.empty()) json["schema"] = arrow::util::base64_encode(write.schema);
+    for (const std::string& name : write.partition_by) json["partition_by"].push_back(arrow::util::UriEscape(name));
     return json;
 }
 
 inline nlohmann::json encode(const partition_file& file) {
-    return {{"partition", file.partition}, {"name", file.name}, {"rows", file.rows}, {"bytes", file.bytes}};
+    nlohmann::json json{{"partition", file.partition}, {"name", file.name}, {"rows", file.rows}, {"bytes", file.bytes}};
+    if (!file.values.empty()) json["folders"] = hive_folders(file.values);
+    return json;
+}
+
+inline nlohmann::json encode(const accepted_files& accepted) {
+    if (accepted.files.at(0).values.empty()) return encode(accepted.files[0]);
+    nlohmann::json json;
+    for (const partition_file& file : accepted.files) json["parts"].push_back(encode(file));
+    return json;
 }
 
 inline nlohmann::json encode(const manifest& committed) {
@@ -75,10 +96,15 @@ inline nlohmann::json encode(const write_record& record) {
     return json;
 }
 
-/// Files that a record names may be removed, so they must be in the record's own folder.
+/// Files that a record names may be removed, so they must be in the record's own folder, or in `key=value` folders below it.
 inline std::string decode_name(const nlohmann::json& json) {
     std::string name = json.get<std::string>();
-    if (name.find('/') != std::string::npos || name == "." || name == "..") throw std::invalid_argument(name + " is not a file name");
+    std::vector<std::string_view> parts = arrow::internal::SplitString(name, '/');
+    const bool is_file = parts.back() != "." && parts.back() != ".." && (parts.size() == 1 || !parts.back().empty());
+    parts.pop_back();
+    if (!is_file || std::ranges::any_of(parts, [](std::string_view folder) { return folder.find('=') == std::string_view::npos; })) {
+        throw std::invalid_argument(name + " is not a file name");
+    }
     return name;
 }
 
@@ -88,11 +114,25 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
     write.fingerprint = arrow::util::UriUnescape(json.at("fingerprint").get<std::string>());
     write.layout = arrow::util::UriUnescape(json.at("layout").get<std::string>());
     if (json.contains("inputs")) write.inputs = arrow::util::UriUnescape(json.at("inputs").get<std::string>());
+    if (json.contains("schema")) {
+        write.schema = value_of(arrow::Result<std::string>(arrow::util::base64_decode(json.at("schema").get<std::string>())));
+        load_schema(write.schema);  // throws if it is damaged
+    }
+    for (const nlohmann::json& name : json.value("partition_by", nlohmann::json::array())) {
+        write.partition_by.push_back(arrow::util::UriUnescape(name.get<std::string>()));
+    }
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {
     file = {wire::from_json<std::size_t>(json.at("partition")), decode_name(json.at("name")),
-            wire::from_json<std::int64_t>(json.at("rows")), wire::from_json<std::int64_t>(json.at("bytes"))};
+            wire::from_json<std::int64_t>(json.at("rows")), wire::from_json<std::int64_t>(json.at("bytes")),
+            parse_hive_path(json.value("folders", ""))};
+}
+
+inline void decode(const nlohmann::json& json, accepted_files& accepted) {
+    if (!json.contains("parts")) return decode(json, accepted.files.emplace_back());
+    for (const nlohmann::json& file : json.at("parts")) decode(file, accepted.files.emplace_back());
+    if (accepted.files.empty()) throw std::invalid_argument("it names no file");
 }
 
 inline void decode(const nlohmann::json& json, manifest& committed) {
@@ -110,7 +150,7 @@ inline void decode(const nlohmann::json& json, write_record& record) {
 template <class Record>
 std::string record_text(const Record& record) {
     nlohmann::json json = encode(record);
-    json["version"] = record_version;
+    json["version"] = json.contains("partition_by") || json.contains("parts") ? record_version : 1;
     return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

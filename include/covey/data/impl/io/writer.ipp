@@ -13,10 +13,11 @@ namespace covey::data::detail::io {
 
 inline std::string format_extension(file_format format) {
     switch (format) {
-        case file_format::parquet: return ".parquet";
+        case file_format::parquet:
+        case file_format::delta: return ".parquet";
         case file_format::csv: return ".csv";
         case file_format::json_lines: return ".jsonl";
-        default: throw data_error("this format cannot be written; use Parquet, CSV or JSON Lines");
+        default: throw data_error("this format cannot be written; use Parquet, CSV, JSON Lines or Delta Lake");
     }
 }
 
@@ -90,8 +91,8 @@ private:
 class file_writer final : public batch_writer {
 public:
     file_writer(const output_format& how, const location& where, const schema_ptr& schema, std::int64_t buffer_bytes)
-        : m_path(where.path), m_file(where) {
-        if (how.format == file_format::parquet) {
+        : m_path(where.path), m_written{where.uri()}, m_file(where) {
+        if (how.format == file_format::parquet || how.format == file_format::delta) {
             m_encoder = std::make_unique<parquet_writer>(m_file.open(nullptr), schema, parquet_codec(how.compression), buffer_bytes);
         } else if (how.format == file_format::csv) {
             m_encoder = open_csv_writer(how.csv, m_file.open(output_codec(how, m_path)), schema);
@@ -103,7 +104,10 @@ public:
 
     void write(const batch& rows) override {
         naming_the_file([&] { m_encoder->write(rows); });
+        m_written.rows += rows->num_rows();
     }
+
+    std::vector<written_file> files() const override { return {m_written}; }
 
     void finish() override {
         naming_the_file([this] {
@@ -126,19 +130,9 @@ private:
     }
 
     std::string m_path;
+    written_file m_written;
     output_file m_file;
     std::unique_ptr<batch_writer> m_encoder;
 };
 
 }  // namespace covey::data::detail::io
-
-namespace covey::data::detail {
-
-COVEY_INLINE std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::string& path, const schema_ptr& schema,
-                                                       std::int64_t buffer_bytes) {
-    initialize_arrow();
-    io::format_extension(how.format);  // throws if the format cannot be written
-    return std::make_unique<io::file_writer>(how, io::locate(path), schema, buffer_bytes);
-}
-
-}  // namespace covey::data::detail

@@ -1,0 +1,87 @@
+// Converting rows to the columns of a Delta table.
+#pragma once
+
+#include <covey/data/impl/io/delta_types.ipp>
+
+#include <arrow/array/util.h>
+
+namespace covey::data::detail::io {
+
+inline schema_ptr nearest_delta_schema(const arrow::Schema& schema) {
+    if (schema.num_fields() == 0) throw data_error("Delta Lake cannot store rows without columns; select at least one column");
+    return arrow::schema(nearest_delta_type(arrow::struct_(schema.fields()), {})->fields());
+}
+
+class delta_converter {
+public:
+    /// `table` is null for a table that gets the columns of the rows. Throws if the rows do not fit its columns.
+    delta_converter(const arrow::Schema& given, schema_ptr table) : m_table(std::move(table)) {
+        if (m_table == nullptr) m_table = nearest_delta_schema(given);
+        m_schema = nearest_delta_schema(*m_table);
+        m_sources.assign(m_table->fields().size(), -1);
+        for (int i = 0; i < given.num_fields(); ++i) {
+            const int index = find_column(*m_table, given.field(i)->name());
+            if (index < 0 || m_sources[static_cast<std::size_t>(index)] >= 0 || !fits(*given.field(i), m_schema->field(index)->type())) {
+                throw data_error("cannot append the column " + given.field(i)->ToString() + " to a Delta table with the columns " +
+                                 describe(*m_schema) + "; cast it, drop it, or overwrite the table");
+            }
+            m_sources[static_cast<std::size_t>(index)] = i;
+        }
+    }
+
+    const schema_ptr& schema() const noexcept { return m_schema; }
+
+    /// Throws if a value would change, or is a null that the table forbids.
+    batch convert(const arrow::RecordBatch& rows) const {
+        arrow::ArrayVector columns;
+        for (std::size_t i = 0; i < m_sources.size(); ++i) {
+            const arrow::Field& field = *m_schema->fields()[i];
+            columns.push_back(m_sources[i] < 0 ? value_of(arrow::MakeArrayOfNull(field.type(), rows.num_rows()))
+                                               : cast_exactly(rows.column(m_sources[i]), field.type(), field.name()));
+            check_required(*columns.back(), *m_table->fields()[i], 0, field.name());
+        }
+        return arrow::RecordBatch::Make(m_schema, rows.num_rows(), std::move(columns));
+    }
+
+private:
+    /// Returns true if the values are of the same kind, and no member would be lost.
+    static bool fits(const arrow::Field& given, const type_ptr& type) {
+        const arrow::DataType& own = *given.type();
+        if (own.id() == arrow::Type::NA) return true;
+        if (own.num_fields() == 0) return common_type(nearest_delta_type(given.type(), given.name()), type) != nullptr;
+        if (arrow::is_list(own.id())) return type->id() == arrow::Type::LIST && fits(*own.field(0), type->field(0)->type());
+        if (own.id() != type->id()) return false;
+        if (own.id() == arrow::Type::MAP) {
+            const auto& ours = static_cast<const arrow::MapType&>(own);
+            const auto& theirs = static_cast<const arrow::MapType&>(*type);
+            return fits(*ours.key_field(), theirs.key_type()) && fits(*ours.item_field(), theirs.item_type());
+        }
+        return std::ranges::all_of(own.fields(), [&type](const auto& member) {
+            const auto known = static_cast<const arrow::StructType&>(*type).GetFieldByName(member->name());
+            return known != nullptr && fits(*member, known->type());
+        });
+    }
+
+    /// `inherited` of the nulls are those of the enclosing struct.
+    static void check_required(const arrow::Array& values, const arrow::Field& field, std::int64_t inherited, const std::string& name) {
+        if (!field.nullable() && values.null_count() > inherited) {
+            throw data_error("column " + in_quotes(name) +
+                             " has a null, which the Delta table forbids; fill it in, or filter out those rows");
+        }
+        for (int i = 0; i < values.num_fields(); ++i) {
+            const arrow::Field& member = *field.type()->field(i);
+            if (values.type_id() == arrow::Type::STRUCT) {
+                const array_ptr inner = value_of(static_cast<const arrow::StructArray&>(values).GetFlattenedField(i));
+                check_required(*inner, member, values.null_count(), name + "." + member.name());
+            } else {
+                check_required(*value_of(static_cast<const arrow::ListArray&>(values).Flatten()), member, 0, name + "[]");
+            }
+        }
+    }
+
+    schema_ptr m_table;          // with the fields that are required
+    schema_ptr m_schema;         // of the files
+    std::vector<int> m_sources;  // the given column for each of the table's, or -1
+};
+
+}  // namespace covey::data::detail::io
