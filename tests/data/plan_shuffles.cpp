@@ -195,6 +195,36 @@ TEST_CASE("every kind of join equals a loop over the rows", "[data]") {
     CHECK_THAT(failure_of(peers[0], data::range(2).join(words, "value").count()), Catch::Contains("same type"));
 }
 
+TEST_CASE("a join equals a loop over the rows if a side is broadcast, or too large for one task", "[data]") {
+    group peers(2);
+    // 7 is frequent on both sides. Some of the other keys have a match, and some share its bucket.
+    const auto key_of = [](std::int32_t n, std::int32_t step) {
+        return n < 120 ? std::optional(7) : n % 9 == 0 ? std::nullopt : std::optional(n * step);
+    };
+    std::vector<item> items;
+    std::vector<partner> partners;
+    for (std::int32_t n = 0; n < 4000; ++n) {
+        items.push_back({key_of(n, 2), "", n, {}});
+        partners.push_back({key_of(n, 3), n, {n}});
+    }
+    using enum data::join_kind;
+    for (const data::join_kind kind : {inner, left, right, full, semi, anti}) {
+        CAPTURE(kind);
+        const auto broadcasts = [&](std::ptrdiff_t left_rows, std::ptrdiff_t right_rows, std::uint32_t block_kib) {
+            const std::vector<item> lefts(items.begin() + 118 * (left_rows == 200), items.begin() + left_rows);
+            const std::vector<partner> rights(partners.begin() + 118 * (right_rows == 200), partners.begin() + right_rows);
+            const auto joined = data::from_rows(lefts).join(data::from_rows(rights), kind, data::join_key("key", "number"));
+            data::run_statistics statistics;
+            CHECK((sorted(peers[0].run(joined.as<pairing>().collect({.block_kib = block_kib, .statistics = &statistics}))) ==
+                   join_by_loops(lefts, rights, kind)));
+            return statistics.broadcast_joins == 1;
+        };
+        CHECK(broadcasts(4000, 200, 256) == (kind != right && kind != full));
+        CHECK(broadcasts(200, 4000, 256) == (kind == inner || kind == right));
+        CHECK(!broadcasts(600, 600, 1));
+    }
+}
+
 struct keyed {
     std::int64_t key = 0;
     std::int64_t id = 0;
@@ -217,6 +247,12 @@ TEST_CASE("a dominant key does not make one partition large", "[data]") {
     data::run_statistics statistics;
     CHECK(peers[0].run(skewed.group_by("key").aggregate(data::sum("id")).count({.statistics = &statistics})) == 6001);
     CHECK(operator_named(statistics, "shuffle").rows < 6100);
+
+    const auto distinct = skewed.aggregate(data::count_distinct("id").as("a"), data::count(), data::count_distinct("key").as("b"),
+                                           data::variance("id").as("v"));
+    CHECK(data::to_table(peers[0].run(distinct.collect({.block_kib = 32, .statistics = &statistics}))) ==
+          "a      count  b     v\n60000  60000  6001  300005000\n");
+    CHECK(operator_named(statistics, "partial").partitions > 10);
 }
 
 }  // namespace covey_test_data_shuffles

@@ -153,10 +153,33 @@ TEST_CASE("a limit after a sort and a filter after a join drop rows before the s
     const auto other = data::range(1000).with_column("other", col("value")).with_column("tenth", col("value") / 10);
     const auto joined = all.join(other, data::join_key("key", "other")).filter(col("tenth") == 99 && col("value") == 1321);
     CHECK(outcome(peers, joined.select("value_right"), {.statistics = &statistics}) == "value_right: int64 = 999");
-    CHECK(operator_named(statistics, "shuffle by key").rows == 1);
     CHECK(operator_named(statistics, "shuffle by other").rows == 10);
+    CHECK(operator_named(statistics, "inner join").rows == 1);
     const auto unmatched = all.join(data::range(2).with_column("key", col("value") + 1), "key").filter(1000 / col("key") == 500);
     CHECK(peers[0].run(unmatched.count()) == 50);
+}
+
+TEST_CASE("a filter after a join skips the input of the side that has its columns", "[data]") {
+    group peers(2);
+    const temporary_directory folder;
+    const auto left = data::range(1000).with_column("day", col("value") / 100).with_column("Tag", 0);
+    const auto right = data::range(1000).with_column("day", 0).with_column("tag", col("value") / 100);
+    peers[0].run(left.write_csv(folder.file("left"), {.partition_by = "day"}));
+    peers[0].run(right.repartition(10).write_parquet(folder.file("right")));
+    const auto rows_read = [&](data::join_kind kind, const data::expression& condition) {
+        data::run_statistics statistics;
+        const auto plan = data::read(folder.file("left")).join(data::read(folder.file("right")), kind, "value").filter(condition);
+        const std::int64_t found = peers[0].run(plan.count({.statistics = &statistics}));
+        return numbers{operator_named(statistics, "read " + folder.file("left")).rows,
+                       operator_named(statistics, "read " + folder.file("right")).rows, found};
+    };
+    using data::join_kind::full, data::join_kind::inner;
+    CHECK(rows_read(inner, col("day") == 3) == numbers{100, 1000, 100});  // the right side's is `day_right`
+    CHECK(rows_read(full, col("day") == 3) == numbers{1000, 1000, 100});
+    CHECK(rows_read(inner, col("tag") == 3) == numbers{1000, 1000, 100});  // the left side has that name in another letter case
+    peers[0].run(left.drop("Tag").write_csv(folder.file("left"), {.overwrite = true, .partition_by = "day"}));
+    CHECK(rows_read(inner, col("tag") == 3 && col("day") < 5) == numbers{500, 100, 100});
+    CHECK(rows_read(data::join_kind::left, col("tag").is_null()) == numbers{1000, 1000, 0});
 }
 
 struct visit {

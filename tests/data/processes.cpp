@@ -107,6 +107,14 @@ TEST_CASE("sorting ten times the budget stays within one and a half", "[data][bu
     CHECK(peak <= 240);
 }
 
+TEST_CASE("one key in every row does not break the budget of a group, join, sort or distinct", "[data][busy][timeout=400]") {
+    if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
+    const std::int64_t small = figure(output_of(job({"-n", "1"}, {"one-key", "", "48", "1000"})), "peak");
+    const std::int64_t large = figure(output_of(job({"-n", "1"}, {"one-key", "", "48", "1500000"})), "peak");
+    WARN("peak resident memory with a budget of 48 MiB: " << small << " MiB for little input, and " << large << " MiB for 180 MiB");
+    CHECK(large <= small + 96);  // twice the budget, and half of the rows
+}
+
 TEST_CASE("a map pipeline's memory does not grow with its input", "[data][busy][timeout=400]") {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
     const std::int64_t small = figure(output_of(job({"-n", "2"}, {"memory", "map", "64", "1"})), "peak");

@@ -33,6 +33,7 @@ struct run_statistics {
     std::int64_t spilled_bytes = 0;                ///< bytes that the run moved to disk
     std::int64_t max_queued_bytes = 0;             ///< the most that waited for the consumer at one time
     duration elapsed{};                            ///< from the start of the run to its end
+    std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
 
     /// Returns a table with a line for each operator.
     std::string text() const;

@@ -66,6 +66,27 @@ struct wide_row {
     std::string payload;
 };
 
+/// All rows have one key, or a null one.
+covey::task<void> run_one_key(std::int64_t rows, data::run_options options) {
+    const std::string padding(100, 'x');
+    const data::dataset<> all =
+        data::range(rows).with_column("key", 1).with_column("text", data::concat(padding, data::col("value").cast("string")));
+    const data::dataset<> nulls = all.with_column("key", data::expression(std::nullopt).cast("int64"));
+    const std::vector<std::pair<data::dataset<>, std::int64_t>> plans{
+        {all.group_by("key").aggregate(data::count_distinct("text").as("n")).filter(data::col("n") == rows), 1},
+        {all.join(all, "key").limit(10), 10},
+        {nulls.join(nulls, data::join_kind::full, "key"), 2 * rows},
+        {all.sort("key"), rows},
+        {all.with_column("text", padding).drop("value").distinct(), 1}};
+    for (const auto& each : plans) {
+        auto batches = each.first.batches(0, options);
+        std::int64_t seen = 0;
+        while (const auto some = co_await batches.next()) seen += data::detail::row_count(*some);
+        if (seen != each.second) throw std::runtime_error("the number of rows is wrong");
+    }
+    std::cout << "peak " << peak_resident_mib() << "\n";
+}
+
 /// Runs `times` the budget of all peers through a pipeline, checks the result, and prints the highest peak of any peer.
 covey::task<void> measure_memory(covey::peer& self, bool sorts, std::uint32_t budget_mib, std::int64_t times) {
     constexpr std::int64_t row_bytes = 128;
@@ -98,6 +119,9 @@ covey::task<void> job(covey::peer& self) {
     if (command == "generate") {
         co_await orders(number).repartition(16).write_parquet(args[2] + "/orders");
         co_await customers(number).write_parquet(args[2] + "/customers");
+    } else if (command == "one-key") {
+        const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
+        co_await run_one_key(std::stoll(args.at(4)), options);
     } else if (command == "memory") {
         co_await measure_memory(self, args[2] == "sort", static_cast<std::uint32_t>(number), std::stoll(args.at(4)));
     } else {

@@ -21,7 +21,8 @@ struct ordering {
     kind what = kind::none;
     std::vector<sort_key> keys{};
     std::uint64_t seed = 0;
-    bool hashes_all = false;  ///< all columns are keys
+    bool hashes_all = false;     ///< all columns are keys
+    bool spreads_nulls = false;  ///< a row with a null key may be in any bucket
 };
 
 /// A hash or random shuffle has at most this many partitions, apart from those that skew adds.

@@ -125,11 +125,14 @@ struct partition_input {
 
 /// A branch whose input is known.
 struct bound_branch {
-    const branch* what = nullptr;
     std::size_t partitions = 0;
     mutable unique_function<partition_input(std::size_t)> input_of{};
-    std::vector<std::shared_ptr<block_set>> shuffled{};  ///< the inputs that only this branch reads
-    std::vector<std::uint32_t> omitted_steps{};          ///< the ids of early filters that do not apply
+    std::string schema{};    ///< saved; of the input, if known
+    std::int64_t bytes = 0;  ///< an estimate of the input's size
+    std::uint32_t input_id = 0;
+    std::vector<segment> segments{};
+    std::vector<std::shared_ptr<block_set>> shuffled{};   ///< the inputs that only this branch's stage reads
+    std::vector<std::shared_ptr<block_set>> broadcast{};  ///< the build side of each broadcast join, all in the first segment
 };
 
 /// Takes the output of a partition whose sink streams it or writes a file.
@@ -208,7 +211,7 @@ private:
 
 /// Lists the files of every source, and computes the fingerprints.
 task<void> list_inputs(execution* run);
-/// Starts the pools, runs all stages but the last, and returns that one.
+/// Starts the pools, runs the stages that the last one needs, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.
 task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from);

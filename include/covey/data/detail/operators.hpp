@@ -32,8 +32,8 @@ public:
 /// `stop` is read at each `pull`.
 std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes, const stop_token* stop);
 
-/// Returns true if partial results of these aggregates can be merged.
-bool is_decomposable(const std::vector<aggregation>& results);
+/// Returns the columns of a source whose types do not depend on the files' contents.
+schema_ptr known_columns(const source& from, const listing& files);
 
 /// Returns true if statistics could show that no row with these columns passes the filter.
 bool can_prune(const expression& filter, const schema_ptr& schema);

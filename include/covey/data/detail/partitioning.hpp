@@ -36,15 +36,21 @@ std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>& sizes, std:
 /// above the target shares its partition only with empty ones.
 std::vector<std::size_t> plan_buckets(const block_list& blocks, std::int64_t target);
 
-/// One task of a join: the rows of both sides in some buckets, or a part of one side's if they are too many.
+/// One task of a join: the rows of both sides in some buckets, or parts of them if they are too many.
 struct join_partition {
     std::size_t first_bucket = 0;
     std::size_t last_bucket = 0;
     bool builds_left = false;
     std::int64_t probe_begin = 0;
     std::int64_t probe_end = 0;
+    std::int64_t build_begin = 0;
+    std::int64_t build_end = 0;
+    join_step::share part = join_step::share::all;
 };
-std::vector<join_partition> plan_join(join_kind kind, const block_list& left, const block_list& right, std::int64_t target);
+/// No task holds much more than `build_bytes_max`. Each part of a larger build side meets all of the other side, and separate tasks
+/// find the rows without a match.
+std::vector<join_partition> plan_join(join_kind kind, const block_list& left, const block_list& right, std::int64_t target,
+                                      std::int64_t build_bytes_max);
 
 /// Cuts sorted blocks at some of their samples. Blocks are known only by their samples, so a partition reads up to one sample step more
 /// of each than it needs, and finds its exact limits by sorting. Equal keys are cut like any others, so skew costs nothing.

@@ -75,12 +75,13 @@ struct conform_step {
 };
 
 struct aggregate_step {
-    /// `partial` turns rows into states and `merge` turns states into results. `complete` does both.
-    enum class phase : std::uint8_t { partial, merge, complete };
+    /// `partial` turns rows into states and `merge` turns states into results. `expand` may come before both: it yields the
+    /// keys and the input of each result, under the result's name, with each `count_distinct` in rows of its own.
+    enum class phase : std::uint8_t { partial, merge, expand };
 
     std::vector<std::string> keys{};
     std::vector<aggregation> results{};
-    phase part = phase::complete;
+    phase part = phase::partial;
     bool is_distinct = false;  ///< all columns are keys
 };
 
@@ -109,6 +110,9 @@ struct permute_step {
 
 /// The first `build_rows` rows of the input are one side, and the rest is the other.
 struct join_step {
+    /// Which rows of the result a task produces. `unmatched` are those of the probe side, for which it keeps only the other side's keys.
+    enum class share : std::uint8_t { all, pairs, unmatched };
+
     join_kind kind = join_kind::inner;
     std::vector<std::string> left_keys{};
     std::vector<std::string> right_keys{};
@@ -116,9 +120,18 @@ struct join_step {
     std::string right_schema{};
     bool builds_left = false;
     std::int64_t build_rows = 0;
+    share part = share::all;
+    bool is_broadcast = false;  ///< the build side is given to the task separately, and the other has the columns of the first batch
 
+    bool has_pairs() const noexcept { return kind != join_kind::semi && kind != join_kind::anti; }
     /// Returns true if the build side's unmatched rows are part of the result, so that one task must see the whole probe side.
-    bool keeps_build_rows() const noexcept { return kind == join_kind::full || kind == (builds_left ? join_kind::left : join_kind::right); }
+    bool keeps_build_rows() const noexcept {
+        return part == share::all && (kind == join_kind::full || kind == (builds_left ? join_kind::left : join_kind::right));
+    }
+    bool keeps_probe_rows() const noexcept {
+        return part != share::pairs &&
+               (kind == join_kind::full || kind == join_kind::anti || kind == (builds_left ? join_kind::right : join_kind::left));
+    }
 };
 
 struct step {

@@ -68,6 +68,7 @@ struct task_spec {
 struct task_feed {
     std::vector<slice_group> groups{};
     bool is_last = false;
+    std::vector<slice_group> broadcast{};  ///< in the first feed: the build side of each broadcast join
 };
 
 struct operator_counts {

@@ -4,6 +4,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/rows.hpp>
 #include <covey/sched/blocking.hpp>
 
 #include <arrow/util/string.h>
@@ -21,6 +22,13 @@ inline std::uint64_t hash_options(const source& from) {
     byte_buffer bytes;
     wire::encode(bytes, from.format, from.column_types, from.path_column, from.hive_partitions, from.csv, from.row_schema);
     return fnv1a(as_text(bytes.view()));
+}
+
+inline std::uint64_t hash_file(const input_file& file) {
+    const std::uint64_t hash =
+        hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^ static_cast<std::uint64_t>(file.modified);
+    if (!file.deleted) return hash;
+    return hash_combine(hash, fnv1a(file.deleted->path + file.deleted->inline_bytes + std::to_string(file.deleted->offset)));
 }
 
 /// Returns true if the partitions or their values depend on how expressions are typed, keys are hashed or blocks are encoded.
@@ -53,9 +61,11 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
                     const listing& found = run->listings[scan] = list_files(scan->from);
                     add(hash_options(scan->from));
-                    for (const input_file& file : found.files)
-                        add(hash_combine(fnv1a(file.path), static_cast<std::uint64_t>(file.size)) ^
-                            static_cast<std::uint64_t>(file.modified));
+                    for (const input_file& file : found.files) add(hash_file(file));
+                    if (const schema_ptr table = load_schema(found.schema);
+                        table != nullptr && table->num_fields() != 0 && table->field(0)->HasMetadata()) {
+                        add(fnv1a(found.schema));  // a mapped column is renamed without a change to any file
+                    }
                 } else if (const auto* const memory = std::get_if<memory_node>(&each.input)) {
                     for (const batch& rows : memory->batches) add(is_kept ? hash_contents(rows) : 0);
                 } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
@@ -91,7 +101,8 @@ inline std::int64_t split_bytes_for(const run_layout& layout, const listing& all
     return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
 }
 
-inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all) {
+inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
+                                        const std::optional<expression>* filter) {
     constexpr std::int64_t files_per_call_max = 256;
     const std::int64_t split_bytes = split_bytes_for(run->layout, run->listings.at(scan));
     const std::int64_t files = std::ssize(all->files);
@@ -104,7 +115,7 @@ inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, c
                            {first + even_border(files, i, found.size()), first + even_border(files, i + 1, found.size())},
                            all->schema,
                            all->partition_schema};
-        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, scan->filter);
+        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, *filter);
     };
     co_await for_each_index(0, found.size(), static_cast<std::size_t>(2 * run->workers), inspect);
     inspection whole;
@@ -164,21 +175,41 @@ inline listing remaining_files(const listing& all, const std::vector<split>& spl
     return some;
 }
 
-inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
+inline bool has_columns_of(const arrow::Schema& schema, const expression& condition) {
+    return std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; });
+}
+
+/// Adds the conditions on columns of exactly their names. Any other may mean a column on another side of a join.
+inline std::optional<expression> with_conditions(std::optional<expression> filter, const std::vector<expression>& conditions,
+                                                 const arrow::Schema& schema) {
+    for (const expression& each : conditions) {
+        if (has_columns_of(schema, each)) filter = filter ? *filter && each : each;
+    }
+    return filter;
+}
+
+/// `early` has the conditions from above a join that may be about this input.
+inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, std::vector<expression> early) {
     const listing& all = run->listings.at(scan);
     scan_input shared{scan->from, all.format};
     shared.from.paths.clear();
     const bool is_schema_known = !all.schema.empty() || !scan->from.row_schema.empty();
-    inspection found = co_await inspect_listing(run, scan, &shared.from, &all);
+    const schema_ptr known = known_columns(scan->from, all);
+    std::optional<expression> filter = with_conditions(scan->filter, early, *known);
+    inspection found = co_await inspect_listing(run, scan, &shared.from, &all, &filter);
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
 
     bool prunes_again = false;
     auto unify = [&] {
         schema_ptr unified = source_schema(scan->from, all, found.schemas);
-        prunes_again = all.format == file_format::parquet && !is_schema_known && scan->filter && can_prune(*scan->filter, unified);
+        filter = with_conditions(scan->filter, early, *unified);
+        prunes_again = all.format == file_format::parquet && !is_schema_known && filter && can_prune(*filter, unified);
         return unified;
     };
     const schema_ptr schema = co_await blocking(unify);
+    // The files may spell a partition column differently.
+    const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
+    if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, std::move(early));
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
     std::set<std::string> wanted;
@@ -192,7 +223,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
         const listing remaining = remaining_files(all, found.splits, shared.schema);
         source plain = shared.from;
         plain.path_column.clear();  // the schema has it already
-        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining);
+        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining, &filter);
         found.splits = std::move(pruned.splits);
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
@@ -205,7 +236,10 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
     sizes.reserve(splits.size());
     for (const split& each : splits) sizes.push_back(each.bytes + cost_of_opening);
     std::vector<std::size_t> ends = plan_tasks(sizes, run->layout.workers, 4 * run->layout.sizes.block);
-    bound_branch bound{.partitions = ends.size()};
+    arrow::FieldVector fields;
+    for (const int index : shared.columns) fields.push_back(schema->field(index));
+    bound_branch bound{.partitions = ends.size(), .schema = save_schema(arrow::schema(fields))};
+    for (const split& each : splits) bound.bytes += each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
         for (std::size_t i = index == 0 ? 0 : ends[index - 1]; i < ends[index]; ++i) input.scan->splits.push_back(splits[i]);
@@ -217,10 +251,15 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan) {
 // ---- generated and stored rows
 
 inline bound_branch bind_range(const run_layout& layout, std::int64_t rows) {
+    constexpr std::int64_t bytes_max = std::int64_t{1} << 50;  // so that sums do not overflow
     const std::size_t count = even_partitions(layout, rows, divide_up(rows, layout.sizes.block / 8));
-    return {.partitions = count, .input_of = [rows, count](std::size_t i) {
-                return partition_input{.range = range_input{even_border(rows, i, count), even_border(rows, i + 1, count)}};
-            }};
+    return {.partitions = count,
+            .input_of =
+                [rows, count](std::size_t i) {
+                    return partition_input{.range = range_input{even_border(rows, i, count), even_border(rows, i + 1, count)}};
+                },
+            .schema = saved_schema(row_type<std::int64_t>(), false),
+            .bytes = std::min(rows, bytes_max / row_bytes_min) * row_bytes_min};
 }
 
 inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size_t count) {
@@ -287,83 +326,34 @@ inline bound_branch bind_sort(const run_layout& layout, const std::shared_ptr<bl
 }
 
 inline bound_branch bind_join(const run_layout& layout, const std::shared_ptr<block_set>& left, const std::shared_ptr<block_set>& right,
-                              join_step how) {
+                              const join_step& how) {
     const std::int64_t target = partition_target(layout, total_bytes(left->blocks()) + total_bytes(right->blocks()));
-    const std::vector<join_partition> partitions = plan_join(how.kind, left->blocks(), right->blocks(), target);
-    how.left_schema = left->schema();
-    how.right_schema = right->schema();
+    const std::vector<join_partition> partitions = plan_join(how.kind, left->blocks(), right->blocks(), target, layout.sizes.partition());
     return {.partitions = partitions.size(), .input_of = [left, right, partitions, how](std::size_t i) {
                 const join_partition& part = partitions[i];
                 stored_rows build{part.builds_left ? left : right};
                 stored_rows probe{part.builds_left ? right : left};
-                build.ranges = bucket_rows(build.set->blocks(), part.first_bucket, part.last_bucket);
+                build.ranges =
+                    subrange(bucket_rows(build.set->blocks(), part.first_bucket, part.last_bucket), part.build_begin, part.build_end);
                 probe.ranges =
                     subrange(bucket_rows(probe.set->blocks(), part.first_bucket, part.last_bucket), part.probe_begin, part.probe_end);
                 join_step one = how;
                 one.builds_left = part.builds_left;
+                one.part = part.part;
                 one.build_rows = total_rows(build.ranges);
                 return partition_input{.stored = {build, probe}, .first_step = std::move(one)};
             }};
 }
 
-inline bound_branch bind_exchange(const execution& run, const branch& what, const std::vector<std::shared_ptr<block_set>>& sets) {
+/// For a branch that reads one stage, whose output is `set`.
+inline bound_branch bind_exchange(const execution& run, const branch& what, const std::shared_ptr<block_set>& set) {
     const auto& from = std::get<exchange>(what.input);
-    const std::shared_ptr<block_set>& set = sets[from.stages[0]];
     const sink& stored = run.what.stages[from.stages[0]].output;
     if (from.partitions != 0) return bind_evenly(set, static_cast<std::size_t>(from.partitions));
     if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max);
     const step::operation& reducer = what.segments[0].steps[0].what;
     if (const auto* const sort = std::get_if<sort_step>(&reducer)) return bind_sort(run.layout, set, *sort);
-    if (const auto* const join = std::get_if<join_step>(&reducer)) return bind_join(run.layout, set, sets[from.stages[1]], *join);
     return bind_buckets(run.layout, set, reducer);
-}
-
-inline task<bound_branch> bind_branch(execution* run, const branch* what, const std::vector<std::shared_ptr<block_set>>* sets) {
-    if (const auto* const scan = std::get_if<scan_plan>(&what->input)) co_return co_await bind_scan(run, scan);
-    if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(run->layout, range->rows);
-    if (const auto* const stored = std::get_if<stored_node>(&what->input)) co_return bind_stored(stored->blocks, -1);
-    if (const auto* const memory = std::get_if<memory_node>(&what->input)) {
-        const std::shared_ptr<block_set> set = co_await on_workers(store_memory(memory, run->layout.sizes));
-        co_return bind_evenly(
-            set, even_partitions(run->layout, total_rows(set->blocks()), total_bytes(set->blocks()) / run->layout.sizes.block));
-    }
-    auto divide = [run, what, sets] { return bind_exchange(*run, *what, *sets); };
-    co_return co_await blocking(divide);
-}
-
-inline std::vector<std::uint32_t> omitted_steps(const branch& what, const std::vector<std::shared_ptr<block_set>>& sets) {
-    std::vector<std::uint32_t> ids;
-    for (const early_filter& each : what.early_filters) {
-        const auto has_column = [&](std::size_t stage) {
-            const schema_ptr schema = load_schema(sets[stage]->schema());
-            return schema == nullptr || std::ranges::any_of(each.condition.columns(),
-                                                            [&](const std::string& name) { return mentions(schema->field_names(), name); });
-        };
-        if (std::ranges::any_of(each.left_stages, has_column)) ids.push_back(each.step_id);
-    }
-    return ids;
-}
-
-COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
-    environment& env = service_host::of(co_await get_context()).calls().env();
-    co_await run->pools.start();
-    std::vector<std::shared_ptr<block_set>> sets;
-    for (;;) {
-        std::vector<bound_branch> branches;
-        for (const branch& each : run->what.stages[sets.size()].branches) {
-            bound_branch bound = co_await bind_branch(run.get(), &each, &sets);
-            bound.what = &each;
-            bound.omitted_steps = omitted_steps(each, sets);
-            if (const auto* const from = std::get_if<exchange>(&each.input)) {
-                for (const std::size_t number : from->stages) bound.shuffled.push_back(sets[number]);
-            }
-            branches.push_back(std::move(bound));
-        }
-        auto next = std::make_shared<stage>(run, sets.size(), std::move(branches), env.random());
-        if (sets.size() + 1 == run->what.stages.size()) co_return next;
-        std::shared_ptr<block_set> stored = co_await store_stage(std::move(next));
-        sets.push_back(std::move(stored));
-    }
 }
 
 }  // namespace covey::data::detail

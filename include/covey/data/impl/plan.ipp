@@ -120,7 +120,11 @@ inline column_demand only(const std::vector<std::string>& names) { return also({
 
 inline ordering hash_order(const std::vector<std::string>& keys) { return {ordering::kind::hash, {keys.begin(), keys.end()}}; }
 
-/// Walks the tree from the result to the sources.
+inline ordering join_order(const std::vector<std::string>& keys) {
+    return {.what = ordering::kind::hash, .keys = {keys.begin(), keys.end()}, .spreads_nulls = true};
+}
+
+/// Walks the tree from the result to the sources. For an earlier engine, only the names in the result are of use.
 class optimizer {
     using branches = std::vector<branch>;
     using filters = std::vector<expression>;
@@ -277,6 +281,19 @@ private:
     branches lower(const top_step& how, const request& asked) {
         return append(narrow(asked.at->inputs[0], asked.columns), how, "keep the first " + std::to_string(how.rows) + " in sort order");
     }
+    /// Shuffles by the keys and the values that `count_distinct` counts, so that the counts of different tasks can be added. Changes the
+    /// results to read the columns that it makes.
+    branches gather_equal_values(branches all, aggregate_step& how) {
+        how.part = aggregate_step::phase::expand;
+        all = append(std::move(all), how, "repeat the rows for each count_distinct");
+        std::vector<std::string> hashed = how.keys;
+        for (aggregation& each : how.results) {
+            const bool counts_rows = each.function() == aggregation::kind::count_rows;
+            if (each.function() == aggregation::kind::count_distinct) hashed.push_back(each.name());
+            each = aggregation(counts_rows ? aggregation::kind::count : each.function(), each.name()).as(each.name());
+        }
+        return read_stages({store(std::move(all), hash_order(hashed), "shuffle by " + listed(hashed))});
+    }
     branches lower(aggregate_step how, const request& asked) {
         if (how.is_distinct) return lower_distinct(std::move(how), asked);
         std::vector<std::string> inputs = how.keys;
@@ -288,14 +305,20 @@ private:
         }
         const std::string name =
             "aggregate " + listed(results) + (how.keys.empty() ? "" : (results.empty() ? "by " : " by ") + listed(how.keys));
+        const auto uses = [&how](aggregation::kind function) {
+            return std::ranges::count(how.results, function, &aggregation::function) != 0;
+        };
+        const bool counts_distinct = uses(aggregation::kind::count_distinct);
         branches all;
-        if (is_decomposable(how.results)) {
-            how.part = aggregate_step::phase::partial;
-            all = append(lower(asked.at->inputs[0], only(inputs), {}), how, "partial " + name);
-            how.part = aggregate_step::phase::merge;
-        } else {
+        if (m_engine < 3 && (counts_distinct || uses(aggregation::kind::stddev) || uses(aggregation::kind::variance))) {
             all = narrow(asked.at->inputs[0], only(inputs));
+        } else {
+            all = lower(asked.at->inputs[0], only(inputs), {});
+            if (counts_distinct) all = gather_equal_values(std::move(all), how);
+            how.part = aggregate_step::phase::partial;
+            all = append(std::move(all), how, "partial " + name);
         }
+        how.part = aggregate_step::phase::merge;
         const std::string shuffle = how.keys.empty() ? "gather" : "shuffle by " + listed(how.keys);
         return append(read_stages({store(std::move(all), hash_order(how.keys), shuffle)}), how, name);
     }
@@ -344,7 +367,7 @@ private:
         const bool pads_left = how.kind == join_kind::right || how.kind == join_kind::full;
         const bool pads_right = how.kind == join_kind::left || how.kind == join_kind::full;
         const std::size_t left = store(join_input(asked.at->inputs[0], also(asked.columns, how.left_keys), pads_left ? none : asked.early),
-                                       hash_order(how.left_keys), "shuffle by " + listed(how.left_keys));
+                                       join_order(how.left_keys), "shuffle by " + listed(how.left_keys));
         std::erase_if(asked.early, [&](const early_filter& each) {
             return std::ranges::any_of(each.condition.columns(),
                                        [&](const std::string& name) { return name.ends_with(suffix) || mentions(how.right_keys, name); });
@@ -358,7 +381,7 @@ private:
         } else {
             others = join_input(asked.at->inputs[1], also(asked.columns, how.right_keys), pads_right ? none : asked.early);
         }
-        const std::size_t right = store(std::move(others), hash_order(how.right_keys), "shuffle by " + listed(how.right_keys));
+        const std::size_t right = store(std::move(others), join_order(how.right_keys), "shuffle by " + listed(how.right_keys));
         return append(read_stages({left, right}), how,
                       kinds.at(static_cast<std::size_t>(how.kind)) + (" join on " + listed(how.left_keys)) +
                           (how.left_keys == how.right_keys ? "" : " = " + listed(how.right_keys)));

@@ -50,19 +50,16 @@ class partition_attempt {
 public:
     /// `delivered` counts the rows that the consumer has from this and earlier attempts.
     partition_attempt(stage* of, const bound_branch* bound, std::size_t index, partition_consumer* to, std::int64_t* delivered)
-        : m_stage(*of),
-          m_branch(*bound->what),
-          m_omitted_steps(bound->omitted_steps),
-          m_index(index),
-          m_consumer(to),
-          m_delivered(*delivered),
-          m_links(m_branch.segments.size()) {}
+        : m_stage(*of), m_branch(*bound), m_index(index), m_consumer(to), m_delivered(*delivered), m_links(m_branch.segments.size()) {}
 
-    /// Tasks run on the `candidates`, or anywhere if there are none.
+    /// Tasks run on the `candidates`, or anywhere if there are none. The last groups are those of the broadcast joins.
     task<partition_result> run(const partition_input* input, std::vector<slice_group> groups, std::vector<peer_id> candidates) {
         m_input = input;
         m_candidates = std::move(candidates);
         task_feed first{std::move(groups), true};
+        const auto sides = first.groups.end() - std::ssize(m_branch.broadcast);
+        first.broadcast.assign(std::make_move_iterator(sides), std::make_move_iterator(first.groups.end()));
+        first.groups.erase(sides, first.groups.end());
         co_await pump(0, &first);
         for (std::size_t i = 1; i < m_links.size() && !m_is_done; ++i) {
             task_feed last{.is_last = true};
@@ -97,8 +94,6 @@ private:
             spec.input_id = m_branch.input_id;
             if (m_input->first_step) spec.steps[0].what = *m_input->first_step;
         }
-        std::erase_if(spec.steps,
-                      [this](const step& each) { return std::ranges::find(m_omitted_steps, each.id) != m_omitted_steps.end(); });
         if (is_last(i)) spec.output = m_stage.output();
         if (spec.output.what == sink::kind::file) spec.output.path = m_consumer->new_path(m_index);
 
@@ -205,8 +200,7 @@ private:
     }
 
     stage& m_stage;
-    const branch& m_branch;
-    const std::vector<std::uint32_t>& m_omitted_steps;
+    const bound_branch& m_branch;
     std::size_t m_index;
     partition_consumer* m_consumer;
     std::int64_t& m_delivered;
@@ -252,7 +246,8 @@ COVEY_INLINE task<partition_result> stage::run_partition(std::size_t index, part
     auto bound = m_branches.begin();
     std::size_t local_index = index;
     for (; local_index >= bound->partitions; ++bound) local_index -= bound->partitions;
-    const partition_input input = bound->input_of(local_index);
+    partition_input input = bound->input_of(local_index);
+    for (const std::shared_ptr<block_set>& set : bound->broadcast) input.stored.push_back({set, all_rows(set->blocks())});
 
     std::vector<slice_group> groups(input.stored.size());
     std::int64_t delivered = 0;
@@ -294,7 +289,7 @@ COVEY_INLINE task<void> stage::for_partitions(std::size_t begin, std::size_t end
     const std::string label = "stage " + std::to_string(m_number + 1) + " of " + std::to_string(m_run->what.stages.size());
     if (m_run->shows_progress) bar.emplace(progress_options{.label = label, .total = end - begin});
     // A task that runs to its end in one call holds no memory until it starts, so more of those may wait than there are workers.
-    const auto has_pool = [](const bound_branch& each) { return each.what->segments.size() > 1; };
+    const auto has_pool = [](const bound_branch& each) { return each.segments.size() > 1; };
     const bool pauses = m_output.what == sink::kind::stream || std::any_of(m_branches.begin(), m_branches.end(), has_pool);
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto counted_work = [&](std::size_t index) -> task<void> {

@@ -122,9 +122,6 @@ public:
 
     peer_id lost_owner() const noexcept { return {m_lost_owner.load()}; }
 
-    std::vector<bad_record> skipped;
-
-private:
     task<std::vector<batch>> fetch_one(schema_ptr schema, std::optional<slice> part) {
         if (!part) co_return std::vector<batch>(1, empty_batch(schema));
         try {
@@ -135,6 +132,9 @@ private:
         }
     }
 
+    std::vector<bad_record> skipped;
+
+private:
     batch next_numbers() {
         constexpr std::int64_t rows_max = 64 << 10;
         row_writer<std::int64_t> writer;
@@ -173,9 +173,11 @@ public:
         co_await service->slots.acquire();
         const std::shared_ptr<void> slot(nullptr, [&service](void*) { service->slots.release(); });
 
+        const std::vector<slice_group> broadcast = std::exchange(feed.broadcast, {});
         m_input.add(std::move(feed));
         task_output output;
         try {
+            if (!broadcast.empty()) co_await fill_joins(&broadcast);
             output.then = co_await fill(service.get(), &output);
         } catch (const error& e) {
             if (e.code() == errc::out_of_memory) throw data_error(e.what());
@@ -216,6 +218,23 @@ private:
                 m_finished = steps;
             } else {
                 return nullptr;
+            }
+        }
+    }
+
+    /// Gives each broadcast join its build side.
+    task<void> fill_joins(const std::vector<slice_group>* sides) {
+        std::size_t next = 0;
+        for (std::size_t i = 0; i < m_operators.size(); ++i) {
+            const auto* const join = std::get_if<join_step>(&m_spec.steps[i].what);
+            if (join == nullptr || !join->is_broadcast) continue;
+            const stopwatch timing(m_counts[i + 1]);
+            const slice_group& side = sides->at(next++);
+            const schema_ptr schema = load_schema(side.schema);
+            for (const slice& each : side.slices) {
+                task<std::vector<batch>> fetching = m_input.fetch_one(schema, each);
+                const std::vector<batch> batches = co_await std::move(fetching);
+                for (const batch& rows : batches) m_operators[i]->push(rows);
             }
         }
     }

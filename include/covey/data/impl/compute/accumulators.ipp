@@ -34,9 +34,7 @@ public:
         if (m_type != nullptr) types.insert(types.begin(), storage_type(m_type));
         const auto found = value_of(arrow::compute::GetFunctionRegistry()->GetFunction(function));
         m_kernel = static_cast<const arrow::compute::HashAggregateKernel*>(value_of(found->DispatchExact(types), doing));
-        static const arrow::compute::VarianceOptions of_sample(1);
-        const bool is_spread = function == "hash_stddev" || function == "hash_variance";
-        m_state = value_of(m_kernel->init(&m_context, {m_kernel, types, is_spread ? &of_sample : found->default_options()}), doing);
+        m_state = value_of(m_kernel->init(&m_context, {m_kernel, types, found->default_options()}), doing);
         m_context.SetState(m_state.get());
     }
 
@@ -83,6 +81,14 @@ protected:
         for (std::int64_t row = 0, length = values.length(); row < length; ++row) {
             if (has_nulls && values.IsNull(row)) continue;
             add(m_states[groups[row]], row, std::exchange(m_has_value[groups[row]], 1) == 0);
+        }
+    }
+
+    /// Makes the result null for the groups whose state meets the condition.
+    template <class Condition>
+    void discard_if(Condition is_useless) {
+        for (std::size_t i = 0; i < m_states.size(); ++i) {
+            if (is_useless(m_states[i])) m_has_value[i] = 0;
         }
     }
 
@@ -198,6 +204,62 @@ private:
     aggregate_step::phase m_part;
 };
 
+[[noreturn]] inline void throw_not_a_number(const aggregation& what, const arrow::DataType& input) {
+    throw data_error("cannot compute " + what.name() + ": the column has the type " + input.ToString() + "; cast it to a number");
+}
+
+/// It has more digits than the result, so that how the rows are divided into tasks rarely shows.
+struct moments {
+    long double count = 0;
+    long double mean = 0;
+    long double squares = 0;  ///< the sum of the squared distances from the mean
+
+    void add(const moments& other) noexcept {
+        const long double distance = other.mean - mean;
+        const long double step = distance * (other.count / (count + other.count));
+        squares += other.squares + distance * count * step;
+        mean += step;
+        count += other.count;
+    }
+};
+
+/// The variance or the standard deviation of a sample.
+class spread final : public state_accumulator<moments> {
+public:
+    spread(const arrow::DataType& input, const aggregation& what, aggregate_step::phase part)
+        : m_takes_root(what.function() == aggregation::kind::stddev), m_merges(part == aggregate_step::phase::merge) {
+        if (!m_merges && !is_number(input) && input.id() != arrow::Type::BOOL && input.id() != arrow::Type::NA)
+            throw_not_a_number(what, input);
+    }
+
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        if (m_merges) {
+            const auto& partial = static_cast<const arrow::FixedSizeBinaryArray&>(*values);
+            return for_each_value(partial, group_ids, [&partial](moments& state, std::int64_t row, bool) {
+                moments other;
+                std::memcpy(&other, partial.GetValue(row), sizeof other);
+                state.add(other);
+            });
+        }
+        const array_ptr numbers = convert(values, arrow::float64(), lost_digits::round);
+        const double* const given = numbers->data()->GetValues<double>(1);
+        for_each_value(*numbers, group_ids, [given](moments& state, std::int64_t row, bool) { state.add({1, given[row], 0}); });
+    }
+
+    array_ptr finalize() override {
+        if (!m_merges) return results<moments>(arrow::fixed_size_binary(sizeof(moments)), std::identity());
+        discard_if([](const moments& state) { return state.count < 2; });
+        return results<double>(arrow::float64(), [this](const moments& state) {
+            const long double variance = state.squares / (state.count - 1);
+            return static_cast<double>(m_takes_root ? std::sqrt(variance) : variance);
+        });
+    }
+
+private:
+    bool m_takes_root;
+    bool m_merges;
+};
+
 /// As in a sort, NaN is above all numbers. -0 is below 0, so that the order of the rows does not matter.
 class float_extreme final : public state_accumulator<double> {
 public:
@@ -228,7 +290,7 @@ inline std::unique_ptr<accumulator> make_sum(const type_ptr& input, const aggreg
         return std::make_unique<float_sum>(part);
     if (id == arrow::Type::DECIMAL256) return std::make_unique<arrow_accumulator>("hash_sum", input, what.name());
     if (is_exact_number(*input) || id == arrow::Type::BOOL || id == arrow::Type::NA) return std::make_unique<exact_sum>(*input, what, part);
-    throw data_error("cannot compute " + what.name() + ": the column has the type " + input->ToString() + "; cast it to a number");
+    throw_not_a_number(what, *input);
 }
 
 /// For the min or the max.

@@ -12,12 +12,46 @@
 
 namespace covey::data::detail {
 
-COVEY_INLINE bool is_decomposable(const std::vector<aggregation>& results) {
-    return std::none_of(results.begin(), results.end(), [](const aggregation& each) {
-        using enum aggregation::kind;
-        return each.function() == count_distinct || each.function() == stddev || each.function() == variance;
-    });
-}
+inline bool counts_distinct(const aggregation& result) noexcept { return result.function() == aggregation::kind::count_distinct; }
+
+/// Yields each batch once for every `count_distinct`, with nulls in place of the others' values. The first copy also has the values of
+/// the other results. A shuffle by the keys and the counted values then spreads even one group over all tasks.
+class expander final : public batch_operator {
+public:
+    explicit expander(aggregate_step how) : m_how(std::move(how)) {}
+
+    void push(batch rows) override {
+        m_rows = std::move(rows);
+        m_next = 0;
+    }
+
+    batch pull() override {
+        const bool is_first = m_next == 0;
+        while (m_next < m_how.results.size() && !counts_distinct(m_how.results[m_next])) ++m_next;
+        if (m_rows == nullptr || m_next == m_how.results.size()) return nullptr;
+        const aggregation* const counted = &m_how.results[m_next++];
+        const std::int64_t length = m_rows->num_rows();
+        arrow::FieldVector fields;
+        arrow::ArrayVector columns;
+        const auto add = [&](const std::string& name, const array_ptr& values, bool is_used) {
+            fields.push_back(arrow::field(name, values->type()));
+            columns.push_back(is_used ? values : value_of(arrow::MakeArrayOfNull(values->type(), length)));
+        };
+        const auto input = [this](const std::string& name) { return m_rows->column(column_index(*m_rows->schema(), name)); };
+        for (const std::string& key : m_how.keys) add(key, input(key), true);
+        for (const aggregation& each : m_how.results) {
+            add(each.name(),
+                each.function() == aggregation::kind::count_rows ? repeat(arrow::BooleanScalar(true), length) : input(each.column()),
+                counts_distinct(each) ? &each == counted : is_first);
+        }
+        return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), length, std::move(columns));
+    }
+
+private:
+    aggregate_step m_how;
+    batch m_rows;
+    std::size_t m_next = 0;  // the result after the one that was last counted
+};
 
 /// States are the keys followed by a column for each accumulator. A mean has two: the sum and the count.
 class aggregator final : public batch_operator {
@@ -45,6 +79,8 @@ public:
         constexpr std::int64_t table_bytes = 32;
         constexpr std::int64_t state_bytes = 24;
         const std::int64_t group_bytes = 2 * bytes_of(*keys) / rows->num_rows() + table_bytes + state_bytes * std::ssize(m_accumulators);
+        // Distinct values must be counted once. Their shuffle has limited how many a task gets.
+        if (std::ranges::any_of(m_how.results, counts_distinct)) return;
         if (m_how.part == phase::partial && groups() * group_bytes > 2 * m_sizes.partition()) finish();
     }
 
@@ -136,13 +172,12 @@ private:
             m_accumulators.push_back(std::make_unique<arrow_accumulator>(function, type, result.name()));
         };
         const type_ptr type = next_input();
-        const bool is_real = type != nullptr && (is_number(*type) || type->id() == arrow::Type::BOOL || type->id() == arrow::Type::NA);
         switch (result.function()) {
             case kind::count_rows: return add(merges ? "hash_sum" : "hash_count_all", type);
             case kind::count: return add(merges ? "hash_sum" : "hash_count", type);
-            case kind::count_distinct: return add("hash_count_distinct", type);
-            case kind::stddev: return add("hash_stddev", is_real ? arrow::float64() : type);
-            case kind::variance: return add("hash_variance", is_real ? arrow::float64() : type);
+            case kind::count_distinct: return add(merges ? "hash_sum" : "hash_count_distinct", type);
+            case kind::stddev:
+            case kind::variance: return m_accumulators.push_back(std::make_unique<spread>(*type, result, m_how.part));
             case kind::min:
             case kind::max: return m_accumulators.push_back(make_extreme(type, result));
             case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));
@@ -165,6 +200,7 @@ private:
 };
 
 COVEY_INLINE std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes) {
+    if (how.part == aggregate_step::phase::expand) return std::make_unique<expander>(how);
     return std::make_unique<aggregator>(how, sizes);
 }
 

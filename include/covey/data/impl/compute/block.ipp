@@ -134,6 +134,12 @@ inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering&
     }
     for (const sort_key& key : order.keys) hash_column(*canonical_key(rows.column(column_index(*rows.schema(), key.column))), hashes);
     for (int i = 0; order.hashes_all && i < rows.num_columns(); ++i) hash_column(*canonical_key(rows.column(i)), hashes);
+    for (std::size_t k = 0; order.spreads_nulls && k < order.keys.size(); ++k) {
+        const array_ptr key = rows.column(column_index(*rows.schema(), order.keys[k].column));
+        for (std::size_t i = 0; key->null_count() != 0 && i < hashes.size(); ++i) {
+            if (key->IsNull(static_cast<std::int64_t>(i))) hashes[i] = seed + i;
+        }
+    }
 
     std::vector<std::uint32_t>& ends = index.bucket_ends;
     ends.resize(bucket_count);

@@ -42,23 +42,25 @@ public:
     joiner(const join_step& how, size_limits sizes) : m_how(how), m_sizes(sizes), m_missing_rows(how.build_rows) {
         m_left.schema = load_schema(how.left_schema);
         m_right.schema = load_schema(how.right_schema);
-        if (m_left.schema == nullptr) m_left.schema = keys_without_type(how.left_keys);
-        if (m_right.schema == nullptr) m_right.schema = keys_without_type(how.right_keys);
-        for (std::size_t i = 0; i < how.left_keys.size(); ++i) {
-            m_left.keys.push_back(column_index(*m_left.schema, how.left_keys[i]));
-            m_right.keys.push_back(column_index(*m_right.schema, how.right_keys[i]));
-            m_key_types.emplace_back(common_key_type(*m_left.schema->field(m_left.keys[i]), *m_right.schema->field(m_right.keys[i])));
-        }
-        m_parts.push_back(empty_batch(build_side().schema));
+        if (!how.is_broadcast) start();
     }
 
     void push(batch rows) override {
-        if (rows->num_rows() == 0) return;
-        if (m_missing_rows > 0) {
+        if (m_missing_rows > 0 && rows->num_rows() != 0) {
             m_missing_rows -= rows->num_rows();
-            m_parts.push_back(std::move(rows));
+            if (m_grouper == nullptr || yields_pairs()) return m_parts.push_back(std::move(rows));
+            add_keys(*rows);
             return;
         }
+        if (m_grouper == nullptr) {
+            (m_how.builds_left ? m_right : m_left).schema = rows->schema();
+            start();
+        }
+        if (m_how.is_broadcast && !probe_side().schema->Equals(*rows->schema())) {
+            throw data_error("the input of a join changes its columns from " + describe(*probe_side().schema) + " to " +
+                             describe(*rows->schema()));
+        }
+        if (rows->num_rows() == 0) return;
         build();
         m_probe = std::move(rows);
         m_groups = look_up(*m_probe);
@@ -67,6 +69,7 @@ public:
     }
 
     void finish() override {
+        if (m_grouper == nullptr) return;  // without a batch, the columns are unknown
         build();
         m_is_finishing = true;
         m_row = 0;
@@ -75,9 +78,8 @@ public:
     batch pull() override {
         if (m_is_finishing) return pull_unmatched();
         if (m_probe == nullptr) return nullptr;
-        const bool has_pairs = m_how.kind != join_kind::semi && m_how.kind != join_kind::anti;
-        const bool keeps_probe_rows = m_how.kind == join_kind::full || m_how.kind == join_kind::anti ||
-                                      m_how.kind == (m_how.builds_left ? join_kind::right : join_kind::left);
+        const bool has_pairs = yields_pairs();
+        const bool keeps_probe_rows = m_how.keeps_probe_rows();
         const auto rows_max = static_cast<std::size_t>(m_rows_max);
         std::vector<std::uint32_t> probe_rows;
         std::vector<std::uint32_t> build_rows;
@@ -100,12 +102,35 @@ public:
         }
         const batch probe = take_rows(m_probe, make_indices(std::move(probe_rows)));
         if (m_row == m_groups.size()) m_probe = nullptr;
-        return has_pairs ? combine(probe, take_rows(m_build, with_nulls(std::move(build_rows))), false) : probe;
+        return m_how.has_pairs() ? combine(probe, take_rows(m_build, with_nulls(std::move(build_rows))), false) : probe;
     }
 
 private:
     const side& build_side() const noexcept { return m_how.builds_left ? m_left : m_right; }
     const side& probe_side() const noexcept { return m_how.builds_left ? m_right : m_left; }
+
+    bool yields_pairs() const noexcept { return m_how.has_pairs() && m_how.part != join_step::share::unmatched; }
+
+    /// Needs the columns of both sides.
+    void start() {
+        if (m_left.schema == nullptr) m_left.schema = keys_without_type(m_how.left_keys);
+        if (m_right.schema == nullptr) m_right.schema = keys_without_type(m_how.right_keys);
+        std::vector<arrow::TypeHolder> stored_types;
+        for (std::size_t i = 0; i < m_how.left_keys.size(); ++i) {
+            m_left.keys.push_back(column_index(*m_left.schema, m_how.left_keys[i]));
+            m_right.keys.push_back(column_index(*m_right.schema, m_how.right_keys[i]));
+            m_key_types.push_back(common_key_type(*m_left.schema->field(m_left.keys[i]), *m_right.schema->field(m_right.keys[i])));
+            stored_types.emplace_back(storage_type(m_key_types.back()));
+        }
+        m_grouper = value_of(arrow::compute::Grouper::Make(stored_types), "cannot join on these columns");
+        m_parts.push_back(empty_batch(build_side().schema));
+    }
+
+    /// Returns the group of each row of the build side.
+    arrow::Datum add_keys(const arrow::RecordBatch& rows) {
+        const arrow::compute::ExecBatch keys = keys_of(rows, build_side());
+        return value_of(m_grouper->Consume(arrow::compute::ExecSpan(keys)));
+    }
 
     static schema_ptr keys_without_type(const std::vector<std::string>& names) {
         arrow::FieldVector fields;
@@ -141,16 +166,11 @@ private:
         if (m_build != nullptr) return;
         m_build = concatenate(std::exchange(m_parts, {}));
         m_build_rows_max = rows_in(m_sizes.batch_bytes(), *m_build);
-        std::vector<arrow::TypeHolder> stored_types;
-        stored_types.reserve(m_key_types.size());
-        for (const type_ptr& type : m_key_types) stored_types.emplace_back(storage_type(type));
-        m_grouper = value_of(arrow::compute::Grouper::Make(stored_types), "cannot join on these columns");
         const auto length = static_cast<std::size_t>(m_build->num_rows());
         if (m_how.keeps_build_rows()) m_is_matched.resize(length);
         if (length == 0) return;
 
-        const arrow::compute::ExecBatch keys = keys_of(*m_build, build_side());
-        const arrow::Datum ids = value_of(m_grouper->Consume(arrow::compute::ExecSpan(keys)));
+        const arrow::Datum ids = add_keys(*m_build);
         const auto* const groups = ids.array()->GetValues<std::uint32_t>(1);
         m_starts.resize(m_grouper->num_groups() + std::size_t{2});
         for (std::size_t i = 0; i < length; ++i) ++m_starts[groups[i] + std::size_t{2}];
@@ -161,7 +181,7 @@ private:
 
     std::vector<std::uint32_t> look_up(const arrow::RecordBatch& rows) {
         std::vector<std::uint32_t> groups(static_cast<std::size_t>(rows.num_rows()), none);
-        if (m_order.empty()) return groups;
+        if (m_grouper->num_groups() == 0) return groups;
         const arrow::compute::ExecBatch keys = keys_of(rows, probe_side());
         const arrow::Datum found = value_of(m_grouper->Lookup(arrow::compute::ExecSpan(keys)));
         std::copy_n(found.array()->GetValues<std::uint32_t>(1), groups.size(), groups.begin());
@@ -188,7 +208,7 @@ private:
         arrow::ArrayVector nulls;
         for (const auto& field : probe_side().schema->fields()) nulls.push_back(value_of(arrow::MakeArrayOfNull(field->type(), length)));
         batch probe = arrow::RecordBatch::Make(probe_side().schema, length, std::move(nulls));
-        if (m_how.kind == join_kind::semi || m_how.kind == join_kind::anti) return probe;
+        if (!m_how.has_pairs()) return probe;
         return combine(probe, take_rows(m_build, make_indices(std::move(rows))), true);
     }
 

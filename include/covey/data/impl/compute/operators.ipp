@@ -53,8 +53,7 @@ private:
     formula m_bound;
 };
 
-/// Returns the columns whose types do not depend on the files' contents.
-inline schema_ptr known_columns(const source& from, const listing& files) {
+COVEY_INLINE schema_ptr known_columns(const source& from, const listing& files) {
     if (!from.row_schema.empty() || !files.schema.empty()) return source_schema(from, files, {});
     return files.partition_schema.empty() ? arrow::schema(arrow::FieldVector{}) : load_schema(files.partition_schema);
 }

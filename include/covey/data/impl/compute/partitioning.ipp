@@ -94,7 +94,8 @@ COVEY_INLINE std::vector<std::size_t> plan_buckets(const block_list& blocks, std
     return ends;
 }
 
-COVEY_INLINE std::vector<join_partition> plan_join(join_kind kind, const block_list& left, const block_list& right, std::int64_t target) {
+COVEY_INLINE std::vector<join_partition> plan_join(join_kind kind, const block_list& left, const block_list& right, std::int64_t target,
+                                                   std::int64_t build_bytes_max) {
     block_list both = left;
     both.insert(both.end(), right.begin(), right.end());
     std::vector<join_partition> partitions;
@@ -104,13 +105,26 @@ COVEY_INLINE std::vector<join_partition> plan_join(join_kind kind, const block_l
         const row_ranges right_rows = bucket_rows(right, first, last);
         const std::int64_t left_bytes = estimated_bytes(left, left_rows);
         const std::int64_t right_bytes = estimated_bytes(right, right_rows);
-        const join_step how{.kind = kind, .builds_left = left_bytes < right_bytes && kind != join_kind::semi && kind != join_kind::anti};
+        join_step how{.kind = kind};
+        how.builds_left = left_bytes < right_bytes && how.has_pairs();
         const std::int64_t probe_rows = total_rows(how.builds_left ? right_rows : left_rows);
+        const std::int64_t build_rows = total_rows(how.builds_left ? left_rows : right_rows);
         const std::int64_t probe_bytes = how.builds_left ? right_bytes : left_bytes;
         const std::int64_t build_bytes = left_bytes + right_bytes - probe_bytes;
+        const std::int64_t parts = how.has_pairs() ? std::max<std::int64_t>(std::min(build_bytes / build_bytes_max + 1, build_rows), 1) : 1;
+        if (parts > 1) {
+            if (how.keeps_probe_rows())
+                partitions.push_back({first, last, how.builds_left, 0, probe_rows, 0, build_rows, join_step::share::unmatched});
+            if (how.keeps_build_rows())
+                partitions.push_back({first, last, !how.builds_left, 0, build_rows, 0, probe_rows, join_step::share::unmatched});
+            how.part = join_step::share::pairs;
+        }
         const std::int64_t pieces = how.keeps_build_rows() ? 1 : std::max<std::int64_t>(probe_bytes / std::max(target, build_bytes), 1);
         for (std::int64_t i = 0; i < pieces; ++i) {
-            partitions.push_back({first, last, how.builds_left, probe_rows * i / pieces, probe_rows * (i + 1) / pieces});
+            for (std::int64_t k = 0; k < parts; ++k) {
+                partitions.push_back({first, last, how.builds_left, probe_rows * i / pieces, probe_rows * (i + 1) / pieces,
+                                      build_rows * k / parts, build_rows * (k + 1) / parts, how.part});
+            }
         }
         first = last;
     }

@@ -1,0 +1,246 @@
+// Runs the stages that the last one needs, and decides how each join runs once the size of one side is known.
+#pragma once
+
+#include <covey/data/impl/inputs.ipp>
+
+namespace covey::data::detail {
+
+using bound_branches = std::vector<bound_branch>;
+
+/// Returns true if a condition on these columns selects the same rows before the step as after it.
+inline bool passes_through(const step::operation& what, const std::vector<std::string>& columns) {
+    const auto is_one = [&columns](const std::string& name) { return mentions(columns, name); };
+    if (const auto* const function = std::get_if<function_step>(&what)) return function->is_filter;
+    if (const auto* const column = std::get_if<column_step>(&what)) return !is_one(column->name);
+    if (const auto* const drop = std::get_if<drop_step>(&what)) return std::ranges::none_of(drop->columns, is_one);
+    if (const auto* const rename = std::get_if<rename_step>(&what)) return !is_one(rename->from) && !is_one(rename->to);
+    if (const auto* const select = std::get_if<select_step>(&what)) {
+        return std::ranges::all_of(columns, [select](const std::string& name) { return std::ranges::count(select->columns, name) != 0; });
+    }
+    return std::holds_alternative<filter_step>(what);
+}
+
+/// Returns the columns that a branch yields, or null if only a user's function can tell.
+inline schema_ptr predict_columns(const bound_branch& what, size_limits sizes) {
+    schema_ptr schema = what.segments.size() == 1 ? load_schema(what.schema) : nullptr;
+    const stop_token never;
+    for (const step& each : what.segments[0].steps) {
+        const auto* const function = std::get_if<function_step>(&each.what);
+        if (schema == nullptr || (function != nullptr && !function->is_filter)) return nullptr;
+        if (function != nullptr) continue;
+        const std::unique_ptr<batch_operator> op = make_operator(each.what, sizes, &never);
+        op->push(empty_batch(schema));
+        batch rows = op->pull();
+        if (rows == nullptr) {
+            op->finish();
+            rows = op->pull();
+        }
+        schema = rows == nullptr ? nullptr : rows->schema();
+    }
+    return schema;
+}
+
+inline std::int64_t input_bytes(const bound_branches& all) noexcept {
+    std::int64_t bytes = 0;
+    for (const bound_branch& each : all) bytes += each.bytes;
+    return bytes;
+}
+
+/// Returns true if it is cheaper to give all of `side` to each task of `probe` than to shuffle that, and those tasks can hold it.
+inline bool suits_broadcast(const block_set& side, const bound_branches& probe, const run_layout& layout) {
+    const std::int64_t bytes = total_bytes(side.blocks());
+    std::int64_t tasks = 0;
+    for (const bound_branch& each : probe) {
+        std::int64_t held = bytes;
+        for (const std::shared_ptr<block_set>& other : each.broadcast) held += total_bytes(other->blocks());
+        if (each.segments.size() > 1 || held > layout.sizes.block) return false;
+        tasks += static_cast<std::int64_t>(each.partitions);
+    }
+    const bool uses_all_workers = tasks >= layout.workers || input_bytes(probe) <= layout.sizes.block / 32;
+    return uses_all_workers && bytes <= std::max(input_bytes(probe), layout.sizes.block / 64) / tasks;
+}
+
+class stage_preparer {
+public:
+    stage_preparer(std::shared_ptr<execution> run, environment& env)
+        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()) {}
+
+    /// Runs the stages that this one needs.
+    task<bound_branches> bind_stage(std::size_t number) {
+        bound_branches all;
+        for (const branch& each : m_run->what.stages[number].branches) {
+            bound_branches some = co_await bind_branch(&each);
+            std::ranges::move(some, std::back_inserter(all));
+        }
+        co_return all;
+    }
+
+    std::shared_ptr<stage> make_stage(std::size_t number, bound_branches branches) {
+        return std::make_shared<stage>(m_run, number, std::move(branches), m_env.random());
+    }
+
+private:
+    using set_ptr = std::shared_ptr<block_set>;
+
+    task<set_ptr> store(std::size_t number, bound_branches* branches) {
+        std::shared_ptr<stage> next = make_stage(number, std::move(*branches));
+        set_ptr stored = co_await store_stage(std::move(next));
+        m_columns[number] = load_schema(stored->schema());
+        co_return stored;
+    }
+
+    bool applies(const early_filter& filter) const {
+        const auto may_have_column = [&](std::size_t number) {
+            if (m_columns[number] == nullptr) return true;
+            const std::vector<std::string> names = m_columns[number]->field_names();
+            return std::ranges::any_of(filter.condition.columns(), [&names](const std::string& name) { return mentions(names, name); });
+        };
+        return std::ranges::none_of(filter.left_stages, may_have_column);
+    }
+
+    /// Returns true if an early filter depends on the columns of this stage.
+    bool decides_filter(std::size_t number) const {
+        for (const stage_plan& each_stage : m_run->what.stages) {
+            for (const branch& each : each_stage.branches) {
+                const auto names_it = [number](const early_filter& filter) { return std::ranges::count(filter.left_stages, number) != 0; };
+                if (std::ranges::any_of(each.early_filters, names_it)) return true;
+            }
+        }
+        return false;
+    }
+
+    /// Returns the segments without the early filters that do not apply.
+    std::vector<segment> segments_of(const branch& what) const {
+        std::vector<segment> all = what.segments;
+        for (const early_filter& filter : what.early_filters) {
+            if (applies(filter)) continue;
+            for (segment& part : all) std::erase_if(part.steps, [&filter](const step& each) { return each.id == filter.step_id; });
+        }
+        return all;
+    }
+
+    /// Returns the early filters that would mean the same on the branch's input.
+    std::vector<expression> input_conditions(const branch& what) const {
+        std::vector<expression> found;
+        for (const early_filter& filter : what.early_filters) {
+            const std::vector<std::string> columns = filter.condition.columns();
+            const auto keeps_them = [&columns](const step& each) { return passes_through(each.what, columns); };
+            if (what.segments.size() == 1 && applies(filter) && std::ranges::all_of(what.segments[0].steps, keeps_them))
+                found.push_back(filter.condition);
+        }
+        return found;
+    }
+
+    static bound_branch reading(bound_branch bound, const block_set& set) {
+        bound.schema = set.schema();
+        bound.bytes += total_bytes(set.blocks());
+        return bound;
+    }
+
+    task<bound_branch> bind_input(const branch* what) {
+        const run_layout& layout = m_run->layout;
+        if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
+            task<bound_branch> binding = bind_scan(m_run.get(), scan, input_conditions(*what));
+            co_return co_await std::move(binding);
+        }
+        if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows);
+        if (const auto* const stored = std::get_if<stored_node>(&what->input))
+            co_return reading(bind_stored(stored->blocks, -1), *stored->blocks);
+        if (const auto* const memory = std::get_if<memory_node>(&what->input)) {
+            const set_ptr set = co_await on_workers(store_memory(memory, layout.sizes));
+            co_return reading(
+                bind_evenly(set, even_partitions(layout, total_rows(set->blocks()), total_bytes(set->blocks()) / layout.sizes.block)),
+                *set);
+        }
+        const std::size_t number = std::get<exchange>(what->input).stages[0];
+        bound_branches earlier = co_await bind_stage(number);
+        const set_ptr set = co_await store(number, &earlier);
+        auto divide = [&] { return reading(bind_exchange(*m_run, *what, set), *set); };
+        bound_branch bound = co_await blocking(divide);
+        bound.shuffled.push_back(set);
+        co_return bound;
+    }
+
+    task<bound_branches> bind_branch(const branch* what) {
+        const auto* const from = std::get_if<exchange>(&what->input);
+        if (from != nullptr && from->stages.size() == 2) co_return co_await bind_sides(what, from->stages[0], from->stages[1]);
+        bound_branch bound = co_await bind_input(what);
+        bound.input_id = what->input_id;
+        bound.segments = segments_of(*what);
+        bound_branches one;
+        one.push_back(std::move(bound));
+        co_return one;
+    }
+
+    /// Runs the side of a join that is more likely to be small. If it is, the join and what follows become part of the other side.
+    task<bound_branches> bind_sides(const branch* what, std::size_t left_stage, std::size_t right_stage) {
+        std::vector<segment> segments = segments_of(*what);
+        auto& how = std::get<join_step>(segments[0].steps[0].what);
+        const bool may_send_left = how.kind == join_kind::inner || how.kind == join_kind::right;
+        const bool may_send_right = how.kind != join_kind::full && how.kind != join_kind::right;
+        set_ptr left_set;
+        set_ptr right_set;
+
+        bound_branches left = co_await bind_stage(left_stage);
+        if (decides_filter(left_stage)) {
+            auto predict = [&] { return predict_columns(left[0], m_run->layout.sizes); };
+            m_columns[left_stage] = co_await blocking(predict);
+            if (m_columns[left_stage] == nullptr) left_set = co_await store(left_stage, &left);
+        }
+        bound_branches right = co_await bind_stage(right_stage);
+        if (left_set == nullptr && may_send_right && (!may_send_left || input_bytes(right) <= input_bytes(left))) {
+            right_set = co_await store(right_stage, &right);
+            how.right_schema = right_set->schema();
+            if (suits_broadcast(*right_set, left, m_run->layout)) co_return broadcast(right_set, std::move(left), std::move(segments));
+        }
+        if (left_set == nullptr) left_set = co_await store(left_stage, &left);
+        how.left_schema = left_set->schema();
+        if (right_set == nullptr) {
+            how.builds_left = true;
+            if (may_send_left && suits_broadcast(*left_set, right, m_run->layout))
+                co_return broadcast(left_set, std::move(right), std::move(segments));
+            right_set = co_await store(right_stage, &right);
+            how.right_schema = right_set->schema();
+        }
+
+        auto divide = [&] { return reading(reading(bind_join(m_run->layout, left_set, right_set, how), *right_set), *left_set); };
+        bound_branch bound = co_await blocking(divide);
+        bound.input_id = what->input_id;
+        bound.segments = std::move(segments);
+        bound.shuffled.push_back(left_set);
+        bound.shuffled.push_back(right_set);
+        bound_branches one;
+        one.push_back(std::move(bound));
+        co_return one;
+    }
+
+    /// Appends the segments, of which the join is the first step, to each branch of its probe side.
+    bound_branches broadcast(const set_ptr& side, bound_branches probe, std::vector<segment> segments) {
+        auto& how = std::get<join_step>(segments[0].steps[0].what);
+        how.is_broadcast = true;
+        how.build_rows = total_rows(side->blocks());
+        for (bound_branch& each : probe) {
+            std::ranges::copy(segments[0].steps, std::back_inserter(each.segments[0].steps));
+            each.segments.insert(each.segments.end(), segments.begin() + 1, segments.end());
+            each.broadcast.push_back(side);
+            each.shuffled.push_back(side);
+        }
+        m_run->update([](run_statistics& all) { ++all.broadcast_joins; });
+        return probe;
+    }
+
+    const std::shared_ptr<execution> m_run;
+    environment& m_env;
+    std::vector<schema_ptr> m_columns;  // of each stage's output, once known
+};
+
+COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
+    environment& env = service_host::of(co_await get_context()).calls().env();
+    co_await run->pools.start();
+    stage_preparer preparer(run, env);
+    const std::size_t last = run->what.stages.size() - 1;
+    bound_branches branches = co_await preparer.bind_stage(last);
+    co_return preparer.make_stage(last, std::move(branches));
+}
+
+}  // namespace covey::data::detail
