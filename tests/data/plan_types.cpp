@@ -182,6 +182,33 @@ TEST_CASE("a filter after a join skips the input of the side that has its column
     CHECK(rows_read(data::join_kind::left, col("tag").is_null()) == numbers{1000, 1000, 0});
 }
 
+TEST_CASE("a limit after a sort reads only the row groups that can have its rows", "[data]") {
+    group peers(2);
+    const temporary_directory folder;
+    // 40 files of one row group. Their ranges overlap, and pairs of them tie.
+    const auto key = col("value") / 200 * 3 + col("value") % 5;
+    const auto all = data::range(4000).with_column("key", data::if_else(col("value") % 7 == 0, std::nullopt, key));
+    for (const data::expression& typed : {col("key") - 30, col("key").cast("decimal(9,2)"), col("key") * -0.5,
+                                          data::expression("2024-01-01").cast("date").add_months(col("key"))}) {
+        CAPTURE(typed.text());
+        const auto rows = all.with_column("key", typed);
+        peers[0].run(rows.repartition(40).write_parquet(folder.file("t"), {.overwrite = true}));
+        for (const bool is_descending : {false, true}) {
+            const auto first = [is_descending](const data::dataset<>& input) {
+                return input.sort(data::sort_key{"KEY", is_descending}).limit(3);
+            };
+            const auto stored = data::read(folder.file("t"));
+            data::run_statistics statistics;
+            CHECK(outcome(peers, first(stored), {.statistics = &statistics}) == outcome(peers, first(rows)));
+            CHECK(operator_named(statistics, "read " + folder.path()).rows == 400);
+            const auto is_middle = col("value") / 1000 == 2;
+            CHECK(outcome(peers, first(stored.filter(is_middle))) == outcome(peers, first(rows.filter(is_middle))));
+            const auto other = col("value") % 999;
+            CHECK(outcome(peers, first(stored.with_column("key", other))) == outcome(peers, first(rows.with_column("key", other))));
+        }
+    }
+}
+
 struct visit {
     std::int64_t user = 0;
     std::int64_t time = 0;

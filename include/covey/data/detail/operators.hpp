@@ -40,6 +40,7 @@ bool can_prune(const expression& filter, const schema_ptr& schema);
 
 /// As inspect_files, with one of our expressions. Other than partition columns are pruned only if the row type or the listing gives their
 /// final types, on which the meaning of a constant depends.
-inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter);
+inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter,
+                               const std::optional<ranking>& order);
 
 }  // namespace covey::data::detail

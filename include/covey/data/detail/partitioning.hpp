@@ -31,6 +31,8 @@ row_ranges bucket_rows(const block_list& blocks, std::size_t first, std::size_t 
 /// Groups consecutive items into tasks of at most about `size_max`, and returns the end of each. Tasks shrink toward the end, so that the
 /// workers finish together. There is at least one.
 std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers, std::int64_t size_max);
+/// The same with as few tasks of about equal size as give each worker the same number.
+std::vector<std::size_t> plan_equal_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers, std::int64_t size_max);
 
 /// Groups consecutive buckets into partitions of about `target` bytes, and returns the end of each. There is at least one, and a bucket
 /// above the target shares its partition only with empty ones.

@@ -66,6 +66,14 @@ struct split {
     std::int64_t rows = -1;      ///< negative if unknown
     std::int64_t bytes = 0;      ///< an estimate of its size in memory
     std::string details{};       ///< private to the format
+    /// If it was asked for: how early one of its rows comes in an order, and none comes earlier. A larger value is earlier.
+    std::optional<double> best{};
+};
+
+/// An order of rows by one column, whose final type the row type or the listing gives.
+struct ranking {
+    std::string column{};
+    bool is_descending = false;
 };
 
 /// What reading the metadata of some files has found.
@@ -96,7 +104,9 @@ listing list_files(const source& from);
 /// Cuts files into splits of about `split_bytes` each, where the format allows it. If there is a `filter`, which is not bound and may
 /// name columns that a file lacks, splits whose statistics or partition values show that no row passes it are left out.
 /// Files that their partition values exclude still add their schema, unless the row type or the table declares it.
-inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes, const arrow::compute::Expression* filter);
+/// With `order`, each Parquet row group is a split, which has `best` if its statistics tell that.
+inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes, const arrow::compute::Expression* filter,
+                         const std::optional<ranking>& order = {});
 
 /// Inspection sees only the start of a JSON Lines file. These find the types in the rest, so that several peers can share the work.
 /// `json_chunks` returns nothing if the start is all there is, and `infer_json_chunk` returns a saved schema. @{

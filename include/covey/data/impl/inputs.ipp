@@ -102,7 +102,7 @@ inline std::int64_t split_bytes_for(const run_layout& layout, const listing& all
 }
 
 inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
-                                        const std::optional<expression>* filter) {
+                                        const std::optional<expression>* filter, const std::optional<ranking>* order) {
     constexpr std::int64_t files_per_call_max = 256;
     const std::int64_t split_bytes = split_bytes_for(run->layout, run->listings.at(scan));
     const std::int64_t files = std::ssize(all->files);
@@ -115,7 +115,7 @@ inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, c
                            {first + even_border(files, i, found.size()), first + even_border(files, i + 1, found.size())},
                            all->schema,
                            all->partition_schema};
-        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, *filter);
+        found[i] = co_await remote(fn<inspect_with_filter>, *from, some, split_bytes, *filter, *order);
     };
     co_await for_each_index(0, found.size(), static_cast<std::size_t>(2 * run->workers), inspect);
     inspection whole;
@@ -188,15 +188,46 @@ inline std::optional<expression> with_conditions(std::optional<expression> filte
     return filter;
 }
 
-/// `early` has the conditions from above a join that may be about this input.
-inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, std::vector<expression> early) {
+/// Keeps the splits that may have one of the first `rows` rows. Each of the best splits has a row that beats all of a worse one.
+inline void keep_best_splits(std::vector<split>& splits, std::int64_t rows) {
+    std::vector<double> best;
+    for (const split& each : splits) {
+        if (each.best) best.push_back(*each.best);
+    }
+    if (std::ssize(best) <= rows) return;
+    std::ranges::nth_element(best, best.begin() + rows - 1, std::greater());
+    std::erase_if(splits, [last = best.begin()[rows - 1]](const split& each) { return each.best && *each.best < last; });
+}
+
+inline std::int64_t total_rows(const std::vector<split>& splits) noexcept {
+    std::int64_t rows = 0;
+    for (const split& each : splits) rows += each.rows;
+    return rows;
+}
+
+/// What the later steps tell about a scan.
+struct scan_hints {
+    std::vector<expression> early{};  ///< conditions from above a join that may be about this input
+    const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
+    bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
+};
+
+inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* top) noexcept {
+    constexpr std::int64_t rows_max = 1000;  // few inputs have many more row groups
+    return top != nullptr && top->rows > 0 && top->rows <= rows_max && all.format == file_format::parquet &&
+           scan.from.on_bad_input == bad_input::fail;
+}
+
+inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
+    std::vector<expression>& early = hints->early;
+    std::optional<ranking> order;
     const listing& all = run->listings.at(scan);
     scan_input shared{scan->from, all.format};
     shared.from.paths.clear();
     const bool is_schema_known = !all.schema.empty() || !scan->from.row_schema.empty();
     const schema_ptr known = known_columns(scan->from, all);
     std::optional<expression> filter = with_conditions(scan->filter, early, *known);
-    inspection found = co_await inspect_listing(run, scan, &shared.from, &all, &filter);
+    inspection found = co_await inspect_listing(run, scan, &shared.from, &all, &filter, &order);
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
 
     bool prunes_again = false;
@@ -209,7 +240,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, std::
     const schema_ptr schema = co_await blocking(unify);
     // The files may spell a partition column differently.
     const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
-    if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, std::move(early));
+    if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, hints);
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
     std::set<std::string> wanted;
@@ -219,27 +250,38 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, std::
             shared.columns.push_back(i);
     }
 
-    if (prunes_again) {  // now that the columns have their final types
-        const listing remaining = remaining_files(all, found.splits, shared.schema);
+    if (!filter && may_rank(*scan, all, hints->top)) {
+        const sort_key& key = hints->top->keys[0];
+        if (const int index = find_column(*schema, key.column); index >= 0) order = {schema->field(index)->name(), key.is_descending};
+    }
+    if (prunes_again || order) {  // now that the columns have their final types
+        const listing remaining = remaining_files(all, found.splits, is_schema_known ? all.schema : shared.schema);
         source plain = shared.from;
-        plain.path_column.clear();  // the schema has it already
-        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining, &filter);
-        found.splits = std::move(pruned.splits);
+        if (!is_schema_known) plain.path_column.clear();  // the schema has it already
+        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining, &filter, &order);
+        if (order) keep_best_splits(pruned.splits, hints->top->rows);
+        // A split for each row group costs more than it saves, unless many are left out.
+        if (!order || 4 * total_rows(pruned.splits) <= 3 * total_rows(found.splits)) found.splits = std::move(pruned.splits);
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
     std::vector<split> splits = std::move(found.splits);
     const partition_result skipped_files{.skipped = std::move(found.skipped)};
     run->record(service_host::of(co_await get_context()).calls().env(), skipped_files);
 
+    arrow::FieldVector fields;
+    for (const int index : shared.columns) fields.push_back(schema->field(index));
+    bound_branch bound{.schema = save_schema(arrow::schema(fields))};
     constexpr std::int64_t cost_of_opening = 4 << 10;
     std::vector<std::int64_t> sizes;
     sizes.reserve(splits.size());
-    for (const split& each : splits) sizes.push_back(each.bytes + cost_of_opening);
-    std::vector<std::size_t> ends = plan_tasks(sizes, run->layout.workers, 4 * run->layout.sizes.block);
-    arrow::FieldVector fields;
-    for (const int index : shared.columns) fields.push_back(schema->field(index));
-    bound_branch bound{.partitions = ends.size(), .schema = save_schema(arrow::schema(fields))};
-    for (const split& each : splits) bound.bytes += each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
+    for (const split& each : splits) {
+        const std::int64_t wanted_bytes = each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
+        bound.bytes += wanted_bytes;
+        sizes.push_back((hints->prefers_few_tasks && all.format == file_format::parquet ? wanted_bytes : each.bytes) + cost_of_opening);
+    }
+    std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
+                                                             : plan_tasks(sizes, run->layout.workers, 4 * run->layout.sizes.block);
+    bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
         for (std::size_t i = index == 0 ? 0 : ends[index - 1]; i < ends[index]; ++i) input.scan->splits.push_back(splits[i]);

@@ -20,6 +20,28 @@ inline bool passes_through(const step::operation& what, const std::vector<std::s
     return std::holds_alternative<filter_step>(what);
 }
 
+/// Returns the step that keeps the first rows of a sort, if it gets all rows of the branch's input and their first key.
+inline const top_step* top_of_input(const branch& what) {
+    const std::vector<step>& steps = what.segments[0].steps;
+    const auto found = std::ranges::find_if(steps, [](const step& each) { return std::holds_alternative<top_step>(each.what); });
+    if (found == steps.end()) return nullptr;
+    const auto& top = std::get<top_step>(found->what);
+    const auto keeps_rows = [&top](const step& each) {
+        return !std::holds_alternative<filter_step>(each.what) && !std::holds_alternative<function_step>(each.what) &&
+               passes_through(each.what, {top.keys[0].column});
+    };
+    return std::all_of(steps.begin(), found, keeps_rows) ? &top : nullptr;
+}
+
+/// Returns true if a user's code may make some tasks much slower than others.
+inline bool calls_user(const physical_plan& what) {
+    const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
+    const auto calls = [&](const branch& each) {
+        return each.segments.size() > 1 || std::ranges::any_of(each.segments[0].steps, is_function);
+    };
+    return std::ranges::any_of(what.stages, [&calls](const stage_plan& each) { return std::ranges::any_of(each.branches, calls); });
+}
+
 /// Returns the columns that a branch yields, or null if only a user's function can tell.
 inline schema_ptr predict_columns(const bound_branch& what, size_limits sizes) {
     schema_ptr schema = what.segments.size() == 1 ? load_schema(what.schema) : nullptr;
@@ -68,8 +90,9 @@ public:
     /// Runs the stages that this one needs.
     task<bound_branches> bind_stage(std::size_t number) {
         bound_branches all;
-        for (const branch& each : m_run->what.stages[number].branches) {
-            bound_branches some = co_await bind_branch(&each);
+        const stage_plan& what = m_run->what.stages[number];
+        for (const branch& each : what.branches) {
+            bound_branches some = co_await bind_branch(&each, what.output.order.what == ordering::kind::hash);
             std::ranges::move(some, std::back_inserter(all));
         }
         co_return all;
@@ -137,11 +160,11 @@ private:
         return bound;
     }
 
-    task<bound_branch> bind_input(const branch* what) {
+    task<bound_branch> bind_input(const branch* what, bool is_hashed) {
         const run_layout& layout = m_run->layout;
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
-            task<bound_branch> binding = bind_scan(m_run.get(), scan, input_conditions(*what));
-            co_return co_await std::move(binding);
+            scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what)};
+            co_return co_await bind_scan(m_run.get(), scan, &hints);
         }
         if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows);
         if (const auto* const stored = std::get_if<stored_node>(&what->input))
@@ -161,10 +184,11 @@ private:
         co_return bound;
     }
 
-    task<bound_branches> bind_branch(const branch* what) {
+    /// `is_hashed`: its rows go to a join or an aggregate.
+    task<bound_branches> bind_branch(const branch* what, bool is_hashed) {
         const auto* const from = std::get_if<exchange>(&what->input);
         if (from != nullptr && from->stages.size() == 2) co_return co_await bind_sides(what, from->stages[0], from->stages[1]);
-        bound_branch bound = co_await bind_input(what);
+        bound_branch bound = co_await bind_input(what, is_hashed);
         bound.input_id = what->input_id;
         bound.segments = segments_of(*what);
         bound_branches one;

@@ -59,10 +59,10 @@ COVEY_INLINE schema_ptr known_columns(const source& from, const listing& files) 
 }
 
 COVEY_INLINE inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes,
-                                            const std::optional<expression>& filter) {
+                                            const std::optional<expression>& filter, const std::optional<ranking>& order) {
     std::optional<arrow::compute::Expression> condition;
     if (filter) condition = pruning_condition(*filter, *known_columns(from, files));
-    return inspect_files(from, files, split_bytes, condition ? &*condition : nullptr);
+    return inspect_files(from, files, split_bytes, condition ? &*condition : nullptr, order);
 }
 
 COVEY_INLINE bool can_prune(const expression& filter, const schema_ptr& schema) { return pruning_condition(filter, *schema).has_value(); }

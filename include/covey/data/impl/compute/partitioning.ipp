@@ -79,6 +79,23 @@ COVEY_INLINE std::vector<std::size_t> plan_tasks(const std::vector<std::int64_t>
     return ends;
 }
 
+COVEY_INLINE std::vector<std::size_t> plan_equal_tasks(const std::vector<std::int64_t>& sizes, std::int64_t workers,
+                                                       std::int64_t size_max) {
+    std::vector<std::size_t> ends;
+    std::int64_t left = std::accumulate(sizes.begin(), sizes.end(), std::int64_t{0});
+    std::int64_t tasks = (left / size_max / workers + 1) * workers;
+    std::size_t next = 0;
+    do {
+        const std::int64_t target = left / std::max<std::int64_t>(tasks--, 1);
+        for (std::int64_t taken = 0, count = 0; next < sizes.size() && (count == 0 || taken + sizes[next] / 2 <= target); ++count) {
+            taken += sizes[next];
+            left -= sizes[next++];
+        }
+        ends.push_back(next);
+    } while (next < sizes.size());
+    return ends;
+}
+
 COVEY_INLINE std::vector<std::size_t> plan_buckets(const block_list& blocks, std::int64_t target) {
     std::vector<std::size_t> ends;
     std::int64_t taken = 0;

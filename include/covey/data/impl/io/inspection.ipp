@@ -23,12 +23,14 @@ inline schema_ptr path_columns(const source& from, const input_file& file) {
 
 class file_inspector {
 public:
-    file_inspector(const source& from, const listing& files, std::int64_t split_bytes, const arrow_expression* filter)
+    file_inspector(const source& from, const listing& files, std::int64_t split_bytes, const arrow_expression* filter,
+                   std::optional<ranking> order)
         : m_from(from),
           m_format(files.format),
           m_split_bytes(std::max<std::int64_t>(split_bytes, 1)),
           m_row(load_schema(from.row_schema)),
-          m_table(load_schema(files.schema)) {
+          m_table(load_schema(files.schema)),
+          m_order(std::move(order)) {
         if (filter != nullptr) add_conjuncts(*filter, m_conjuncts);
         const schema_ptr declared = declared_types(from);
         arrow::FieldVector fixed = declared->fields();
@@ -64,7 +66,7 @@ public:
 private:
     file_layout read_layout(const input_file& file) const {
         switch (m_format) {
-            case file_format::parquet: return inspect_parquet(file, m_split_bytes, m_conjuncts, *m_fixed, m_table);
+            case file_format::parquet: return inspect_parquet(file, m_split_bytes, m_conjuncts, *m_fixed, m_table, m_order);
             case file_format::csv: return inspect_csv(m_from, file, m_split_bytes);
             case file_format::json_lines: return inspect_json(m_from, file, m_split_bytes);
             case file_format::ipc: return inspect_ipc(file, m_split_bytes);
@@ -79,6 +81,7 @@ private:
     std::int64_t m_split_bytes;
     schema_ptr m_row;
     schema_ptr m_table;
+    std::optional<ranking> m_order;
     schema_ptr m_fixed;
     std::vector<arrow_expression> m_conjuncts;
 };
@@ -139,9 +142,9 @@ private:
 namespace covey::data::detail {
 
 COVEY_INLINE inspection inspect_files(const source& from, const listing& files, std::int64_t split_bytes,
-                                      const arrow::compute::Expression* filter) {
+                                      const arrow::compute::Expression* filter, const std::optional<ranking>& order) {
     initialize_arrow();
-    const io::file_inspector inspector(from, files, split_bytes, filter);
+    const io::file_inspector inspector(from, files, split_bytes, filter, order);
     const io::partition_pruner pruner(inspector.conjuncts(), io::partition_schema(from, files));
     inspection result;
     std::set<std::string> seen;
@@ -149,7 +152,7 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
         std::string saved = save_schema(schema);
         if (schema != nullptr && seen.insert(saved).second) result.schemas.emplace_back(file.path, std::move(saved));
     };
-    const io::file_inspector without_splits(from, files, std::numeric_limits<std::int64_t>::max() / 2, nullptr);
+    const io::file_inspector without_splits(from, files, std::numeric_limits<std::int64_t>::max() / 2, nullptr, {});
     const bool is_schema_known = !files.schema.empty() || !from.row_schema.empty();
     for (const input_file& file : files.files) {
         bool is_excluded = false;

@@ -86,7 +86,7 @@ inline std::int64_t decoded_bytes(const parquet::RowGroupMetaData& group, int le
 
 /// `table` is null, or has the declared columns. If it maps them, the details of each split are the file's columns by the table's names.
 inline file_layout inspect_parquet(const input_file& file, std::int64_t split_bytes, const std::vector<arrow_expression>& conjuncts,
-                                   const arrow::Schema& fixed, const schema_ptr& table) {
+                                   const arrow::Schema& fixed, const schema_ptr& table, const std::optional<ranking>& order) {
     const auto reader = open_parquet_file(file);
     const std::shared_ptr<parquet::FileMetaData> footer = reader->parquet_reader()->metadata();
     footer_cache::instance().add(file, footer);
@@ -97,21 +97,23 @@ inline file_layout inspect_parquet(const input_file& file, std::int64_t split_by
         layout.schema = arrow::schema(mapped_fields(layout.schema->fields(), table->fields()));
         details = save_schema(layout.schema);
     }
-    const row_group_pruner pruner(conjuncts, reader->manifest(), file, *layout.schema, fixed);
+    std::optional<row_group_pruner> pruner;
+    if (!conjuncts.empty() || order) pruner.emplace(conjuncts, reader->manifest(), file, *layout.schema, fixed);
     std::int64_t next_row = 0;
     for (int index = 0; index < footer->num_row_groups(); ++index) {
         const std::unique_ptr<parquet::RowGroupMetaData> group = footer->RowGroup(index);
         const std::int64_t first_row = std::exchange(next_row, next_row + group->num_rows());
-        if (group->num_rows() <= 0 || !pruner.keeps(*group)) continue;
+        if (group->num_rows() <= 0 || (pruner && !pruner->keeps(*group))) continue;
         std::int64_t bytes = 0;
         for (int leaf = 0; leaf < group->num_columns(); ++leaf) bytes += decoded_bytes(*group, leaf);
-        if (layout.splits.empty() || layout.splits.back().end != index || layout.splits.back().bytes + bytes > split_bytes) {
+        if (order || layout.splits.empty() || layout.splits.back().end != index || layout.splits.back().bytes + bytes > split_bytes) {
             layout.splits.push_back({.file = file, .begin = index, .first_row = first_row, .rows = 0, .details = details});
         }
         split& last = layout.splits.back();
         last.end = index + 1;
         last.rows += group->num_rows();
         last.bytes += bytes;
+        if (order && !file.deleted) last.best = pruner->best_of(*group, *order);
     }
     return layout;
 }

@@ -1,10 +1,12 @@
 // Deciding from partition values and Parquet statistics that no row passes a filter. Any doubt keeps the rows.
 #pragma once
 
+#include <covey/data/detail/types.hpp>
 #include <covey/data/impl/io/partitions.ipp>
 
 #include <arrow/compute/expression.h>
 #include <arrow/dataset/file_parquet.h>
+#include <parquet/arrow/reader.h>
 #include <parquet/arrow/schema.h>
 #include <parquet/metadata.h>
 #include <parquet/statistics.h>
@@ -96,7 +98,6 @@ public:
     /// `own` has the file's columns by the table's names. `fixed` has the types that the row type, the table or the user gives to columns.
     row_group_pruner(const std::vector<arrow_expression>& conjuncts, const parquet::arrow::SchemaManifest& manifest, const input_file& file,
                      const arrow::Schema& own, const arrow::Schema& fixed) {
-        if (conjuncts.empty()) return;
         arrow::FieldVector fields;
         for (std::size_t i = 0; i < manifest.schema_fields.size(); ++i) {
             const parquet::arrow::SchemaField& column = manifest.schema_fields[i];
@@ -142,6 +143,29 @@ public:
             }
         }
         return true;
+    }
+
+    /// Returns `split::best`. Rounding to a double can make two values equal, but never reverses them.
+    std::optional<double> best_of(const parquet::RowGroupMetaData& group, const ranking& order) const {
+        const int column = m_schema->GetFieldIndex(order.column);
+        if (column < 0) return std::nullopt;
+        const type_ptr& type = m_schema->field(column)->type();
+        const std::shared_ptr<parquet::Statistics> statistics = group.ColumnChunk(m_leaves[static_cast<std::size_t>(column)])->statistics();
+        if ((!is_number(*type) && !is_instant(*type)) || statistics == nullptr || !statistics->HasMinMax()) return std::nullopt;
+        const std::optional<bool> is_exact = order.is_descending ? statistics->is_max_value_exact() : statistics->is_min_value_exact();
+        std::shared_ptr<arrow::Scalar> min;
+        std::shared_ptr<arrow::Scalar> max;
+        if (!is_exact.value_or(true) || !parquet::arrow::StatisticsAsScalars(*statistics, &min, &max).ok()) return std::nullopt;
+        const bool is_float = arrow::is_floating(type->id());
+        try {
+            const array_ptr first =
+                convert(repeat(order.is_descending ? *max : *min, 1), is_float ? arrow::float64() : type, lost_digits::refuse);
+            const double value = is_float ? *first->data()->GetValues<double>(1) : static_cast<double>(exact_values(*first)[0]);
+            if (std::isnan(value)) return std::nullopt;
+            return order.is_descending ? value : -value;
+        } catch (const data_error&) {
+            return std::nullopt;  // reading the rows reports it
+        }
     }
 
 private:
