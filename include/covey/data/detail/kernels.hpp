@@ -38,6 +38,10 @@ inline batch take_rows(const batch& rows, const array_ptr& indices) {
 /// becomes its storage.
 array_ptr canonical_key(const array_ptr& column);
 
+[[noreturn]] inline void throw_not_a_key(const arrow::DataType& type) {
+    throw data_error("a column of type " + type.ToString() + " cannot be the key of a group or join");
+}
+
 /// Returns the stable order of the rows, as 64-bit indices.
 array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
 

@@ -1,10 +1,10 @@
 #pragma once
 
 #include <covey/data/impl/compute/accumulators.ipp>
+#include <covey/data/impl/compute/key_table.ipp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
-#include <arrow/compute/row/grouper.h>
 #include <arrow/scalar.h>
 
 #include <algorithm>
@@ -67,34 +67,26 @@ public:
                              describe(*rows->schema()));
         }
         if (rows->num_rows() == 0) return;
-        const batch keys = value_of(rows->SelectColumns(m_keys));
-        arrow::compute::ExecBatch key_columns(*keys);
-        for (arrow::Datum& key : key_columns.values) key = canonical_key(key.make_array());
-        const arrow::Datum ids = m_grouper != nullptr ? value_of(m_grouper->Consume(arrow::compute::ExecSpan(key_columns)))
-                                                      : value_of(arrow::MakeArrayFromScalar(arrow::UInt32Scalar(0), rows->num_rows()));
+        const arrow::Datum ids =
+            make_indices(m_table ? add_keys(*rows) : std::vector<std::uint32_t>(static_cast<std::size_t>(rows->num_rows())));
         for (std::size_t i = 0; i < m_accumulators.size(); ++i) {
             m_accumulators[i]->resize(groups());
             m_accumulators[i]->consume(m_inputs[i] < 0 ? nullptr : rows->column(m_inputs[i]), ids);
         }
-        constexpr std::int64_t table_bytes = 32;
-        constexpr std::int64_t state_bytes = 24;
-        const std::int64_t group_bytes = 2 * bytes_of(*keys) / rows->num_rows() + table_bytes + state_bytes * std::ssize(m_accumulators);
         // Distinct values must be counted once. Their shuffle has limited how many a task gets.
-        if (std::ranges::any_of(m_how.results, counts_distinct)) return;
-        if (m_how.part == phase::partial && groups() * group_bytes > 2 * m_sizes.partition()) finish();
+        if (m_how.part != phase::partial || !m_table || std::ranges::any_of(m_how.results, counts_distinct)) return;
+        constexpr std::int64_t state_bytes = 24;
+        if (m_table->bytes() + m_key_bytes + groups() * state_bytes * std::ssize(m_accumulators) > 2 * m_sizes.partition()) finish();
     }
 
     void finish() override {
         if (m_schema == nullptr && !m_how.is_distinct && m_how.keys.empty() && m_how.part != phase::partial)
             m_output = results_of_nothing();
         if (m_schema == nullptr) return;
+        const std::int64_t length = groups();
         arrow::ArrayVector columns;
         std::vector<std::string> names = m_how.keys;
-        if (m_grouper != nullptr) {
-            for (const arrow::Datum& key : value_of(m_grouper->GetUniques()).values) {
-                columns.push_back(from_storage(key.make_array(), m_schema->field(m_keys[columns.size()])->type()));
-            }
-        }
+        if (std::exchange(m_table, std::nullopt)) columns = concatenate(std::exchange(m_new_keys, {}))->columns();
         auto state = m_accumulators.begin();
         for (const aggregation& result : m_how.results) {
             columns.push_back((*state++)->finalize());
@@ -110,11 +102,11 @@ public:
         }
         arrow::FieldVector fields;
         for (std::size_t i = 0; i < columns.size(); ++i) fields.push_back(arrow::field(names[i], columns[i]->type()));
-        m_output = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), groups(), std::move(columns));
+        m_output = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), length, std::move(columns));
         m_offset = 0;
         m_step = rows_in(m_sizes.batch_bytes(), *m_output);
         m_schema = nullptr;
-        m_grouper = nullptr;
+        m_key_bytes = 0;
         m_accumulators.clear();
         m_inputs.clear();
     }
@@ -128,7 +120,26 @@ public:
     }
 
 private:
-    std::int64_t groups() const { return m_grouper != nullptr ? m_grouper->num_groups() : 1; }
+    std::int64_t groups() const { return m_table ? m_table->size() : 1; }
+
+    /// Returns the group of each row.
+    std::vector<std::uint32_t> add_keys(const arrow::RecordBatch& rows) {
+        const batch keys = value_of(rows.SelectColumns(m_keys));
+        const std::uint32_t known = m_table->size();
+        std::vector<std::uint32_t> ids = m_table->insert(keys->columns());
+        if (m_table->size() == known) return ids;
+        std::vector<std::uint32_t> first_rows;
+        for (std::uint32_t row = 0; row < ids.size(); ++row) {
+            if (ids[row] == known + first_rows.size()) first_rows.push_back(row);
+        }
+        const batch added = take_rows(keys, make_indices(std::move(first_rows)));
+        arrow::ArrayVector columns = added->columns();
+        for (array_ptr& each : columns) each = from_storage(canonical_key(each), each->type());
+        m_new_keys.push_back(arrow::RecordBatch::Make(added->schema(), added->num_rows(), std::move(columns)));
+        constexpr std::int64_t column_overhead = 512;
+        m_key_bytes += bytes_of(*added) + column_overhead * added->num_columns();
+        return ids;
+    }
 
     /// For input that had no batch, and therefore has no types.
     batch results_of_nothing() const {
@@ -149,12 +160,14 @@ private:
         m_schema = schema;
         m_keys.clear();
         if (m_how.is_distinct) m_how.keys = schema->field_names();
-        std::vector<arrow::TypeHolder> types;
         for (const std::string& key : m_how.keys) {
             m_keys.push_back(m_how.part == phase::merge ? static_cast<int>(m_keys.size()) : column_index(*schema, key));
-            types.emplace_back(storage_type(schema->field(m_keys.back())->type()));
+            check_key_type(*storage_type(schema->field(m_keys.back())->type()));
         }
-        if (!types.empty()) m_grouper = value_of(arrow::compute::Grouper::Make(types), "cannot group by these columns");
+        if (!m_keys.empty()) {
+            m_table.emplace();
+            m_new_keys.push_back(value_of(empty_batch(schema)->SelectColumns(m_keys)));
+        }
         for (const aggregation& result : m_how.results) add_accumulators(result);
         for (const auto& each : m_accumulators) each->resize(groups());
     }
@@ -191,7 +204,9 @@ private:
     size_limits m_sizes;
     schema_ptr m_schema;  // null: nothing is accumulated
     std::vector<int> m_keys;
-    std::unique_ptr<arrow::compute::Grouper> m_grouper;  // null without keys
+    std::optional<key_table> m_table;  // empty without keys
+    std::vector<batch> m_new_keys;     // of the groups that each batch has added
+    std::int64_t m_key_bytes = 0;
     std::vector<std::unique_ptr<accumulator>> m_accumulators;
     std::vector<int> m_inputs;  // the column of each accumulator, or -1
     batch m_output;

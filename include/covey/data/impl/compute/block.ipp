@@ -109,7 +109,7 @@ inline void hash_column(const arrow::Array& column, std::vector<std::uint64_t>& 
     if (width == 2) return is_unsigned ? mix_integers(std::uint16_t{}) : mix_integers(std::int16_t{});
     if (width == 4) return is_unsigned ? mix_integers(std::uint32_t{}) : mix_integers(std::int32_t{});
     if (width == 8) return mix_integers(std::int64_t{});
-    throw data_error("a column of type " + column.type()->ToString() + " cannot be the key of a group or join");
+    throw_not_a_key(*column.type());
 }
 
 inline std::uint64_t hash_buffers(const arrow::ArrayData& data) {

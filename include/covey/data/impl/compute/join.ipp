@@ -2,14 +2,13 @@
 
 #include <covey/data/detail/kernels.hpp>
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/compute/key_table.ipp>
 
 #include <arrow/array/util.h>
-#include <arrow/compute/row/grouper.h>
 #include <arrow/type_traits.h>
 #include <arrow/util/bit_util.h>
 
 #include <algorithm>
-#include <limits>
 #include <numeric>
 #include <set>
 #include <utility>
@@ -29,9 +28,9 @@ inline type_ptr common_key_type(const arrow::Field& left, const arrow::Field& ri
     throw data_error("cannot join " + left.ToString() + " with " + right.ToString() + "; give both keys the same type with cast");
 }
 
-/// A hash join on Arrow's Grouper. Unlike Acero's, it accepts nested columns, and its output is produced only as it is pulled.
+/// A hash join. Unlike Acero's, it accepts nested columns, and its output is produced only as it is pulled.
 class joiner final : public batch_operator {
-    static constexpr std::uint32_t none = std::numeric_limits<std::uint32_t>::max();
+    static constexpr std::uint32_t none = key_table::absent;
 
     struct side {
         schema_ptr schema;
@@ -48,11 +47,11 @@ public:
     void push(batch rows) override {
         if (m_missing_rows > 0 && rows->num_rows() != 0) {
             m_missing_rows -= rows->num_rows();
-            if (m_grouper == nullptr || yields_pairs()) return m_parts.push_back(std::move(rows));
-            add_keys(*rows);
+            if (!is_started() || yields_pairs()) return m_parts.push_back(std::move(rows));
+            m_table.insert(keys_of(*rows, build_side()));
             return;
         }
-        if (m_grouper == nullptr) {
+        if (!is_started()) {
             (m_how.builds_left ? m_right : m_left).schema = rows->schema();
             start();
         }
@@ -69,7 +68,7 @@ public:
     }
 
     void finish() override {
-        if (m_grouper == nullptr) return;  // without a batch, the columns are unknown
+        if (!is_started()) return;  // without a batch, the columns are unknown
         build();
         m_is_finishing = true;
         m_row = 0;
@@ -88,11 +87,10 @@ public:
         while (m_row < m_groups.size() && probe_rows.size() < rows_max) {
             const std::uint32_t group = m_groups[m_row];
             if (group != none && has_pairs) {
-                const std::uint32_t at = m_starts[group] + m_match;
                 probe_rows.push_back(m_row);
-                build_rows.push_back(m_order[at]);
-                if (!m_is_matched.empty()) m_is_matched[m_order[at]] = true;
-                m_match = at + 1 == m_starts[group + 1] ? 0 : m_match + 1;
+                build_rows.push_back(m_order.empty() ? group : m_order[m_starts[group] + m_match]);
+                if (!m_is_matched.empty()) m_is_matched[build_rows.back()] = true;
+                m_match = m_order.empty() || m_starts[group] + m_match + 1 == m_starts[group + 1] ? 0 : m_match + 1;
                 if (m_match != 0) continue;
             } else if (group == none ? keeps_probe_rows : m_how.kind == join_kind::semi) {
                 probe_rows.push_back(m_row);
@@ -100,7 +98,8 @@ public:
             }
             ++m_row;
         }
-        const batch probe = take_rows(m_probe, make_indices(std::move(probe_rows)));
+        const bool has_each_once = m_order.empty() && probe_rows.size() == m_groups.size();
+        const batch probe = has_each_once ? m_probe : take_rows(m_probe, make_indices(std::move(probe_rows)));
         if (m_row == m_groups.size()) m_probe = nullptr;
         return m_how.has_pairs() ? combine(probe, take_rows(m_build, with_nulls(std::move(build_rows))), false) : probe;
     }
@@ -109,27 +108,20 @@ private:
     const side& build_side() const noexcept { return m_how.builds_left ? m_left : m_right; }
     const side& probe_side() const noexcept { return m_how.builds_left ? m_right : m_left; }
 
+    bool is_started() const noexcept { return !m_key_types.empty(); }
     bool yields_pairs() const noexcept { return m_how.has_pairs() && m_how.part != join_step::share::unmatched; }
 
     /// Needs the columns of both sides.
     void start() {
         if (m_left.schema == nullptr) m_left.schema = keys_without_type(m_how.left_keys);
         if (m_right.schema == nullptr) m_right.schema = keys_without_type(m_how.right_keys);
-        std::vector<arrow::TypeHolder> stored_types;
         for (std::size_t i = 0; i < m_how.left_keys.size(); ++i) {
             m_left.keys.push_back(column_index(*m_left.schema, m_how.left_keys[i]));
             m_right.keys.push_back(column_index(*m_right.schema, m_how.right_keys[i]));
             m_key_types.push_back(common_key_type(*m_left.schema->field(m_left.keys[i]), *m_right.schema->field(m_right.keys[i])));
-            stored_types.emplace_back(storage_type(m_key_types.back()));
+            check_key_type(*storage_type(m_key_types.back()));
         }
-        m_grouper = value_of(arrow::compute::Grouper::Make(stored_types), "cannot join on these columns");
         m_parts.push_back(empty_batch(build_side().schema));
-    }
-
-    /// Returns the group of each row of the build side.
-    arrow::Datum add_keys(const arrow::RecordBatch& rows) {
-        const arrow::compute::ExecBatch keys = keys_of(rows, build_side());
-        return value_of(m_grouper->Consume(arrow::compute::ExecSpan(keys)));
     }
 
     static schema_ptr keys_without_type(const std::vector<std::string>& names) {
@@ -154,14 +146,15 @@ private:
         return cast_column(rows.column(of.keys[key]), m_key_types[key], rows.column_name(of.keys[key]));
     }
 
-    arrow::compute::ExecBatch keys_of(const arrow::RecordBatch& rows, const side& of) const {
-        std::vector<arrow::Datum> columns;
+    arrow::ArrayVector keys_of(const arrow::RecordBatch& rows, const side& of) const {
+        arrow::ArrayVector columns;
         columns.reserve(of.keys.size());
-        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.emplace_back(canonical_key(key_of(rows, of, i)));
-        return {std::move(columns), rows.num_rows()};
+        for (std::size_t i = 0; i < of.keys.size(); ++i) columns.push_back(key_of(rows, of, i));
+        return columns;
     }
 
-    /// Orders the build rows by group: those of group g are at m_order[m_starts[g]] and up to m_starts[g + 1].
+    /// Orders the build rows by group: those of group g are at m_order[m_starts[g]] and up to m_starts[g + 1]. If no key repeats, both
+    /// stay empty, and a group is its row.
     void build() {
         if (m_build != nullptr) return;
         m_build = concatenate(std::exchange(m_parts, {}));
@@ -170,9 +163,9 @@ private:
         if (m_how.keeps_build_rows()) m_is_matched.resize(length);
         if (length == 0) return;
 
-        const arrow::Datum ids = add_keys(*m_build);
-        const auto* const groups = ids.array()->GetValues<std::uint32_t>(1);
-        m_starts.resize(m_grouper->num_groups() + std::size_t{2});
+        const std::vector<std::uint32_t> groups = m_table.insert(keys_of(*m_build, build_side()));
+        if (m_table.size() == length) return;
+        m_starts.resize(m_table.size() + std::size_t{2});
         for (std::size_t i = 0; i < length; ++i) ++m_starts[groups[i] + std::size_t{2}];
         std::partial_sum(m_starts.begin(), m_starts.end(), m_starts.begin());
         m_order.resize(length);
@@ -180,20 +173,15 @@ private:
     }
 
     std::vector<std::uint32_t> look_up(const arrow::RecordBatch& rows) {
-        std::vector<std::uint32_t> groups(static_cast<std::size_t>(rows.num_rows()), none);
-        if (m_grouper->num_groups() == 0) return groups;
-        const arrow::compute::ExecBatch keys = keys_of(rows, probe_side());
-        const arrow::Datum found = value_of(m_grouper->Lookup(arrow::compute::ExecSpan(keys)));
-        std::copy_n(found.array()->GetValues<std::uint32_t>(1), groups.size(), groups.begin());
-        const auto exclude_nulls = [&groups](const arrow::Datum& column) {
-            const array_ptr values = column.make_array();
-            if (values->null_count() == 0) return;
+        if (m_table.size() == 0) return std::vector<std::uint32_t>(static_cast<std::size_t>(rows.num_rows()), none);
+        const arrow::ArrayVector keys = keys_of(rows, probe_side());
+        std::vector<std::uint32_t> groups = m_table.find(keys);
+        for (const array_ptr& key : keys) {
+            if (key->null_count() == 0) continue;
             for (std::size_t i = 0; i < groups.size(); ++i) {
-                if (values->IsNull(static_cast<std::int64_t>(i))) groups[i] = none;
+                if (key->IsNull(static_cast<std::int64_t>(i))) groups[i] = none;
             }
-        };
-        exclude_nulls(found);
-        for (const arrow::Datum& key : keys.values) exclude_nulls(key);
+        }
         return groups;
     }
 
@@ -247,7 +235,7 @@ private:
     std::vector<batch> m_parts;
     batch m_build;
     std::int64_t m_build_rows_max = 0;
-    std::unique_ptr<arrow::compute::Grouper> m_grouper;
+    key_table m_table;
     std::vector<std::uint32_t> m_starts;
     std::vector<std::uint32_t> m_order;
     std::vector<bool> m_is_matched;  // empty unless unmatched build rows are kept
