@@ -56,10 +56,7 @@ public:
             std::size_t size = std::min(window, rest.size());
             if (size < rest.size() && rest[size - 1] == '\r' && rest[size] == '\n') ++size;
 
-            std::shared_ptr<arrow::Buffer> whole;
-            std::shared_ptr<arrow::Buffer> partial;
-            check(m_chunker->Process(std::make_shared<arrow::Buffer>(rest.substr(0, size)), &whole, &partial));
-            if (whole->size() > 0) return take(static_cast<std::size_t>(whole->size()));
+            if (const std::size_t whole = whole_records(rest.substr(0, size)); whole > 0) return take(whole);
             if (rest.size() <= window) return take_unclosed(rest);
             if (window == m_record_max) return take_oversized();
         }
@@ -73,6 +70,15 @@ private:
         if (!format.seekable) return text_input::of_file(open_stream(part.file), part.file.path, format.encoding);
         return {value_of(arrow::io::RandomAccessFile::GetStream(open_file(part.file), part.begin, part.end - part.begin), part.file.path),
                 part.file.path};
+    }
+
+    /// Returns where the last complete record ends, or 0.
+    std::size_t whole_records(std::string_view text) const {
+        if (text.find('"') == npos) return text.find_last_of("\r\n") + 1;
+        std::shared_ptr<arrow::Buffer> whole;
+        std::shared_ptr<arrow::Buffer> partial;
+        check(m_chunker->Process(std::make_shared<arrow::Buffer>(text), &whole, &partial));
+        return static_cast<std::size_t>(whole->size());
     }
 
     /// Buffers `size` bytes if there are as many. The last record gets a line end if it has none.

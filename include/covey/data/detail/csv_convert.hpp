@@ -133,6 +133,9 @@ private:
     template <class Integer>
     array_ptr integers() {
         return values<Integer>([this](std::string_view text) -> std::optional<Integer> {
+            Integer plain{};  // most values are just digits, with no leading zero
+            const auto [end, failure] = std::from_chars(std::to_address(text.begin()), std::to_address(text.end()), plain);
+            if (text[0] > '0' && failure == std::errc() && end == std::to_address(text.end())) return plain;
             const std::optional<number> found = read_number(text);
             if (!found || found->has_exponent || found->fraction.find_first_not_of('0') != npos) return std::nullopt;
             return found->whole_as<Integer>();
