@@ -15,7 +15,7 @@ namespace data = covey::data;
 /// Comparing with NaN gives what it does in C++. DuckDB's columns have no zones of their own, so a trial adds the macros `to_local` and
 /// `from_local` for its zone.
 inline constexpr const char* sql_macros =
-    "CREATE MACRO ieee(a, b, usual, with_nan) AS CASE WHEN a IS NULL OR b IS NULL THEN NULL "
+    "CREATE OR REPLACE MACRO ieee(a, b, usual, with_nan) AS CASE WHEN a IS NULL OR b IS NULL THEN NULL "
     "WHEN isnan(a::DOUBLE) OR isnan(b::DOUBLE) THEN with_nan ELSE usual END;\n";
 
 struct formula {

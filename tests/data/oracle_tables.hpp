@@ -6,6 +6,8 @@
 #include <data/io_support.hpp>
 
 #include <arrow/extension/uuid.h>
+#include <arrow/io/file.h>
+#include <arrow/ipc/writer.h>
 
 #include <fstream>
 #include <string>
@@ -38,7 +40,7 @@ struct column_recipe {
     strings values;               ///< as JSON, in ascending order
 };
 
-enum class table_format : std::uint8_t { parquet, csv, json_lines };
+enum class table_format : std::uint8_t { parquet, ipc, csv, json_lines };
 
 struct table {
     std::vector<column> columns{};
@@ -128,7 +130,7 @@ struct column_cells {
     strings values{};  ///< as JSON
 };
 
-inline void write_parquet(const std::string& path, const std::vector<column_cells>& columns) {
+inline covey::data::batch batch_of(const std::vector<column_cells>& columns) {
     namespace io = covey_test::io;
     arrow::ArrayVector arrays;
     arrow::FieldVector fields;
@@ -139,7 +141,15 @@ inline void write_parquet(const std::string& path, const std::vector<column_cell
         arrays.push_back(io::cast_column(io::value_of(parsed), each.type, each.name));
         fields.push_back(arrow::field(each.name, each.type));
     }
-    io::write_file(path, arrow::RecordBatch::Make(arrow::schema(fields), arrays[0]->length(), arrays), {}, 1);
+    return arrow::RecordBatch::Make(arrow::schema(fields), arrays[0]->length(), arrays);
+}
+
+inline void write_ipc(const std::filesystem::path& path, const covey::data::batch& rows, std::int64_t batch_rows) {
+    namespace io = covey_test::io;
+    std::filesystem::create_directories(path.parent_path());
+    const auto writer = io::value_of(arrow::ipc::MakeFileWriter(io::value_of(arrow::io::FileOutputStream::Open(path)), rows->schema()));
+    for (std::int64_t at = 0; at < rows->num_rows(); at += batch_rows) io::check(writer->WriteRecordBatch(*rows->Slice(at, batch_rows)));
+    io::check(writer->Close());
 }
 
 inline void write_text(const std::filesystem::path& path, const std::vector<column_cells>& columns, table_format format) {
@@ -174,11 +184,11 @@ inline strings random_cells(dice& cells, const column_recipe& recipe, std::uint6
 }
 
 /// Writes files into Hive folders: Parquet with small row groups below `folder`/parquet, and for another format the same rows below
-/// `folder`/text. The names of the columns begin with `prefix`.
+/// `folder`/other. The names of the columns begin with `prefix`.
 inline table write_table(const std::filesystem::path& folder, const std::string& prefix, std::uint64_t seed, std::uint64_t rows_max,
                          table_format format, const std::string& zone) {
     dice random(seed);
-    const bool is_text = format != table_format::parquet;
+    const bool is_text = format >= table_format::csv;
     std::vector<column_recipe> all = recipes(zone);
     random.shuffle(std::span(all));
     all.resize(4 + random.below(5));
@@ -208,9 +218,10 @@ inline table write_table(const std::filesystem::path& folder, const std::string&
             columns.push_back({name, chosen[i].what, type, random_cells(cells, chosen[i], rows, shows_types)});
         }
         const std::string partition = prefix + "part=" + std::to_string(file);
-        write_parquet(folder / "parquet" / partition / "a.parquet", columns);
+        covey_test::io::write_file(folder / "parquet" / partition / "a.parquet", batch_of(columns), {}, 1);
         if (file != 0) random.shuffle(std::span(columns).subspan(1));
-        if (is_text) write_text(folder / "text" / partition / (format == table_format::csv ? "a.csv" : "a.jsonl"), columns, format);
+        if (format == table_format::ipc) write_ipc(folder / "other" / partition / "a.arrow", batch_of(columns), 37);
+        if (is_text) write_text(folder / "other" / partition / (format == table_format::csv ? "a.csv" : "a.jsonl"), columns, format);
     }
     made.columns.push_back({prefix + "part", kind::integer});
     return made;

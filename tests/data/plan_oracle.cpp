@@ -6,6 +6,7 @@
 #include <support/skip.hpp>
 
 #include <array>
+#include <deque>
 #include <memory>
 
 namespace covey_test_oracle {
@@ -24,6 +25,7 @@ struct trial {
     data::run_options options{};
     table_format format = table_format::parquet;
     std::string zone = "UTC";  ///< of the timestamps that have one
+    bool is_stored = false;    ///< the result is also written with partitions and read back
 };
 
 trial trial_of(std::uint64_t seed) {
@@ -34,8 +36,10 @@ trial trial_of(std::uint64_t seed) {
     made.peers = 1 + random.below(4);
     made.options.memory_mib = random.one_of<std::uint32_t>({0, 1});
     made.options.block_kib = random.one_of<std::uint32_t>({0, 8, 64});
-    made.format = random.one_of<table_format>({table_format::parquet, table_format::parquet, table_format::csv, table_format::json_lines});
+    using enum table_format;
+    made.format = random.one_of<table_format>({parquet, parquet, parquet, ipc, csv, json_lines});
     made.zone = random.one_of<std::string>({"UTC", "America/New_York", "Asia/Kolkata"});
+    made.is_stored = random.chance(0.3);
     return made;
 }
 
@@ -43,8 +47,8 @@ trial trial_of(std::uint64_t seed) {
 class query {
 public:
     query(const trial& what, const temporary_directory& folder) : m_trial(what), m_folder(folder) {
-        sql += "CREATE MACRO to_local(t) AS timezone('" + what.zone + "', t::TIMESTAMPTZ);\n";
-        sql += "CREATE MACRO from_local(t) AS timezone('" + what.zone + "', t::TIMESTAMP);\n";
+        sql += "CREATE OR REPLACE MACRO to_local(t) AS timezone('" + what.zone + "', t::TIMESTAMPTZ);\n";
+        sql += "CREATE OR REPLACE MACRO from_local(t) AS timezone('" + what.zone + "', t::TIMESTAMP);\n";
         plan = read_table("t", "a", m_columns);
         for (const std::uint64_t seed : what.steps) {
             dice random(seed);
@@ -77,9 +81,9 @@ private:
         sql += "CREATE OR REPLACE TABLE " + table + " AS SELECT *, " + prefix + "id AS " + (table == "t" ? "n" : "other_n") +
                " FROM read_parquet('" + path + "/parquet/*/*.parquet', union_by_name = true, hive_partitioning = true);\n";
         if (m_trial.format == table_format::parquet) return data::read(path + "/parquet");
-        sql += "-- covey reads " + std::string(m_trial.format == table_format::csv ? "CSV" : "JSON Lines") + ": " + written.column_types +
-               "\n";
-        return data::read(path + "/text", {.column_types = written.column_types});
+        const strings formats{"Parquet", "Arrow IPC", "CSV", "JSON Lines"};
+        sql += "-- covey reads " + formats[static_cast<std::size_t>(m_trial.format)] + ": " + written.column_types + "\n";
+        return data::read(path + "/other", {.column_types = written.column_types});
     }
 
     strings name_list() const {
@@ -150,7 +154,8 @@ private:
     }
 
     void rearrange(dice& random) {
-        switch (random.below(4)) {
+        const auto unchanged = [](const data::batch& rows) { return rows; };
+        switch (random.below(6)) {
             case 0: plan = plan.repartition(static_cast<std::int64_t>(1 + random.below(5))); return;
             case 1:
                 plan = plan.random_shuffle(random.next());
@@ -159,13 +164,19 @@ private:
             case 2:
                 plan = plan.union_with(plan);
                 return replace_table("* FROM t UNION ALL SELECT * REPLACE (n + (SELECT max(n) + 1 FROM t) AS n) FROM t");
+            case 3: plan = plan.map_batches({.batch_size = 7}, unchanged); return;
+            case 4:
+                if (keys().empty()) return;
+                plan = plan.group_by(random.one_of(keys()).name).map_groups(unchanged);
+                is_ordered = false;
+                return;
             default: return limit(random);
         }
     }
 
     void limit(dice& random) {
         if (!is_ordered) return;
-        const auto rows = random.one_of<std::int64_t>({0, 1, 10, 10, 150});
+        const auto rows = random.one_of<std::int64_t>({0, 1, 2, 10, 150});
         plan = plan.limit(rows);
         replace_table("* FROM t ORDER BY n LIMIT " + std::to_string(rows));
     }
@@ -196,8 +207,9 @@ private:
             case 4: return make(data::max(input.name), "max" + argument, input.what);
             case 5: return make(data::mean(input.name), "avg" + argument, kind::rounded);
             case 6:
-                if (input.what == kind::decimal) return make(data::stddev(input.name), "stddev_samp" + argument, kind::rounded);
-                break;
+                if (input.what != kind::decimal) break;
+                if (random.chance(0.5)) return make(data::variance(input.name), "var_samp" + argument, kind::rounded);
+                return make(data::stddev(input.name), "stddev_samp" + argument, kind::rounded);
             default: break;
         }
         const char* const width = input.what == kind::integer ? "::BIGINT" : input.what == kind::natural ? "::UBIGINT" : "";
@@ -285,13 +297,55 @@ private:
     char m_next_table = 'b';
 };
 
+/// Writes rows to a Delta table if it has their types, or else to Hive folders, and reads them back.
+data::batch round_trip(covey::peer& self, const data::batch& rows, const trial& what, const std::string& path) {
+    namespace io = covey_test::io;
+    constexpr std::int64_t folders_max = 12;
+    const data::dataset<> given = data::from_batches({rows});
+    const std::string columns = io::describe(*rows->schema());
+    const bool is_delta = what.seed % 2 == 0 && !covey_test::has(columns, "uint") && !covey_test::has(columns, "uuid");
+    strings keys;
+    for (const auto& field : rows->schema()->fields()) {
+        const arrow::DataType& type = *field->type();
+        if (type.num_fields() != 0 || arrow::is_floating(type.id()) || (is_delta && arrow::is_string(type.id()))) continue;
+        if (rows->num_columns() > 1 && self.run(given.group_by(field->name()).aggregate().count()) <= folders_max)
+            keys.push_back(field->name());
+    }
+    const data::write_options options{.run = what.options, .partition_by = keys.empty() ? "" : dice(what.seed).one_of(keys)};
+    self.run(is_delta ? given.write_delta(path, options) : given.write_parquet(path, options));
+    return self.run(data::read(path).select(rows->schema()->field_names()).collect());
+}
+
+/// A trial with its files.
+struct staged_trial {
+    explicit staged_trial(trial given) : what(std::move(given)) {}
+
+    const trial what;
+    const temporary_directory folder{};
+    const query made{what, folder};
+    std::string failure;  ///< of DuckDB
+};
+
+/// Writes the expected result of each trial. They share a process until one fails, because starting DuckDB takes longer than a query.
+void ask_duckdb(std::deque<staged_trial>& all) {
+    for (auto next = all.begin(); next != all.end(); ++next) {
+        std::string script;
+        for (auto each = next; each != all.end(); ++each) script += each->made.sql;
+        const std::string failure = duckdb::run(next->folder, script);
+        if (failure.empty()) return;
+        while (next + 1 != all.end() && std::filesystem::exists(next->folder.file("expected.parquet"))) ++next;
+        next->failure = failure;
+    }
+}
+
 class oracle {
 public:
     /// Returns how covey and DuckDB differ, or an empty string. A query whose values DuckDB cannot compute decides nothing.
-    std::string check(const trial& what) {
-        const temporary_directory folder;
-        const query made(what, folder);
-        std::string problem = duckdb::run(folder, made.sql);
+    std::string check(const staged_trial& staged) {
+        const trial& what = staged.what;
+        const temporary_directory& folder = staged.folder;
+        const query& made = staged.made;
+        std::string problem = staged.failure;
         const bool is_undecided = covey_test::has(problem, "Out of Range Error") || covey_test::has(problem, "Conversion Error");
         undecided += is_undecided ? 1 : 0;
         if (is_undecided) return {};
@@ -304,20 +358,27 @@ public:
                 covey_test::io::check(found->ValidateFull());
                 const data::batch expected = covey_test::io::scan(covey_test::io::at(folder.file("expected.parquet"))).whole();
                 problem = duckdb::difference(found, expected, made.is_ordered, made.rounded_columns());
+                if (problem.empty() && what.is_stored) {
+                    problem = duckdb::difference(round_trip((*peers)[0], found, what, folder.file("out")), expected, false,
+                                                 made.rounded_columns());
+                }
             }
         } catch (const data::data_error& error) {
             problem = std::string("covey failed: ") + error.what();
         }
         if (problem.empty()) return {};
-        return problem + "\n" + std::to_string(what.peers) + " peers, at most " + std::to_string(what.rows_max) + " rows in a file\n" +
-               made.sql + made.plan.explain();
+        return problem + "\n" + std::to_string(what.peers) + " peers, at most " + std::to_string(what.rows_max) + " rows in a file" +
+               (what.is_stored ? ", written and read back\n" : "\n") + made.sql + made.plan.explain();
     }
 
     /// Returns the problem of the smallest trial that still has one.
     std::string shrink(trial what, std::string problem) {
         for (bool has_shrunk = true; std::exchange(has_shrunk, false);) {
             for (const trial& smaller : simplifications(what)) {
-                std::string found = check(smaller);
+                std::deque<staged_trial> one;
+                one.emplace_back(smaller);
+                ask_duckdb(one);
+                std::string found = check(one[0]);
                 if (found.empty()) continue;
                 what = smaller;
                 problem = std::move(found);
@@ -341,6 +402,7 @@ private:
         if (what.depth > 0) --all.emplace_back(what).depth;
         if (what.format != table_format::parquet) all.emplace_back(what).format = table_format::parquet;
         if (what.zone != "UTC") all.emplace_back(what).zone = "UTC";
+        if (what.is_stored) all.emplace_back(what).is_stored = false;
         if (what.peers > 1) all.emplace_back(what).peers = 1;
         if (what.options.block_kib != 0 || what.options.memory_mib != 0) all.emplace_back(what).options = {};
         return all;
@@ -353,11 +415,20 @@ TEST_CASE("random plans give DuckDB's values and types", "[data][busy]") {
     if (duckdb::program() == nullptr) return covey_test::skip(duckdb::missing);
     oracle judge;
     int trials = 0;
-    covey_test::run_seeds(COVEY_SANITIZED ? 20 : 120, [&](std::uint64_t seed) {
-        ++trials;
-        const std::string problem = judge.check(trial_of(seed));
-        if (!problem.empty()) FAIL_CHECK("COVEY_SIM_SEED=" << seed << ", shrunk:\n" << judge.shrink(trial_of(seed), problem));
+    std::deque<staged_trial> waiting;
+    const auto check_waiting = [&] {
+        ask_duckdb(waiting);
+        for (; !waiting.empty(); waiting.pop_front(), ++trials) {
+            const trial& what = waiting.front().what;
+            const std::string problem = judge.check(waiting.front());
+            if (!problem.empty()) FAIL_CHECK("COVEY_SIM_SEED=" << what.seed << ", shrunk:\n" << judge.shrink(what, problem));
+        }
+    };
+    covey_test::run_seeds(COVEY_SANITIZED ? 20 : 200, [&](std::uint64_t seed) {
+        waiting.emplace_back(trial_of(seed));
+        if (waiting.size() == 40) check_waiting();
     });
+    check_waiting();
     CHECK(judge.undecided <= trials / 10 + 2);
 }
 
