@@ -33,6 +33,7 @@ struct run_statistics {
     std::int64_t spilled_bytes = 0;                ///< bytes that the run moved to disk
     std::int64_t max_queued_bytes = 0;             ///< the most that waited for the consumer at one time
     duration elapsed{};                            ///< from the start of the run to its end
+    std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
 
     /// Returns a table with a line for each operator.
     std::string text() const;
@@ -49,11 +50,13 @@ static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
-    bool overwrite = false;     ///< replaces an existing dataset when the new one is complete
-    bool resume = false;        ///< keeps finished partitions after a failure, and skips them in the next run
-    option_text compression{};  ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
-    csv_write_options csv{};    ///< for `write_csv`
-    run_options run{};          ///< budget, progress and statistics
+    bool overwrite = false;      ///< replaces an existing dataset when the new one is complete
+    bool resume = false;         ///< keeps finished partitions after a failure, and skips them in the next run
+    option_text compression{};   ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};     ///< for `write_csv`
+    run_options run{};           ///< budget, progress and statistics
+    bool append = false;         ///< adds the rows to a folder or table with the same columns, or creates it
+    option_text partition_by{};  ///< columns such as "year,month", whose values become folders named `key=value`
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

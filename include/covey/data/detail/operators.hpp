@@ -32,14 +32,15 @@ public:
 /// `stop` is read at each `pull`.
 std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes, const stop_token* stop);
 
-/// Returns true if partial results of these aggregates can be merged.
-bool is_decomposable(const std::vector<aggregation>& results);
+/// Returns the columns of a source whose types do not depend on the files' contents.
+schema_ptr known_columns(const source& from, const listing& files);
 
 /// Returns true if statistics could show that no row with these columns passes the filter.
 bool can_prune(const expression& filter, const schema_ptr& schema);
 
 /// As inspect_files, with one of our expressions. Other than partition columns are pruned only if the row type or the listing gives their
 /// final types, on which the meaning of a constant depends.
-inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter);
+inspection inspect_with_filter(const source& from, const listing& files, std::int64_t split_bytes, const std::optional<expression>& filter,
+                               const std::optional<ranking>& order);
 
 }  // namespace covey::data::detail

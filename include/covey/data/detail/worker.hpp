@@ -68,6 +68,7 @@ struct task_spec {
 struct task_feed {
     std::vector<slice_group> groups{};
     bool is_last = false;
+    std::vector<slice_group> broadcast{};  ///< in the first feed: the build side of each broadcast join
 };
 
 struct operator_counts {
@@ -94,6 +95,7 @@ struct task_output {
     std::vector<block> blocks{};
     std::vector<operator_counts> counts{};
     std::vector<bad_record> skipped{};
+    std::vector<written_file> files{};
 };
 
 /// Returns true for an error that running the work again may cure.

@@ -1,10 +1,10 @@
 #pragma once
 
 #include <covey/data/impl/compute/accumulators.ipp>
+#include <covey/data/impl/compute/key_table.ipp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
-#include <arrow/compute/row/grouper.h>
 #include <arrow/scalar.h>
 
 #include <algorithm>
@@ -12,12 +12,46 @@
 
 namespace covey::data::detail {
 
-COVEY_INLINE bool is_decomposable(const std::vector<aggregation>& results) {
-    return std::none_of(results.begin(), results.end(), [](const aggregation& each) {
-        using enum aggregation::kind;
-        return each.function() == count_distinct || each.function() == stddev || each.function() == variance;
-    });
-}
+inline bool counts_distinct(const aggregation& result) noexcept { return result.function() == aggregation::kind::count_distinct; }
+
+/// Yields each batch once for every `count_distinct`, with nulls in place of the others' values. The first copy also has the values of
+/// the other results. A shuffle by the keys and the counted values then spreads even one group over all tasks.
+class expander final : public batch_operator {
+public:
+    explicit expander(aggregate_step how) : m_how(std::move(how)) {}
+
+    void push(batch rows) override {
+        m_rows = std::move(rows);
+        m_next = 0;
+    }
+
+    batch pull() override {
+        const bool is_first = m_next == 0;
+        while (m_next < m_how.results.size() && !counts_distinct(m_how.results[m_next])) ++m_next;
+        if (m_rows == nullptr || m_next == m_how.results.size()) return nullptr;
+        const aggregation* const counted = &m_how.results[m_next++];
+        const std::int64_t length = m_rows->num_rows();
+        arrow::FieldVector fields;
+        arrow::ArrayVector columns;
+        const auto add = [&](const std::string& name, const array_ptr& values, bool is_used) {
+            fields.push_back(arrow::field(name, values->type()));
+            columns.push_back(is_used ? values : value_of(arrow::MakeArrayOfNull(values->type(), length)));
+        };
+        const auto input = [this](const std::string& name) { return m_rows->column(column_index(*m_rows->schema(), name)); };
+        for (const std::string& key : m_how.keys) add(key, input(key), true);
+        for (const aggregation& each : m_how.results) {
+            add(each.name(),
+                each.function() == aggregation::kind::count_rows ? repeat(arrow::BooleanScalar(true), length) : input(each.column()),
+                counts_distinct(each) ? &each == counted : is_first);
+        }
+        return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), length, std::move(columns));
+    }
+
+private:
+    aggregate_step m_how;
+    batch m_rows;
+    std::size_t m_next = 0;  // the result after the one that was last counted
+};
 
 /// States are the keys followed by a column for each accumulator. A mean has two: the sum and the count.
 class aggregator final : public batch_operator {
@@ -33,32 +67,26 @@ public:
                              describe(*rows->schema()));
         }
         if (rows->num_rows() == 0) return;
-        const batch keys = value_of(rows->SelectColumns(m_keys));
-        arrow::compute::ExecBatch key_columns(*keys);
-        for (arrow::Datum& key : key_columns.values) key = canonical_key(key.make_array());
-        const arrow::Datum ids = m_grouper != nullptr ? value_of(m_grouper->Consume(arrow::compute::ExecSpan(key_columns)))
-                                                      : value_of(arrow::MakeArrayFromScalar(arrow::UInt32Scalar(0), rows->num_rows()));
+        const arrow::Datum ids =
+            make_indices(m_table ? add_keys(*rows) : std::vector<std::uint32_t>(static_cast<std::size_t>(rows->num_rows())));
         for (std::size_t i = 0; i < m_accumulators.size(); ++i) {
             m_accumulators[i]->resize(groups());
             m_accumulators[i]->consume(m_inputs[i] < 0 ? nullptr : rows->column(m_inputs[i]), ids);
         }
-        constexpr std::int64_t table_bytes = 32;
+        // Distinct values must be counted once. Their shuffle has limited how many a task gets.
+        if (m_how.part != phase::partial || !m_table || std::ranges::any_of(m_how.results, counts_distinct)) return;
         constexpr std::int64_t state_bytes = 24;
-        const std::int64_t group_bytes = 2 * bytes_of(*keys) / rows->num_rows() + table_bytes + state_bytes * std::ssize(m_accumulators);
-        if (m_how.part == phase::partial && groups() * group_bytes > 2 * m_sizes.partition()) finish();
+        if (m_table->bytes() + m_key_bytes + groups() * state_bytes * std::ssize(m_accumulators) > 2 * m_sizes.partition()) finish();
     }
 
     void finish() override {
         if (m_schema == nullptr && !m_how.is_distinct && m_how.keys.empty() && m_how.part != phase::partial)
             m_output = results_of_nothing();
         if (m_schema == nullptr) return;
+        const std::int64_t length = groups();
         arrow::ArrayVector columns;
         std::vector<std::string> names = m_how.keys;
-        if (m_grouper != nullptr) {
-            for (const arrow::Datum& key : value_of(m_grouper->GetUniques()).values) {
-                columns.push_back(from_storage(key.make_array(), m_schema->field(m_keys[columns.size()])->type()));
-            }
-        }
+        if (std::exchange(m_table, std::nullopt)) columns = concatenate(std::exchange(m_new_keys, {}))->columns();
         auto state = m_accumulators.begin();
         for (const aggregation& result : m_how.results) {
             columns.push_back((*state++)->finalize());
@@ -74,11 +102,11 @@ public:
         }
         arrow::FieldVector fields;
         for (std::size_t i = 0; i < columns.size(); ++i) fields.push_back(arrow::field(names[i], columns[i]->type()));
-        m_output = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), groups(), std::move(columns));
+        m_output = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), length, std::move(columns));
         m_offset = 0;
         m_step = rows_in(m_sizes.batch_bytes(), *m_output);
         m_schema = nullptr;
-        m_grouper = nullptr;
+        m_key_bytes = 0;
         m_accumulators.clear();
         m_inputs.clear();
     }
@@ -92,7 +120,26 @@ public:
     }
 
 private:
-    std::int64_t groups() const { return m_grouper != nullptr ? m_grouper->num_groups() : 1; }
+    std::int64_t groups() const { return m_table ? m_table->size() : 1; }
+
+    /// Returns the group of each row.
+    std::vector<std::uint32_t> add_keys(const arrow::RecordBatch& rows) {
+        const batch keys = value_of(rows.SelectColumns(m_keys));
+        const std::uint32_t known = m_table->size();
+        std::vector<std::uint32_t> ids = m_table->insert(keys->columns());
+        if (m_table->size() == known) return ids;
+        std::vector<std::uint32_t> first_rows;
+        for (std::uint32_t row = 0; row < ids.size(); ++row) {
+            if (ids[row] == known + first_rows.size()) first_rows.push_back(row);
+        }
+        const batch added = take_rows(keys, make_indices(std::move(first_rows)));
+        arrow::ArrayVector columns = added->columns();
+        for (array_ptr& each : columns) each = from_storage(canonical_key(each), each->type());
+        m_new_keys.push_back(arrow::RecordBatch::Make(added->schema(), added->num_rows(), std::move(columns)));
+        constexpr std::int64_t column_overhead = 512;
+        m_key_bytes += bytes_of(*added) + column_overhead * added->num_columns();
+        return ids;
+    }
 
     /// For input that had no batch, and therefore has no types.
     batch results_of_nothing() const {
@@ -113,12 +160,14 @@ private:
         m_schema = schema;
         m_keys.clear();
         if (m_how.is_distinct) m_how.keys = schema->field_names();
-        std::vector<arrow::TypeHolder> types;
         for (const std::string& key : m_how.keys) {
             m_keys.push_back(m_how.part == phase::merge ? static_cast<int>(m_keys.size()) : column_index(*schema, key));
-            types.emplace_back(storage_type(schema->field(m_keys.back())->type()));
+            check_key_type(*storage_type(schema->field(m_keys.back())->type()));
         }
-        if (!types.empty()) m_grouper = value_of(arrow::compute::Grouper::Make(types), "cannot group by these columns");
+        if (!m_keys.empty()) {
+            m_table.emplace();
+            m_new_keys.push_back(value_of(empty_batch(schema)->SelectColumns(m_keys)));
+        }
         for (const aggregation& result : m_how.results) add_accumulators(result);
         for (const auto& each : m_accumulators) each->resize(groups());
     }
@@ -136,13 +185,12 @@ private:
             m_accumulators.push_back(std::make_unique<arrow_accumulator>(function, type, result.name()));
         };
         const type_ptr type = next_input();
-        const bool is_real = type != nullptr && (is_number(*type) || type->id() == arrow::Type::BOOL || type->id() == arrow::Type::NA);
         switch (result.function()) {
             case kind::count_rows: return add(merges ? "hash_sum" : "hash_count_all", type);
             case kind::count: return add(merges ? "hash_sum" : "hash_count", type);
-            case kind::count_distinct: return add("hash_count_distinct", type);
-            case kind::stddev: return add("hash_stddev", is_real ? arrow::float64() : type);
-            case kind::variance: return add("hash_variance", is_real ? arrow::float64() : type);
+            case kind::count_distinct: return add(merges ? "hash_sum" : "hash_count_distinct", type);
+            case kind::stddev:
+            case kind::variance: return m_accumulators.push_back(std::make_unique<spread>(*type, result, m_how.part));
             case kind::min:
             case kind::max: return m_accumulators.push_back(make_extreme(type, result));
             case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));
@@ -156,7 +204,9 @@ private:
     size_limits m_sizes;
     schema_ptr m_schema;  // null: nothing is accumulated
     std::vector<int> m_keys;
-    std::unique_ptr<arrow::compute::Grouper> m_grouper;  // null without keys
+    std::optional<key_table> m_table;  // empty without keys
+    std::vector<batch> m_new_keys;     // of the groups that each batch has added
+    std::int64_t m_key_bytes = 0;
     std::vector<std::unique_ptr<accumulator>> m_accumulators;
     std::vector<int> m_inputs;  // the column of each accumulator, or -1
     batch m_output;
@@ -165,6 +215,7 @@ private:
 };
 
 COVEY_INLINE std::unique_ptr<batch_operator> make_aggregator(const aggregate_step& how, size_limits sizes) {
+    if (how.part == aggregate_step::phase::expand) return std::make_unique<expander>(how);
     return std::make_unique<aggregator>(how, sizes);
 }
 
