@@ -99,7 +99,7 @@ TEST_CASE("a write resumes after its whole job was killed, and a crash names its
     CHECK_THAT(crashing.err(), Contains("signal 11"));
 }
 
-TEST_CASE("sorting ten times the budget stays within one and a half", "[data][busy][timeout=400]") {
+TEST_CASE("sorting ten times the budget stays within one and a half", "[data][long][busy][timeout=400]") {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
     // On one peer, because the resident set of a process includes the blocks that it maps from others.
     const std::int64_t peak = figure(output_of(job({"-n", "1"}, {"memory", "sort", "160", "10"})), "peak");
@@ -115,7 +115,7 @@ TEST_CASE("one key in every row does not break the budget of a group, join, sort
     CHECK(large <= small + 96);  // twice the budget, and half of the rows
 }
 
-TEST_CASE("a map pipeline's memory does not grow with its input", "[data][busy][timeout=400]") {
+TEST_CASE("a map pipeline's memory does not grow with its input", "[data][long][busy][timeout=400]") {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
     const std::int64_t small = figure(output_of(job({"-n", "2"}, {"memory", "map", "64", "1"})), "peak");
     const std::int64_t large = figure(output_of(job({"-n", "2"}, {"memory", "map", "64", "10"})), "peak");

@@ -70,7 +70,7 @@ void wait_for_ranks(std::vector<process>& peers, int ranks) {
 }
 
 TEST_CASE("Fashion-MNIST trains while its team goes from 4 to 3 to 5 and every process is killed during a save",
-          "[libtorch][busy][timeout=900]") {
+          "[libtorch][long][busy][timeout=900]") {
     if (!fs::exists("/usr/share/datasets/fashion-mnist")) return covey_test::skip("the Debian package dataset-fashion-mnist is missing");
     const bool is_full = std::getenv("COVEY_TEST_LONG") != nullptr;  // NOLINT(concurrency-mt-unsafe): no other thread
     const covey_test::temporary_directory output;
@@ -110,7 +110,7 @@ TEST_CASE("Fashion-MNIST trains while its team goes from 4 to 3 to 5 and every p
     if (is_full) WARN("accuracy " << accuracy);
 }
 
-TEST_CASE("a pipeline on two processes learns what one process learns", "[libtorch]") {
+TEST_CASE("a pipeline on two processes learns what one process learns", "[libtorch][long]") {
     process job = covey_test::peerd({"run", "-n", "2", program("train_pipeline")});
     CHECK(job.wait(100s) == 0);
     INFO(job.out() << job.err());

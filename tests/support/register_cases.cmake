@@ -4,11 +4,15 @@
 #   [timeout=N]  its time limit is N seconds instead of 120; both are multiplied by COVEY_TEST_TIME_FACTOR (3 with sanitizers)
 #   [waits]      it mostly sleeps, so it takes a quarter of a core
 #   [busy]       it takes a whole core
+#   [long]       it is a test only with COVEY_TEST_LONG set, as in .ci/full
 #   [serial]     nothing else runs at the same time
 # Shares of a core apply when COVEY_TEST_QUARTER_CORES is set; `ctest -j` then counts quarters. tools/test does this.
 
 # Called by the output of `<program> --list-for-ctest`, with the arguments of covey_register_cases in scope.
 function(covey_register_case name filter tags)
+  if(tags MATCHES "\\[long\\]" AND NOT DEFINED ENV{COVEY_TEST_LONG})
+    return()
+  endif()
   set(file "${ARGN}")  # absent in the output of a program that has not been rebuilt
   # .ci/run leaves models out of its sanitizer runs. .ci/full runs them.
   if(file MATCHES "tests/([a-z]+/model_[a-z_]+|place/stealing)\\.cpp$")

@@ -17,7 +17,7 @@ file(COPY samples/ optuna_decisions.py optuna_searches.py ${PROJECT_SOURCE_DIR}/
 add_executable(tune_job programs/job.cpp)
 target_link_libraries(tune_job PRIVATE covey::tune)
 covey_test_code(tune_job)
-foreach(program tune_job peerd tune_hartmann tune_fashion_mnist)
+foreach(program tune_job peerd tune_hartmann)
   if(TARGET ${program})
     add_dependencies(test_tune ${program})
   endif()

@@ -106,7 +106,7 @@ TEST_CASE("tune_hartmann prints the same result alone and under peerd", "[tune]"
     CHECK(process({program("tune_hartmann"), "--trials", "-1"}).wait(limit(60s)) == 2);
 }
 
-TEST_CASE("ASHA comes close to a full search on Fashion-MNIST with fewer epochs", "[tune][busy][timeout=3000]") {
+TEST_CASE("ASHA comes close to a full search on Fashion-MNIST with fewer epochs", "[tune][long][busy][timeout=3000]") {
     if (!std::filesystem::exists(program("tune_fashion_mnist"))) return skip("libtorch is not installed; run tools/deps torch");
     if (variable("FASHION_MNIST").empty() && !std::filesystem::exists("/usr/share/datasets/fashion-mnist"))
         return skip("Fashion-MNIST is not installed (Debian: dataset-fashion-mnist)");
