@@ -77,6 +77,7 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
             const std::optional<crash_log::crash> crash = calls.records().crashes.find(said.held.holder);
             if (crash && (!said.has_ended() || why.empty()))
                 why = concat({"no worker has restarted it after the process ended: ", describe_crash(crash->report)});
+            if (why.empty()) why = "it was stopped, or its peer was lost";
             throw error(errc::actor_lost, concat({"the actor \"", self->m_name, "\" is gone: ", why}), said.held.holder);
         }
         if (now >= deadline)

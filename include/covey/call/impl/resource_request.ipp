@@ -217,7 +217,7 @@ COVEY_INLINE void resource_request::throw_impossible(const std::string& function
     std::erase_if(there, [this](const member* m) { return !may_use(*m); });
     if (there.empty()) {
         throw error(errc::no_such_resources,
-                    concat({function, " needs a worker process, and none is left; see the job's output for why they ended"}));
+                    concat({function, " needs a worker process, and none is left that runs this build; see the job's output for why"}));
     }
     // The first thing of which nobody has enough, and who has most of it.
     const auto complain = [&](const quantities& need, auto amount_of) {
