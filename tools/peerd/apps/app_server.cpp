@@ -136,7 +136,7 @@ void app_server::close() {
     const std::lock_guard lock(m_mutex);
     if (std::exchange(m_is_closed, true)) return;
     shutdown(m_listener.get(), SHUT_RD);
-    const std::chrono::milliseconds limit = std::max<std::chrono::milliseconds>(worker_grace(), 1s + grace);
+    const std::chrono::milliseconds limit = std::max<std::chrono::milliseconds>(worker_grace(grace), 1s + grace);
     for (const process_ptr& each : m_processes) each->retire_within(limit);
     retire(m_current);
     retire(m_candidate);
