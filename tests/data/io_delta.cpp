@@ -235,7 +235,7 @@ TEST_CASE("Delta column mapping finds renamed columns by their physical names or
             return arrow::field(mode == "id" ? "other " + name : name, type,
                                 arrow::key_value_metadata({"PARQUET:field_id"}, {std::to_string(id)}));
         };
-        const type_ptr number = arrow::int64();
+        const type_ptr& number = arrow::int64();
         const batch rows = make_batch({stored("a", number, 1), stored("b", number, 2), stored("c", number, 3),
                                        stored("m", arrow::list(arrow::struct_({stored("y", number, 6), stored("x", number, 5)})), 4),
                                        arrow::field("_change_type", number)},

@@ -211,8 +211,8 @@ TEST_CASE("a join equals a loop over the rows if a side is broadcast, or too lar
     for (const data::join_kind kind : {inner, left, right, full, semi, anti}) {
         CAPTURE(kind);
         const auto broadcasts = [&](std::ptrdiff_t left_rows, std::ptrdiff_t right_rows, std::uint32_t block_kib) {
-            const std::vector<item> lefts(items.begin() + 118 * (left_rows == 200), items.begin() + left_rows);
-            const std::vector<partner> rights(partners.begin() + 118 * (right_rows == 200), partners.begin() + right_rows);
+            const std::vector<item> lefts(items.begin() + (left_rows == 200 ? 118 : 0), items.begin() + left_rows);
+            const std::vector<partner> rights(partners.begin() + (right_rows == 200 ? 118 : 0), partners.begin() + right_rows);
             const auto joined = data::from_rows(lefts).join(data::from_rows(rights), kind, data::join_key("key", "number"));
             data::run_statistics statistics;
             CHECK((sorted(peers[0].run(joined.as<pairing>().collect({.block_kib = block_kib, .statistics = &statistics}))) ==

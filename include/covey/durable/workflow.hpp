@@ -60,7 +60,8 @@ public:
     /// Runs a step for each input, on all peers, and returns the results in order. Each result is recorded by itself.
     template <class Range, named_function Fn>
         requires requires(const std::remove_reference_t<Range>& inputs) { inputs.begin() != inputs.end(); }
-    task<map_result<Fn>> map(std::string_view name, Range&& inputs, Fn /*function*/, const step_options& options = {}) const {
+    task<map_result<Fn>> map(std::string_view name, Range&& inputs,  // NOLINT(*-missing-std-forward)
+                             Fn /*function*/, const step_options& options = {}) const {
         static_assert(check_arguments<Range>());
         using function = detail::step_function<Fn::function>;
         static_assert(function::arity == 1, "covey: the function of a map takes one input");

@@ -56,7 +56,7 @@ task<endpoint> start_hosted(std::uint64_t id, settings from, const Args&... args
 template <auto MakeRoutes, class... Args>
     requires(std::copy_constructible<argument_value<Args>> && ...) &&
             std::is_invocable_r_v<routes, decltype(MakeRoutes), const argument_value<Args>&...>
-task<ingress> start_on_every_peer(const server_options& options, Args&&... args) {
+task<ingress> start_on_every_peer(const server_options& options, Args&&... args) {  // NOLINT(*-missing-std-forward)
     static_assert(check_arguments<Args...>());
     return detail::start_ingress([from = detail::ingress_settings(options), ... args = argument_value<Args>(std::forward<Args>(args))](
                                      const call_options& where, std::uint64_t id) {

@@ -77,7 +77,7 @@ using stored_argument = std::conditional_t<std::is_convertible_v<const T&, const
 template <environment E, class P, class... Args>
     requires policy<argument_value<P>> && wire::serializable<argument_value<P>> &&
              std::constructible_from<E, detail::stored_argument<Args>...>
-task<runners> spawn_runners(runner_options options, P&& first, Args&&... args) {
+task<runners> spawn_runners(runner_options options, P&& first, Args&&... args) {  // NOLINT(*-missing-std-forward)
     static_assert(check_arguments<P, Args...>());
     return detail::start_runners(options, detail::pack_environment<E, detail::stored_argument<Args>...>(args...),
                                  detail::pack_policy<argument_value<P>>(first));

@@ -94,7 +94,7 @@ public:
     /// Both are durable when the task ends.
     template <class State>
         requires wire::serializable<argument_value<State>>
-    task<void> commit(std::int64_t step, double value, State&& state) {
+    task<void> commit(std::int64_t step, double value, State&& state) {  // NOLINT(*-missing-std-forward)
         static_assert(check_arguments<State>());
         return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());
     }

@@ -136,7 +136,7 @@ public:
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
         arrow::FieldVector fields;
         for (const parquet::arrow::SchemaField& column : m_file->manifest().schema_fields) fields.push_back(column.field);
-        const arrow::Schema own(part.details.empty() ? std::move(fields) : load_schema(part.details)->fields());
+        const arrow::Schema own(part.details.empty() ? fields : load_schema(part.details)->fields());
         std::set<int> wanted;
         for (const auto& field : m_request.columns->fields()) wanted.insert(find_column(own, field->name()));
         wanted.erase(-1);
