@@ -2,6 +2,8 @@
 #include <cluster/process.hpp>
 #include <support/skip.hpp>
 
+#include <catch2/catch.hpp>
+
 #include <algorithm>
 #include <cstdlib>
 #include <filesystem>

@@ -20,7 +20,7 @@ const words patient{"--profile", "lan", "--job-lease", "120"};
 struct growing_cluster : state_cluster {
     process launch(const words& steps) const {
         const words options{"run", "--address", daemons[0].address, "--key-file", key, "--threads", "1", program("scaling_job")};
-        return peerd(options + steps, {"COVEY_PROFILE=lan", "COVEY_LEAVE_WHEN_IDLE=3s"});
+        return covey_test::peerd(options + steps, {"COVEY_PROFILE=lan", "COVEY_LEAVE_WHEN_IDLE=3s"});
     }
     void add_known(const words& options) {
         add(patient + options);

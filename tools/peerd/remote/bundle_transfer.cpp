@@ -61,7 +61,7 @@ std::string path_of(const std::string& program) {
         const char* const path = std::getenv("PATH");
         std::istringstream folders(path != nullptr ? path : "/usr/bin:/bin");
         for (std::string folder; found.empty() && std::getline(folders, folder, ':');) {
-            const std::string candidate = folder + "/" + program;
+            const std::string candidate = folder.append("/").append(program);
             if (access(candidate.c_str(), X_OK) == 0 && !std::filesystem::is_directory(candidate)) found = candidate;
         }
     }
