@@ -57,6 +57,7 @@ concept stored_callback = std::is_trivially_copy_constructible_v<F> && std::is_t
 class progress_callback {
 public:
     progress_callback() noexcept = default;
+    // NOLINTBEGIN(*-missing-std-forward): these overloads only tell temporaries from named callables
     /// Refers to `f`, or copies it. @{
     template <class F>
         requires(!std::is_same_v<std::remove_cv_t<F>, progress_callback> && std::is_invocable_v<F&, std::size_t>)
@@ -79,6 +80,7 @@ public:
         });
     }
     /// @}
+    // NOLINTEND(*-missing-std-forward)
 
     /// Returns false if there is no callable.
     explicit operator bool() const noexcept { return m_call != nullptr; }
