@@ -92,7 +92,7 @@ numbers shifted(std::size_t count, std::int64_t by) {
     return all;
 }
 
-TEST_CASE("a deployment's class runs on a pool, with its hooks and a part of a GPU", "[data]") {
+TEST_CASE("a deployment's class runs on a pool, with its hooks and a part of a GPU", "[data][timeout=300]") {
     covey::peer_config config;
     config.gpus = 1;
     group peers(2, config);
@@ -107,7 +107,8 @@ TEST_CASE("a deployment's class runs on a pool, with its hooks and a part of a G
     CHECK(peers[0].run(one_by_one.limit(3).collect(small_blocks)) == shifted(3, 5));
     CHECK(data::to_table(peers[0].run(data::range(0).map_batches<adder>({}, five).select("value").collect())) == "value\n");
     CHECK_THROWS_WITH(peers[0].run(data::from_rows(numbers{1, -1}).map_batches<adder>({}, five).count()), Contains("refused"));
-    CHECK(instances.sinks_to(0));
+    // The reply to a cancelled start is dropped, and its handle expires after about a minute, which is as long as one wait.
+    CHECK((instances.sinks_to(0) || instances.sinks_to(0) || instances.sinks_to(0)));
 }
 
 struct increment {
