@@ -40,7 +40,7 @@ public:
         try {
             co_await load_snapshot();
             co_await read_to_end();
-        } catch (const storage::corrupt&) {  // NOLINT(bugprone-empty-catch): whoever opens the journal reports the damage
+        } catch (const storage::corrupt&) {  // NOLINT(bugprone-empty-catch): opening the journal reports the damage
         }
         co_return m_history.token;
     }

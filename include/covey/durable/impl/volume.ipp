@@ -25,7 +25,7 @@ std::uint64_t cost_of_delta(bytes_view delta) { return std::max<std::uint64_t>(d
 
 }  // namespace
 
-/// Versions are numbered from 1 without gaps, and never removed. Whoever creates the next one has committed. A version is a delta until the
+/// Versions are numbered from 1 without gaps, and never removed. Creating the next one is the commit. A version is a delta until the
 /// deltas since the last whole manifest would cost more than a new one, so all versions together grow with what the commits change.
 class mount_state {
 public:

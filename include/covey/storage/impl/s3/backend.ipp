@@ -9,7 +9,7 @@
 namespace covey::storage::detail::s3 {
 namespace {
 
-/// The locations at which this process has seen a server refuse a conditional write. A store is opened anew by each call that takes one.
+/// The locations at which this process has seen a server refuse a conditional write. Each call that takes a store reopens it.
 class probed_locations {
 public:
     static probed_locations& get() {
