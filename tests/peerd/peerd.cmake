@@ -84,6 +84,19 @@ if(NOT Python3_FOUND)
 endif()
 set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
 
+# covey_add_peerd_script(prefix script label case...): the tests prefix.case, each of which runs the Python script with that argument.
+function(covey_add_peerd_script prefix script label)
+  foreach(case IN LISTS ARGN)
+    add_test(NAME ${prefix}.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/${script} ${case})
+    set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
+  endforeach()
+endfunction()
+
+file(GLOB folder_tests CONFIGURE_DEPENDS ${here}/*/*.cmake)
+foreach(file IN LISTS folder_tests)
+  include(${file})
+endforeach()
+
 # ---- test_launch: how the processes of runs, jobs and apps end, and peerd-run.
 
 if(TARGET hello)
@@ -98,20 +111,14 @@ endif()
 
 # ---- The relay of apps, as clients and programs see it.
 
-foreach(case disconnects drain timeout)
-  add_test(NAME relay.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/apps/relay.py ${case})
-  set_tests_properties(relay.${case} PROPERTIES LABELS "cluster;test_apps" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
-endforeach()
+covey_add_peerd_script(relay apps/relay.py test_apps disconnects drain timeout)
 
 # ---- test_pinned: the commands, flags, JSON keys and remote functions of the last release are still there.
 
 add_custom_target(test_pinned)
 add_dependencies(test_pinned peerd)
 add_dependencies(covey_tests test_pinned)
-foreach(case commands functions json)
-  add_test(NAME pinned.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/cli/pinned.py ${case})
-  set_tests_properties(pinned.${case} PROPERTIES LABELS "cluster;test_pinned" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
-endforeach()
+covey_add_peerd_script(pinned cli/pinned.py test_pinned commands functions json)
 
 # ---- test_observe: real jobs as `peerd top`, `why`, `trace`, /metrics and the dashboard in Chromium show them, and peerd's footprint.
 
