@@ -1,6 +1,7 @@
 // Shows a process of an app to observers, as the job "app:NAME".
 #pragma once
 
+#include <peerd/jobs/job_record.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <memory>
@@ -10,9 +11,6 @@
 namespace peerd {
 
 class job_monitor;
-
-/// No job's id begins with it.
-inline constexpr std::string_view app_job_prefix = "app:";
 
 struct app_description {
     std::string name, program, by;

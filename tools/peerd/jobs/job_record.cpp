@@ -29,7 +29,8 @@ const char* phase_name(job_phase phase) noexcept {
 
 void check_job_id(const std::string& id) {
     const auto is_alphanumeric = [](char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9'); };
-    const auto is_allowed = [&](char c) { return is_alphanumeric(c) || c == '.' || c == '_' || c == '-'; };
+    const bool is_replica = is_replica_id(id) && std::count(id.begin(), id.end(), ':') == 2;
+    const auto is_allowed = [&](char c) { return is_alphanumeric(c) || c == '.' || c == '_' || c == '-' || (is_replica && c == ':'); };
     if (id.empty() || id.size() > 128 || !is_alphanumeric(id[0]) || !std::all_of(id.begin(), id.end(), is_allowed))
         throw std::runtime_error("a job id has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit");
 }
@@ -50,6 +51,7 @@ void check_job_variable(const std::string& variable) {
 
 void check_job_spec(const job_spec& spec) {
     check_job_id(spec.id);
+    if (is_replica_id(spec.id)) throw std::runtime_error("job ids that begin with app: are for the replicas of apps");
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");

@@ -31,6 +31,14 @@ inline constexpr const char* instance_variable = "COVEY_JOB_INSTANCE";
 inline constexpr const char* time_limit_extra = "time_limit";
 inline constexpr const char* stop_grace_extra = "stop_grace";
 
+/// The replicas of an app are jobs with the ids "app:NAME:SLOT", which no user can submit. They leave no record when they end.
+inline constexpr std::string_view app_job_prefix = "app:";
+inline bool is_replica_id(std::string_view id) noexcept { return id.starts_with(app_job_prefix); }
+/// Returns the NAME in a replica's id.
+inline std::string_view app_of_replica(std::string_view id) { return id.substr(0, id.rfind(':')).substr(app_job_prefix.size()); }
+/// Key of a replica's extras: the id of a daemon that it gets only if no other fits.
+inline constexpr const char* avoided_daemon_extra = "avoid";
+
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;
 /// The exit code by which a program asks not to be restarted.
@@ -96,7 +104,7 @@ struct job_record {
 const char* phase_name(job_phase phase) noexcept;
 /// Throws std::runtime_error for a specification that cannot be run.
 void check_job_spec(const job_spec& spec);
-/// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit.
+/// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit, or is a replica's.
 void check_job_id(const std::string& id);
 
 /// Returns the name of "NAME" or "NAME=value". Throws std::runtime_error if it is empty.
