@@ -195,13 +195,8 @@ covey::task<void> find_clusters(covey::peer& self) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    try {
-        co_await find_clusters(self);
-        co_return 0;
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "kmeans: %s\n", e.what());
-        co_return 1;
-    }
+    co_await find_clusters(self);
+    co_return 0;
 }
 
 }  // namespace

@@ -211,14 +211,9 @@ covey::task<void> draw(covey::peer& self, const options& o) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    try {
-        const options o = parse(self.args());
-        co_await draw(self, o);
-        co_return 0;
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "mandelbrot: %s\n", e.what());
-        co_return 1;
-    }
+    const options o = parse(self.args());
+    co_await draw(self, o);
+    co_return 0;
 }
 
 }  // namespace
