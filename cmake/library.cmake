@@ -65,6 +65,10 @@ function(covey_add_runtime whole)
     target_compile_options(covey_${kind}_objects PRIVATE "$<$<CONFIG:Release>:-ffunction-sections;-fdata-sections>")
   endforeach()
 
+  # CMake's default of -O3 lengthens the first build, and the benchmarks use -O2. Flags that a project chooses are kept.
+  if(CMAKE_CXX_FLAGS_RELEASE STREQUAL "-O3 -DNDEBUG")
+    target_compile_options(covey_lean_objects PRIVATE $<$<CONFIG:Release>:-O2>)
+  endif()
   add_library(covey_lean STATIC EXCLUDE_FROM_ALL $<TARGET_OBJECTS:covey_lean_objects>)
   add_library(covey::lean ALIAS covey_lean)
   add_library(${whole} STATIC $<TARGET_OBJECTS:covey_lean_objects> $<TARGET_OBJECTS:covey_runtime_objects>)
