@@ -7,7 +7,9 @@
 #include <string>
 #include <vector>
 
-struct sqlite3;
+namespace covey::util::sqlite {
+class connection;
+}
 
 namespace peerd {
 
@@ -34,14 +36,11 @@ public:
     const std::string& last_error() const noexcept { return m_error; }
 
 private:
-    struct closer {
-        void operator()(sqlite3* database) const noexcept;
-    };
     void open(const std::string& path, daemon_id new_id, const char* vfs, std::uint64_t min_boot);
     template <class Write>
     bool transact(Write write);
 
-    std::unique_ptr<sqlite3, closer> m_database;
+    std::shared_ptr<covey::util::sqlite::connection> m_database;
     daemon_id m_id = 0;
     std::uint64_t m_boot = 0;
     std::string m_error;

@@ -2,7 +2,8 @@
 
 #include <covey/core/error.hpp>
 #include <covey/tune/detail/database.hpp>
-#include <covey/tune/impl/search/sqlite.hpp>
+#include <covey/tune/error.hpp>
+#include <covey/util/sqlite.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -10,6 +11,8 @@
 namespace covey::tune::detail {
 
 namespace {
+
+namespace sqlite = util::sqlite;
 
 constexpr std::int64_t application_id = 0x63767475;  // "cvtu"
 constexpr std::array<std::string_view, 2> direction_names{"minimize", "maximize"};
@@ -32,6 +35,15 @@ CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, don
     PRIMARY KEY (trial, position)) WITHOUT ROWID;
 )";
 
+study_error file_error(const std::string& path, const std::string& why) { return study_error("tune: the study file " + path + " " + why); }
+
+std::exception_ptr sql_error(const std::string& path, int status, const char* message) {
+    std::string why = std::string("cannot be used: ") + message;
+    if (status == SQLITE_BUSY) why = "is in use by another run; wait until that has ended, or name another file";
+    if (status == SQLITE_NOTADB) why = "is not a study; name another file";
+    return std::make_exception_ptr(file_error(path, why));
+}
+
 std::int64_t query_integer(const sqlite::connection& file, const char* sql) {
     sqlite::statement query(file, sql);
     return query.next() ? query.integer(0) : 0;
@@ -49,11 +61,12 @@ public:
     explicit study_reader(const sqlite::connection& file) noexcept : m_file(file) {}
 
     stored_study read() && {
-        if (query_integer(m_file, "PRAGMA application_id") != application_id) m_file.refuse("is not a study; name another file");
+        if (query_integer(m_file, "PRAGMA application_id") != application_id)
+            throw file_error(m_file.path(), "is not a study; name another file");
         const std::int64_t found = query_integer(m_file, "PRAGMA user_version");
         if (found > database::version) {
-            m_file.refuse("has format version " + std::to_string(found) + ", but this program reads only up to " +
-                          std::to_string(database::version) + "; use a newer covey");
+            throw file_error(m_file.path(), "has format version " + std::to_string(found) + ", but this program reads only up to " +
+                                                std::to_string(database::version) + "; use a newer covey");
         }
         read_header();
         read_trials();
@@ -65,7 +78,7 @@ public:
 
 private:
     void require(bool holds, const char* table) const {
-        if (!holds) m_file.refuse(std::string("is damaged: the table ") + table + " has an invalid or missing row");
+        if (!holds) throw file_error(m_file.path(), std::string("is damaged: the table ") + table + " has an invalid or missing row");
     }
     template <class Enum>
     Enum parse(std::span<const std::string_view> names, const std::string& name, const char* table) const {
@@ -157,7 +170,7 @@ private:
 
 /// Locks the file, and creates or reads the study.
 sqlite::connection open_study(const std::string& path, stored_study& contents) {
-    sqlite::connection file(path, true);
+    sqlite::connection file(path, true, sql_error);
     file.execute("PRAGMA trusted_schema = OFF; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE");
     if (query_integer(file, "SELECT count(*) FROM sqlite_master") == 0) {
         file.execute(create_tables);
@@ -168,8 +181,8 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
     } else {
         stored_study found = study_reader(file).read();
         if (found.directions != contents.directions) {
-            file.refuse("has the objectives {" + describe(found.directions) + "}, but the options have {" + describe(contents.directions) +
-                        "}; restore them, or name another file");
+            throw file_error(file.path(), "has the objectives {" + describe(found.directions) + "}, but the options have {" +
+                                              describe(contents.directions) + "}; restore them, or name another file");
         }
         contents.id = std::move(found.id);
         contents.trials = std::move(found.trials);
@@ -226,7 +239,7 @@ database::database(const std::string& path, stored_study& contents) : m_state(st
 database::~database() = default;
 
 stored_study database::read(const std::string& path) {
-    const sqlite::connection file(path, false);
+    const sqlite::connection file(path, false, sql_error);
     file.execute("PRAGMA trusted_schema = OFF; BEGIN");
     return study_reader(file).read();
 }
