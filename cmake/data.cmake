@@ -44,4 +44,4 @@ endif()
 set(COVEY_HAVE_DATA TRUE)
 
 covey_add_library(data data/impl data/impl/compute data/impl/io data/impl/csv)
-target_link_libraries(covey_data PUBLIC covey_deps::arrow PRIVATE nlohmann_json::nlohmann_json)
+target_link_libraries(covey_data PUBLIC covey_deps::arrow PRIVATE covey::storage nlohmann_json::nlohmann_json)

@@ -13,12 +13,15 @@ if(COVEY_S3)
   endif()
 endif()
 
+set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_storage_impl_aws.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_storage_impl_s3.cpp
+  PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
 if(NOT COVEY_HAVE_S3)
-  covey_add_library(storage storage/impl)
+  covey_add_library(storage storage/impl storage/impl/aws)
   return()
 endif()
-covey_add_library(storage storage/impl storage/impl/s3)
+covey_add_library(storage storage/impl storage/impl/aws storage/impl/s3)
 target_compile_definitions(covey_storage PRIVATE COVEY_STORAGE_S3)
-# libcurl is loaded at run time, so only its headers are used here.
-target_include_directories(covey_storage SYSTEM PRIVATE $<TARGET_PROPERTY:CURL::libcurl,INTERFACE_INCLUDE_DIRECTORIES>)
-target_link_libraries(covey_storage PRIVATE EXPAT::EXPAT ${CMAKE_DL_LIBS})
+# Both libraries are loaded at run time, so only their headers are used here.
+target_include_directories(covey_storage SYSTEM PRIVATE $<TARGET_PROPERTY:CURL::libcurl,INTERFACE_INCLUDE_DIRECTORIES>
+  $<TARGET_PROPERTY:EXPAT::EXPAT,INTERFACE_INCLUDE_DIRECTORIES>)
+target_link_libraries(covey_storage PRIVATE ${CMAKE_DL_LIBS})

@@ -109,4 +109,12 @@ TEST_CASE("a full disk is reported and keeps the old value", "[storage]") {
     CHECK_THAT(writer.out(), Catch::EndsWith("result old\nkey\n"));
 }
 
+TEST_CASE("a file that NFS keeps for a reader is not a key", "[storage]") {
+    const temporary_directory folder;
+    const store blobs = store::open(folder.path());
+    put(blobs, ".nfs-notes", "value");
+    folder.write(".nfs0000000000a1b2c300000001", "old value");
+    CHECK(list(blobs) == keys{".nfs-notes"});
+}
+
 }  // namespace covey_test::storage::directory

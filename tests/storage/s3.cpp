@@ -1,4 +1,4 @@
-#include <covey/storage/impl/s3/settings.hpp>
+#include <covey/storage/s3_session.hpp>
 #include <covey/wire/codec.hpp>
 #include <storage/mock_s3.hpp>
 #include <support/seaweedfs.hpp>
@@ -114,7 +114,15 @@ TEST_CASE("a key is absent only from a bucket that exists", "[storage][s3]") {
 TEST_CASE("S3 listings follow continuation tokens", "[storage][s3]") {
     mock_s3 server(script{page("x&amp;y", "t/1+="), page("folder/", "t2"), page("a", "")});
     CHECK(list(bucket()) == keys{"a", "x&y"});
-    CHECK_THAT(server.requests().at(1), StartsWith("GET /bucket/?continuation-token=t%2F1%2B%3D&list-type=2&prefix=run%2F "));
+    CHECK_THAT(server.requests().at(1),
+               StartsWith("GET /bucket/?continuation-token=t%2F1%2B%3D&encoding-type=url&list-type=2&prefix=run%2F "));
+}
+
+TEST_CASE("keys in a listing are decoded only if the server encoded them", "[storage][s3]") {
+    mock_reply encoded = page("a+b%2B%25", "t");
+    encoded.body.insert(encoded.body.find("<Contents>"), "<EncodingType>url</EncodingType>");
+    const mock_s3 server(script{encoded, page("c+%25", "")});
+    CHECK(list(bucket()) == keys{"a b+%", "c+%25"});
 }
 
 TEST_CASE("an invalid S3 listing is an error", "[storage][s3]") {
@@ -175,11 +183,17 @@ TEST_CASE("invalid S3 settings fail before any request", "[storage][s3]") {
 }
 
 TEST_CASE("the URL of a bucket follows its name and region", "[storage][s3]") {
-    covey::storage::detail::s3::settings settings{.region = "eu-west-1", .endpoint = ""};
+    covey::storage::s3_settings settings{.region = "eu-west-1", .endpoint = ""};
     CHECK(settings.bucket_url("runs") == "https://runs.s3.eu-west-1.amazonaws.com");
     CHECK(settings.bucket_url("my.runs") == "https://s3.eu-west-1.amazonaws.com/my.runs");
     settings.endpoint = "http://127.0.0.1:9000/";
     CHECK(settings.bucket_url("runs") == "http://127.0.0.1:9000/runs");
+    settings.addressing = covey::storage::s3_addressing::virtual_host;
+    CHECK(settings.bucket_url("runs") == "http://127.0.0.1:9000/runs");
+    settings.endpoint = "s3.example:9000";
+    CHECK(settings.bucket_url("runs") == "https://runs.s3.example:9000");
+    settings = {.addressing = covey::storage::s3_addressing::path};
+    CHECK(settings.bucket_url("runs") == "https://s3.us-east-1.amazonaws.com/runs");
 }
 
 }  // namespace covey_test::storage::s3

@@ -4,11 +4,15 @@
 #   docker build -f tools/operator/Dockerfile --target runtime -t REGISTRY/app:1 .
 #
 # "runtime" has peerd and the example primes. Use it for a CoveyCluster, or as the base of your program's image.
+ARG AWS_CLI_IMAGE=amazon/aws-cli:latest
+FROM ${AWS_CLI_IMAGE} AS aws-cli
+
 FROM debian:12-slim AS sources
 RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build pkg-config libasio-dev libcereal-dev \
-    libssl-dev libcli11-dev nlohmann-json3-dev libcpp-httplib-dev libsqlite3-dev libcctz-dev libtomlplusplus-dev
+    libssl-dev libcli11-dev nlohmann-json3-dev libcpp-httplib-dev libsqlite3-dev libcctz-dev libtomlplusplus-dev \
+    libboost1.81-dev libcurl4-openssl-dev libexpat1-dev
 COPY . /src
-RUN cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF
+RUN cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF -DCOVEY_S3=ON
 
 FROM sources AS build-operator
 RUN cmake --build /build --target covey-operator
@@ -18,7 +22,10 @@ RUN cmake --build /build --target peerd primes
 
 FROM debian:12-slim AS runtime
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libcpp-httplib0.11 libsqlite3-0 libcctz2 \
-    libtomlplusplus3 tzdata && rm -rf /var/lib/apt/lists/*
+    libtomlplusplus3 libcurl4 libexpat1 tzdata && rm -rf /var/lib/apt/lists/*
+# Only for S3 with a role instead of keys. Debian 12's AWS CLI predates EKS Pod Identity. It keeps a cache below HOME.
+COPY --from=aws-cli /usr/local/aws-cli /usr/local/aws-cli
+ENV PATH=$PATH:/usr/local/aws-cli/v2/current/bin HOME=/tmp
 COPY --from=build-runtime /build/bin/peerd /build/bin/primes /usr/local/bin/
 USER 65532:65532
 WORKDIR /tmp

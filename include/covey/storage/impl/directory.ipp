@@ -32,6 +32,11 @@ struct system_failure {
 
 bool is_absent(int code) noexcept { return code == ENOENT || code == ENOTDIR; }
 
+/// NFS keeps a removed or replaced file under such a name while a reader has it open.
+bool is_nfs_leftover(std::string_view name) noexcept {
+    return name.size() == 28 && name.starts_with(".nfs") && name.find_first_not_of("0123456789abcdef", 4) == name.npos;
+}
+
 /// The parent of "/a" is "", which stands for the root.
 std::string parent_of(const std::string& path) { return path.substr(0, path.rfind('/')); }
 
@@ -43,7 +48,10 @@ public:
           m_file(::open(m_path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666)) {
         if (m_file.get() < 0) throw system_failure{errno};
     }
-    ~temporary_file() { ::unlink(m_path.c_str()); }
+    ~temporary_file() {
+        m_file.reset();  // NFS would rename an open file instead of removing it
+        ::unlink(m_path.c_str());
+    }
 
     void append(bytes_view data) {
         if (!util::write_all(m_file.get(), data)) throw system_failure{errno};
@@ -222,7 +230,7 @@ private:
                 if (status.st_mtime < std::time(nullptr) - stale_seconds && ::unlink(path.c_str()) == 0) remove_empty(parent_of(path));
             } else if (S_ISDIR(status.st_mode)) {
                 if (key_fault(key) == nullptr) collect(key + "/", {}, keys);
-            } else if (!S_ISLNK(status.st_mode) || is_file(path)) {
+            } else if (!is_nfs_leftover(name) && (!S_ISLNK(status.st_mode) || is_file(path))) {
                 keys.push_back(key);
             }
         }

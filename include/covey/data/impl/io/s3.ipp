@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/arrow.hpp>
+#include <covey/storage/s3_session.hpp>
 #include <covey/util/backoff.hpp>
 
 #include <arrow/filesystem/filesystem.h>
@@ -45,36 +46,6 @@ private:
     std::int64_t m_attempts;
 };
 
-/// Returns the first of these environment variables that is not empty.
-inline std::string environment(std::initializer_list<const char*> names) {
-    for (const char* name : names) {
-        if (const char* value = std::getenv(name); value != nullptr && *value != '\0') return value;
-    }
-    return {};
-}
-
-/// The environment variables of a connection. They mean the same to covey::storage.
-struct s3_settings {
-    std::string endpoint = environment({"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"});
-    std::string region = environment({"AWS_REGION", "AWS_DEFAULT_REGION"});
-    std::string identity = environment({"AWS_ACCESS_KEY_ID", "AWS_PROFILE"});
-    std::string ca_bundle = environment({"AWS_CA_BUNDLE"});
-    std::string attempts = environment({"AWS_MAX_ATTEMPTS"});
-    std::string timeout = environment({"COVEY_S3_TIMEOUT_SECONDS"});
-    std::string http_proxy = environment({"http_proxy", "all_proxy", "ALL_PROXY"});
-    std::string https_proxy = environment({"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"});
-    std::string no_proxy = environment({"no_proxy", "NO_PROXY"});
-
-    auto operator<=>(const s3_settings&) const = default;
-};
-
-inline arrow::Result<std::int64_t> count_setting(const std::string& text, const char* name, std::int64_t usual, std::int64_t max) {
-    std::int64_t value = text.empty() ? usual : 0;
-    const char* const end = text.data() + text.size();
-    if (std::from_chars(text.data(), end, value).ptr == end && value >= 1 && value <= max) return value;
-    return arrow::Status::Invalid(name, " must be a number from 1 to ", max);
-}
-
 /// Returns true if an entry of `no_proxy` is `*`, the host, a domain above it, or an IPv4 network that has it.
 inline bool bypasses_proxy(const std::string& no_proxy, const std::string& host) {
     return std::ranges::any_of(arrow::internal::SplitString(no_proxy, ','), [&host](std::string_view given) {
@@ -92,7 +63,7 @@ inline bool bypasses_proxy(const std::string& no_proxy, const std::string& host)
     });
 }
 
-inline arrow::Status choose_proxy(const s3_settings& settings, const std::string& bucket, arrow::fs::S3Options& options) {
+inline arrow::Status choose_proxy(const storage::s3_settings& settings, const std::string& bucket, arrow::fs::S3Options& options) {
     const auto with_scheme = [](const std::string& scheme, const std::string& url) {
         return url.find("://") == std::string::npos ? scheme + "://" + url : url;
     };
@@ -112,9 +83,15 @@ inline arrow::Status choose_proxy(const s3_settings& settings, const std::string
     return arrow::Status::OK();
 }
 
+struct s3_connection {
+    storage::s3_session session;
+    storage::s3_credentials keys;
+    file_system_ptr system;
+};
+
 struct s3_connections {
     std::mutex mutex;
-    std::map<std::pair<std::array<std::string, 3>, s3_settings>, file_system_ptr> open;
+    std::map<std::array<std::string, 3>, s3_connection> open;
 
     /// Never destroyed, because the exit handler uses it.
     static s3_connections& instance() {
@@ -139,8 +116,29 @@ inline void initialize_s3() {
     check(arrow::fs::InitializeS3(options), "cannot initialize S3");
 }
 
-inline arrow::Result<file_system_ptr> connect_s3(const s3_settings& settings, const std::string& bucket, const std::string& credentials,
-                                                 std::string query) {
+/// Returns the keys of a URI or of the session. Returns none for the sources that Arrow's AWS SDK reads, because it can renew those
+/// while a file is open.
+inline storage::s3_credentials explicit_keys(const storage::s3_session& session, const std::string& in_uri) {
+    if (!in_uri.empty()) {
+        const std::size_t colon = in_uri.find(':');
+        return {arrow::util::UriUnescape(in_uri.substr(0, colon)),
+                colon == std::string::npos ? "" : arrow::util::UriUnescape(in_uri.substr(colon + 1))};
+    }
+    using source = storage::s3_credential_source;
+    const source used = session.settings().source;
+    return used == source::keys || used == source::assumed_role ? session.credentials() : storage::s3_credentials();
+}
+
+inline void choose_addressing(storage::s3_settings settings, const std::string& bucket, arrow::fs::S3Options& options) {
+    settings.region = options.region;
+    settings.endpoint = options.endpoint_override;
+    // Arrow puts the bucket in the path only if it has an endpoint.
+    if (settings.addressing == storage::s3_addressing::path && settings.endpoint.empty()) options.endpoint_override = settings.server_url();
+    if (settings.bucket_url(bucket) != settings.server_url() + "/" + bucket) options.force_virtual_addressing = true;
+}
+
+inline arrow::Result<file_system_ptr> connect_s3(const storage::s3_settings& settings, const std::string& bucket,
+                                                 const storage::s3_credentials& keys, std::string query) {
     const auto set_default = [&query](const std::string& name, const std::string& value) {
         if (value.empty() || ("&" + query).find("&" + name + "=") != std::string::npos) return;
         query.append(query.empty() ? "" : "&").append(name).append("=").append(arrow::util::UriEscape(value));
@@ -153,18 +151,17 @@ inline arrow::Result<file_system_ptr> connect_s3(const s3_settings& settings, co
         return arrow::Status::Invalid("the bucket name or the options are not valid in a URI; percent-encode special characters");
     }
     ARROW_ASSIGN_OR_RAISE(arrow::fs::S3Options options, arrow::fs::S3Options::FromUri(uri));
-    if (!credentials.empty()) {
-        const std::size_t colon = credentials.find(':');
-        options.ConfigureAccessKey(arrow::util::UriUnescape(credentials.substr(0, colon)),
-                                   colon == std::string::npos ? "" : arrow::util::UriUnescape(credentials.substr(colon + 1)));
+    if (keys != storage::s3_credentials()) {
+        options.ConfigureAccessKey(keys.access_key, keys.secret_key, keys.session_token);
+    } else if (settings.source == storage::s3_credential_source::web_identity) {
+        options.ConfigureAssumeRoleWithWebIdentityCredentials();  // after a failure, the default chain would take the instance's role
     }
     if (options.region.empty()) options.region = "us-east-1";
     options.connect_timeout = 2;
-    ARROW_ASSIGN_OR_RAISE(const std::int64_t timeout, count_setting(settings.timeout, "COVEY_S3_TIMEOUT_SECONDS", 10, 86'400));
-    ARROW_ASSIGN_OR_RAISE(const std::int64_t attempts, count_setting(settings.attempts, "AWS_MAX_ATTEMPTS", 8, 100));
-    options.request_timeout = static_cast<double>(timeout);  // without progress
-    options.retry_strategy = std::make_shared<bounded_retries>(attempts);
+    options.request_timeout = settings.timeout ? static_cast<double>(settings.timeout->count()) : 10;  // without progress
+    options.retry_strategy = std::make_shared<bounded_retries>(settings.max_attempts);
     if (options.tls_ca_file_path.empty()) options.tls_ca_file_path = settings.ca_bundle;
+    choose_addressing(settings, bucket, options);
     ARROW_RETURN_NOT_OK(choose_proxy(settings, bucket, options));
     options.background_writes = false;  // background writes queue without a limit
     options.allow_delayed_open = true;  // a small file takes one request
@@ -173,17 +170,25 @@ inline arrow::Result<file_system_ptr> connect_s3(const s3_settings& settings, co
     return system;
 }
 
-/// Returns the cached file system for a bucket.
-inline file_system_ptr s3_file_system(const std::string& bucket, const std::string& credentials, const std::string& query) {
-    const std::pair<std::array<std::string, 3>, s3_settings> key{{bucket, credentials, query}, {}};
+/// Returns the file system for a bucket, which is cached until the settings or the keys change.
+inline file_system_ptr s3_file_system(const std::string& bucket, const std::string& credentials, const std::string& query) try {
+    const storage::s3_session session;
+    const storage::s3_settings& settings = session.settings();
+    const storage::s3_credentials keys = explicit_keys(session, credentials);
+    const std::array<std::string, 3> name{bucket, credentials, query};
     s3_connections& connections = s3_connections::instance();
     const std::lock_guard lock(connections.mutex);
-    if (const auto found = connections.open.find(key); found != connections.open.end()) return found->second;
+    const auto found = connections.open.find(name);
+    if (found != connections.open.end() && found->second.session == session && found->second.keys == keys) return found->second.system;
     initialize_s3();
-    arrow::Result<file_system_ptr> system = connect_s3(key.second, bucket, credentials, query);
+    arrow::Result<file_system_ptr> system = connect_s3(settings, bucket, keys, query);
     // Exit handlers run in reverse order, so this one must be registered after the first client has created Arrow's static objects.
     if (connections.open.empty()) (void)std::atexit(finalize_s3);
-    return connections.open.emplace(key, value_of(std::move(system), "cannot connect to s3://" + bucket)).first->second;
+    const s3_connection opened{session, keys, value_of(std::move(system), "cannot connect to s3://" + bucket)};
+    connections.open.insert_or_assign(name, opened);
+    return opened.system;
+} catch (const storage::storage_error& failure) {
+    throw data_error("cannot connect to s3://" + bucket + ": " + failure.what());
 }
 
 #else

@@ -35,9 +35,7 @@ private:
 class bucket_backend final : public backend {
 public:
     bucket_backend(std::string bucket, std::string prefix)
-        : m_bucket(std::move(bucket)),
-          m_prefix(prefix.empty() ? "" : std::move(prefix) + "/"),
-          m_url(m_client.config().bucket_url(m_bucket)) {}
+        : m_client(bucket), m_bucket(std::move(bucket)), m_prefix(prefix.empty() ? "" : std::move(prefix) + "/") {}
 
     bool write(const std::string& key, bytes_view head, bytes_view body, write_mode mode) override {
         const std::string action = "write " + uri_of(key);
@@ -82,8 +80,11 @@ public:
             const response reply = m_client.send({.url = page_url(prefix, token)}, action);
             if (reply.status != 200) m_client.fail(reply, action);
             const xml_document page(reply.body);
-            for (const std::string& key : page.all("/ListBucketResult/Contents/Key")) {
-                if (key.starts_with(m_prefix)) keys.push_back(key.substr(m_prefix.size()));
+            const bool is_encoded = page.first("/ListBucketResult/EncodingType") == "url";  // some servers ignore the parameter
+            for (const std::string& text : page.all("/ListBucketResult/Contents/Key")) {
+                const std::optional<std::string> key = is_encoded ? util::percent_decoded(text, ' ') : text;
+                if (!key) throw storage_error("cannot " + action + ": the server sent an invalid listing");
+                if (key->starts_with(m_prefix)) keys.push_back(key->substr(m_prefix.size()));
             }
             const std::string truncated = page.first("/ListBucketResult/IsTruncated");
             if (truncated == "false") return keys;
@@ -114,10 +115,10 @@ private:
     static bool is_missing_key(const response& reply) { return reply.status == 404 && error_code_of(reply) == "NoSuchKey"; }
 
     std::string uri_of(const std::string& key) const { return "s3://" + m_bucket + "/" + m_prefix + key; }
-    std::string url_of(const std::string& key) const { return m_url + "/" + util::percent_encoded(m_prefix + key, "-._~/"); }
+    std::string url_of(const std::string& key) const { return util::percent_encoded("/" + m_prefix + key, "-._~/"); }
     std::string page_url(const std::string& prefix, const std::string& token) const {
-        return m_url + "/?" + (token.empty() ? "" : "continuation-token=" + util::percent_encoded(token) + "&") +
-               "list-type=2&prefix=" + util::percent_encoded(m_prefix + prefix);
+        return std::string("/?") + (token.empty() ? "" : "continuation-token=" + util::percent_encoded(token) + "&") +
+               "encoding-type=url&list-type=2&prefix=" + util::percent_encoded(m_prefix + prefix);
     }
 
     /// Returns a key that no store can name or list.
@@ -133,7 +134,8 @@ private:
 
     /// Some servers ignore the condition and overwrite. This creates an object of its own twice, and expects a refusal.
     void require_conditional_writes(const std::string& action) {
-        if (probed_locations::get().contains(url_of({}))) return;
+        const std::string probed = m_client.bucket_url(action) + url_of({});
+        if (probed_locations::get().contains(probed)) return;
         const std::string url = url_of(unused_key());
         const request upload{.verb = method::put, .url = url, .headers = {"If-None-Match: *"}, .body = as_bytes_view("probe")};
         response reply = m_client.send(upload, action);
@@ -145,7 +147,7 @@ private:
                                 ": the server does not honour \"If-None-Match: *\" on writes, so writers would overwrite each other; "
                                 "use a server with conditional writes, or a shared directory");
         }
-        probed_locations::get().add(url_of({}));
+        probed_locations::get().add(probed);
     }
 
     response inspect(const std::string& key, const std::string& action) {
@@ -157,7 +159,6 @@ private:
     client m_client;
     std::string m_bucket;
     std::string m_prefix;  // empty, or ends with a slash
-    std::string m_url;
     std::atomic<bool> m_has_bucket{false};
 };
 

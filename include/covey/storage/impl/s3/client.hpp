@@ -22,22 +22,28 @@ inline std::string error_code_of(const response& reply) { return xml_document(re
 /// Thread-safe. In its methods, `action` completes "cannot ..." in error messages.
 class client {
 public:
-    const settings& config() const noexcept { return m_settings; }
+    explicit client(std::string bucket) : m_bucket(std::move(bucket)) {}
+
+    std::string bucket_url(const std::string& action) const try {
+        return m_session.settings().bucket_url(m_bucket);
+    } catch (const storage_error& failure) {
+        throw storage_error("cannot " + action + ": " + failure.what());
+    }
 
     /// Returns the first response that is not a temporary failure.
     response send(request sent, const std::string& action) const {
-        if (const char* const fault = m_settings.fault()) throw storage_error("cannot " + action + ": " + fault);
+        expat::get();  // a write must not succeed where listing cannot
+        sent.url = bucket_url(action) + sent.url;
         // libcurl 7.88 does not add this header, but signs the one that it is given.
         sent.headers.push_back("x-amz-content-sha256: " + payload_hash(sent));
         if (sent.verb == method::put) add_content_md5(sent);
-        if (!m_settings.session_token.empty()) sent.headers.push_back("x-amz-security-token: " + m_settings.session_token);
         for (long attempt = 1;; ++attempt) {
-            response reply = exchange(sent);
-            if (!is_temporary(reply)) {
+            response reply = exchange(sent, credentials(action));
+            if (!is_temporary(reply) && !has_newer_credentials(reply, action)) {
                 if (reply.transport != CURLE_OK) fail(reply, action);
                 return reply;
             }
-            if (attempt == m_settings.attempts) fail(reply, action + " (attempts: " + std::to_string(attempt).append(")"));
+            if (attempt == m_session.settings().max_attempts) fail(reply, action + " (attempts: " + std::to_string(attempt).append(")"));
             back_off(attempt);
         }
     }
@@ -47,6 +53,28 @@ public:
     }
 
 private:
+    s3_credentials credentials(const std::string& action) const try {
+        return m_session.credentials();
+    } catch (const storage_error& failure) {
+        throw storage_error("cannot " + action + ": " + failure.what());
+    }
+
+    /// Keys can be replaced before their time. The response to HEAD has no body that would say so.
+    bool has_newer_credentials(const response& reply, const std::string& action) const {
+        if ((reply.status != 400 && reply.status != 403) || error_code_of(reply) == "AccessDenied") return false;
+        m_session.report_refused(reply.signed_with);
+        return credentials(action) != reply.signed_with;
+    }
+
+    static std::string without(const s3_credentials& keys, std::string text) {
+        for (const std::string* const secret : {&keys.session_token, &keys.secret_key, &keys.access_key}) {
+            if (secret->empty()) continue;
+            for (std::size_t at = text.find(*secret); at != text.npos; at = text.find(*secret, at + 3))
+                text.replace(at, secret->size(), "***");
+        }
+        return text;
+    }
+
     /// Returns nothing if OpenSSL does not provide the algorithm.
     static std::vector<unsigned char> digest_of(const request& sent, const EVP_MD* algorithm) {
         const std::unique_ptr<EVP_MD_CTX, void (*)(EVP_MD_CTX*)> context(EVP_MD_CTX_new(), &EVP_MD_CTX_free);
@@ -104,7 +132,7 @@ private:
         const xml_document document(reply.body);
         std::string cause = "HTTP " + std::to_string(reply.status);
         for (const char* const path : {"/Error/Code", "/Error/Message"}) {
-            const std::string text = printable(m_settings.without_credentials(document.first(path)));
+            const std::string text = printable(without(reply.signed_with, document.first(path)));
             if (!text.empty()) cause.append(", ").append(text);
         }
         if (reply.status == 301 || reply.status == 307) cause += "; set AWS_REGION to the bucket's region";
@@ -112,14 +140,17 @@ private:
         return cause;
     }
 
-    response exchange(const request& sent) const {
+    response exchange(request sent, const s3_credentials& keys) const {
+        if (!keys.session_token.empty()) sent.headers.push_back("x-amz-security-token: " + keys.session_token);
         std::unique_ptr<connection> link = connection_pool::get().take();
-        response reply = link->exchange(sent, m_settings);
+        response reply = link->exchange(sent, m_session.settings(), keys);
+        reply.signed_with = keys;
         connection_pool::get().give_back(std::move(link));
         return reply;
     }
 
-    settings m_settings;
+    std::string m_bucket;
+    s3_session m_session;
 };
 
 }  // namespace covey::storage::detail::s3

@@ -3,7 +3,7 @@
 
 #include <covey/storage/backend.hpp>
 #include <covey/storage/impl/s3/libcurl.hpp>
-#include <covey/storage/impl/s3/settings.hpp>
+#include <covey/storage/s3_session.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -26,7 +26,8 @@ enum class method { get, head, put, remove };
 
 struct request {
     method verb = method::get;
-    /// libcurl before 8.3 signs it as it is, so it must be canonical: percent-encoded, with sorted parameters that all have "=".
+    /// client::send takes it relative to the bucket. libcurl before 8.3 signs it as it is, so it must be canonical: percent-encoded, with
+    /// sorted parameters that all have "=".
     std::string url{};
     std::vector<std::string> headers{};
     bytes_view head{}, body{};
@@ -38,6 +39,7 @@ struct response {
     long status = 0;
     bytes body;
     std::string writer;
+    s3_credentials signed_with;
 };
 
 class connection {
@@ -46,7 +48,7 @@ public:
         if (m_handle == nullptr) throw std::bad_alloc();
     }
 
-    response exchange(const request& sent, const settings& config) {
+    response exchange(const request& sent, const s3_settings& config, const s3_credentials& keys) {
         transfer state{*this, sent};
         std::unique_ptr<curl_slist, void (*)(curl_slist*)> headers(nullptr, m_curl.free_list);
         for (const std::string& line : sent.headers) {
@@ -55,7 +57,7 @@ public:
             if (headers == nullptr) headers.reset(list);
         }
         m_curl.reset(m_handle.get());
-        configure(config);
+        configure(config, keys);
         set(CURLOPT_HTTPHEADER, headers.get());
         prepare(state);
 
@@ -82,14 +84,17 @@ private:
         if (code != CURLE_OK) throw storage_error("libcurl refuses option " + std::to_string(option) + ": " + m_curl.describe(code));
     }
 
-    void configure(const settings& config) {
+    void configure(const s3_settings& config, const s3_credentials& keys) {
+        const long timeout = config.timeout ? static_cast<long>(config.timeout->count()) : 60;
+        set(CURLOPT_PROXY, (config.endpoint.starts_with("http://") ? config.http_proxy : config.https_proxy).c_str());
+        set(CURLOPT_NOPROXY, config.no_proxy.c_str());
         set(CURLOPT_NOSIGNAL, 1L);
-        set(CURLOPT_AWS_SIGV4, ("aws:amz:" + config.region + ":s3").c_str());
-        set(CURLOPT_USERNAME, config.access_key.c_str());
-        set(CURLOPT_PASSWORD, config.secret_key.c_str());
-        set(CURLOPT_CONNECTTIMEOUT, std::min(config.timeout_seconds, 10L));
+        set(CURLOPT_AWS_SIGV4, ("aws:amz:" + config.signing_region() + ":s3").c_str());
+        set(CURLOPT_USERNAME, keys.access_key.c_str());
+        set(CURLOPT_PASSWORD, keys.secret_key.c_str());
+        set(CURLOPT_CONNECTTIMEOUT, std::min(timeout, 10L));
         set(CURLOPT_LOW_SPEED_LIMIT, 1000L);
-        set(CURLOPT_LOW_SPEED_TIME, config.timeout_seconds);
+        set(CURLOPT_LOW_SPEED_TIME, timeout);
         set(CURLOPT_BUFFERSIZE, 256L * 1024);
         set(CURLOPT_UPLOAD_BUFFERSIZE, 256L * 1024);
         if (!config.ca_bundle.empty()) set(CURLOPT_CAINFO, config.ca_bundle.c_str());

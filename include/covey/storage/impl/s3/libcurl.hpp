@@ -1,16 +1,13 @@
-// libcurl, loaded on first use. Programs that use only directories then neither need it nor pay for loading its dependencies.
+// libcurl, loaded on first use.
 #pragma once
 
-#include <covey/storage/error.hpp>
+#include <covey/storage/impl/s3/shared_library.hpp>
 
 #include <curl/curl.h>
-#include <dlfcn.h>
-
-#include <string>
 
 namespace covey::storage::detail::s3 {
 
-class libcurl {
+class libcurl : shared_library {
 public:
     /// Throws storage_error if the library is missing or too old.
     static const libcurl& get() {
@@ -30,8 +27,7 @@ public:
     decltype(&curl_slist_free_all) free_list = nullptr;
 
 private:
-    libcurl() : m_library(::dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL)) {
-        if (m_library == nullptr) throw storage_error(std::string("S3 needs libcurl (Debian: libcurl4): ") + ::dlerror());
+    libcurl() : shared_library("libcurl.so.4", "libcurl (Debian: libcurl4)") {
         decltype(&curl_version_info) version = nullptr;
         decltype(&curl_global_init) global_init = nullptr;
         load(version, "curl_version_info");
@@ -50,14 +46,6 @@ private:
         load(append, "curl_slist_append");
         load(free_list, "curl_slist_free_all");
     }
-
-    template <class Function>
-    void load(Function*& function, const char* name) {
-        function = reinterpret_cast<Function*>(::dlsym(m_library, name));
-        if (function == nullptr) throw storage_error(std::string("libcurl has no function ") + name);
-    }
-
-    void* m_library;
 };
 
 }  // namespace covey::storage::detail::s3

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/storage/impl/s3/shared_library.hpp>
 
 #include <expat.h>
 
@@ -13,19 +14,48 @@
 
 namespace covey::storage::detail::s3 {
 
+class expat : shared_library {
+public:
+    static const expat& get() {
+        static const expat instance;
+        return instance;
+    }
+
+    decltype(&XML_ParserCreate) create = nullptr;
+    decltype(&XML_ParserFree) destroy = nullptr;
+    decltype(&XML_SetUserData) set_context = nullptr;
+    decltype(&XML_SetElementHandler) on_elements = nullptr;
+    decltype(&XML_SetCharacterDataHandler) on_text = nullptr;
+    decltype(&XML_SetStartDoctypeDeclHandler) on_doctype = nullptr;
+    decltype(&XML_Parse) parse = nullptr;
+    decltype(&XML_StopParser) stop = nullptr;
+
+private:
+    expat() : shared_library("libexpat.so.1", "expat (Debian: libexpat1)") {
+        load(create, "XML_ParserCreate");
+        load(destroy, "XML_ParserFree");
+        load(set_context, "XML_SetUserData");
+        load(on_elements, "XML_SetElementHandler");
+        load(on_text, "XML_SetCharacterDataHandler");
+        load(on_doctype, "XML_SetStartDoctypeDeclHandler");
+        load(parse, "XML_Parse");
+        load(stop, "XML_StopParser");
+    }
+};
+
 /// The texts of a document's elements by path, such as "/Error/Code". A document that is malformed, is nested deeply or has a document
 /// type, which could define entities, has no elements.
 class xml_document {
 public:
-    explicit xml_document(bytes_view text) : m_parser(XML_ParserCreate(nullptr), &XML_ParserFree) {
+    explicit xml_document(bytes_view text) : m_parser(expat::get().create(nullptr), expat::get().destroy) {
         if (m_parser == nullptr) throw std::bad_alloc();
-        XML_SetUserData(m_parser.get(), this);
-        XML_SetElementHandler(m_parser.get(), &on_start, &on_end);
-        XML_SetCharacterDataHandler(m_parser.get(), &on_text);
-        XML_SetStartDoctypeDeclHandler(m_parser.get(), &on_doctype);
+        expat::get().set_context(m_parser.get(), this);
+        expat::get().on_elements(m_parser.get(), &on_start, &on_end);
+        expat::get().on_text(m_parser.get(), &on_text);
+        expat::get().on_doctype(m_parser.get(), &on_doctype);
         if (text.empty() || text.size() > std::size_t{1} << 30) return;
         const auto* const data = reinterpret_cast<const char*>(text.data());
-        if (XML_Parse(m_parser.get(), data, static_cast<int>(text.size()), 1) != XML_STATUS_OK) m_texts.clear();
+        if (expat::get().parse(m_parser.get(), data, static_cast<int>(text.size()), 1) != XML_STATUS_OK) m_texts.clear();
     }
 
     std::vector<std::string> all(const std::string& path) const {
@@ -42,7 +72,7 @@ private:
         auto& self = *static_cast<xml_document*>(context);
         self.m_path.append("/").append(name);
         self.m_text.clear();
-        if (self.m_path.size() > 256) XML_StopParser(self.m_parser.get(), XML_FALSE);
+        if (self.m_path.size() > 256) expat::get().stop(self.m_parser.get(), XML_FALSE);
     }
     static void on_end(void* context, const XML_Char*) {
         auto& self = *static_cast<xml_document*>(context);
@@ -54,7 +84,7 @@ private:
         static_cast<xml_document*>(context)->m_text.append(text, static_cast<std::size_t>(size));
     }
     static void on_doctype(void* context, const XML_Char*, const XML_Char*, const XML_Char*, int) {
-        XML_StopParser(static_cast<xml_document*>(context)->m_parser.get(), XML_FALSE);
+        expat::get().stop(static_cast<xml_document*>(context)->m_parser.get(), XML_FALSE);
     }
 
     std::unique_ptr<XML_ParserStruct, void (*)(XML_Parser)> m_parser;
