@@ -97,12 +97,50 @@ void job_runner::begin_draining() {
 
 bool job_runner::has_running_main() const {
     const std::lock_guard lock(m_mutex);
-    return std::any_of(m_attempts.begin(), m_attempts.end(), [](const auto& each) { return each->has_main() && !each->is_over; });
+    return std::any_of(m_attempts.begin(), m_attempts.end(),
+                       [](const auto& each) { return each->has_main() && !each->is_over && !each->is_replica(); });
 }
 
 bool job_runner::is_idle() const {
     const std::lock_guard lock(m_mutex);
     return std::none_of(m_attempts.begin(), m_attempts.end(), [](const auto& each) { return each->has_main(); });
+}
+
+std::vector<replica_attempt> job_runner::poll_replicas() {
+    std::vector<replica_attempt> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& each : m_attempts) {
+        if (!each->is_replica() || std::exchange(each->is_polled_over, each->is_over)) continue;
+        all.push_back({std::shared_ptr<const job_assignment>(each, &each->assignment), each->report,
+                       each->processes ? each->processes->main_pid() : 0, each->is_dropped || each->is_stopping, each->is_over,
+                       each->last_errors});
+    }
+    std::erase_if(m_attempts, [](const auto& each) { return each->is_local && each->is_polled_over; });
+    return all;
+}
+
+void job_runner::start_local_replica(job_spec spec, std::uint64_t token) {
+    const auto added = std::make_shared<attempt>();
+    added->is_local = true;
+    added->report.id = spec.id;
+    added->report.token = added->assignment.token = token;
+    added->assignment.spec = std::move(spec);
+    added->assignment.share.count = 1;
+    const std::lock_guard lock(m_mutex);
+    if (m_is_closing) return;
+    m_attempts.push_back(added);
+    m_tasks.spawn(run(added));
+}
+
+void job_runner::end_replica(const std::string& id, std::uint64_t token, std::string failure) {
+    const std::lock_guard lock(m_mutex);
+    const auto is_it = [&](const auto& each) { return each->report.id == id && each->report.token == token; };
+    const auto found = std::find_if(m_attempts.begin(), m_attempts.end(), is_it);
+    if (found == m_attempts.end()) return;
+    attempt& each = **found;
+    each.last_line = std::move(failure);
+    if (!each.processes) settle(each, attempt_outcome::exited, 128 + SIGTERM, "");
+    end(each, false);
 }
 
 void job_runner::begin_closing() {
@@ -157,7 +195,7 @@ void job_runner::enforce_time_limits() {
 
 void job_runner::expire() {
     for (const auto& each : m_attempts) {
-        if (each->is_over) continue;
+        if (each->is_over || each->is_replica()) continue;
         if (each->report.state == attempt_outcome::running)
             std::fprintf(stderr, "job %s: killed, because this daemon's lease has expired\n", each->report.id.c_str());
         settle(*each, attempt_outcome::lost, 0, "the lease of daemon " + m_setup.identity.name + " expired");
@@ -188,7 +226,11 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
         const auto found = std::find_if(assigned.begin(), assigned.end(), [&](const job_assignment& a) {
             return a.spec.id == each->report.id && a.token == each->report.token;
         });
-        if (found == assigned.end()) {
+        if (each->is_local) continue;
+        if (each->is_replica() && (each->has_main() || found != assigned.end())) {
+            each->is_dropped = each->is_dropped || found == assigned.end();
+            each->is_stopping = each->is_dropped || !found->stopped_by.empty();
+        } else if (found == assigned.end()) {
             each->is_dropped = true;
             end(*each, each->has_main());
         } else if (!found->stopped_by.empty() && !std::exchange(each->is_stopping, true)) {
@@ -196,7 +238,8 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
             end(*each, false);
         }
     }
-    std::erase_if(m_attempts, [](const auto& each) { return each->is_dropped && each->is_over; });
+    std::erase_if(m_attempts,
+                  [](const auto& each) { return each->is_dropped && (each->is_replica() ? each->is_polled_over : each->is_over); });
     for (const job_assignment& assignment : assigned) {
         if (!may_start(assignment)) continue;
         const auto added = std::make_shared<attempt>();
@@ -255,6 +298,18 @@ job_log_writer& job_runner::log_of(attempt& each) const {
 void job_runner::write_to_log(attempt& each, happening& what) const {
     job_log_writer& log = log_of(each);
     const std::int64_t now = wall_clock_ms();
+    if (each.is_replica() && what.peer == 0) {
+        constexpr std::size_t max_error_bytes = 1000;
+        std::unique_lock lock(m_mutex);
+        if (what.kind == happening::what::error_output) each.last_errors += what.text;
+        each.last_errors.erase(0, each.last_errors.size() - std::min(each.last_errors.size(), max_error_bytes));
+        if (what.kind == happening::what::ended) {
+            const std::string line = each.last_line.empty() ? "the program ended with " + what.text : each.last_line;
+            lock.unlock();
+            log.end_lines(0, now);
+            log.append({now, 0, true, own_log_line(line)});
+        }
+    }
     if (what.kind == happening::what::output || what.kind == happening::what::error_output)
         return log.append({now, what.peer, what.kind == happening::what::error_output, std::move(what.text)});
     if (what.kind != happening::what::ended && what.kind != happening::what::crashed && what.kind != happening::what::failed) return;
@@ -283,7 +338,7 @@ covey::task<void> job_runner::save_log(attempt& each) {
     };
     try {
         const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
-        if (first) co_await m_setup.copy_log(each.report.id, *first);
+        if (first && !each.is_local) co_await m_setup.copy_log(each.report.id, *first);
     } catch (const std::exception&) {
         // The job does not depend on its log.
     }

@@ -15,6 +15,16 @@ namespace peerd {
 /// job with its message, unless that names a fault of the machine.
 using launch_step = std::function<covey::task<void>(const job_spec& spec, job_order& order, launch_options& launch)>;
 
+/// This daemon's share of a replica of an app.
+struct replica_attempt {
+    std::shared_ptr<const job_assignment> assignment;
+    attempt_report report;
+    int main_pid = 0;
+    bool is_unwanted = false;  ///< the scheduler has stopped it, or given it up
+    bool is_over = false;
+    std::string last_errors;  ///< the end of the main peer's error output
+};
+
 /// Thread-safe.
 class job_runner {
 public:
@@ -48,6 +58,15 @@ public:
     void begin_closing();
     bool is_idle() const;
 
+    // A replica needs no lease, and its main peer runs until `end_replica`, so that it can finish its requests.
+
+    /// Lists each replica until it has been listed as over.
+    std::vector<replica_attempt> poll_replicas();
+    /// Starts one process that the scheduler does not know.
+    void start_local_replica(job_spec spec, std::uint64_t token);
+    /// `failure`: for its log; may be empty.
+    void end_replica(const std::string& id, std::uint64_t token, std::string failure);
+
 private:
     struct attempt {
         job_assignment assignment;  // does not change
@@ -60,8 +79,13 @@ private:
         bool is_saving_log = false;  // its outcome is reported afterwards
         std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
         std::optional<job_log_writer> log;  // only `run` uses it, without the mutex
+        bool is_local = false;              // these four are for replicas
+        bool is_polled_over = false;
+        std::string last_errors;
+        std::string last_line;
 
         bool has_main() const noexcept { return assignment.share.first == 0; }
+        bool is_replica() const noexcept { return is_replica_id(assignment.spec.id); }
     };
 
     void end(attempt& each, bool now);

@@ -317,6 +317,7 @@ void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32
     for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
     lifecycle.start(std::move(p));
     job.m_monitor->on_start(number, lifecycle.process().pid());
+    if (is_main) job.m_main_pid = lifecycle.process().pid();
 }
 
 void job_host::start_peers(hosted_job& job, std::uint32_t until) {

@@ -9,6 +9,7 @@
 
 #include <covey/task/event.hpp>
 
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -44,6 +45,8 @@ public:
 
     const std::string& id() const noexcept { return m_order.job; }
     job_part describe() const;
+    /// Returns 0 until the main peer has been started here.
+    int main_pid() const noexcept { return m_main_pid; }
 
     /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
     std::optional<happening> next();
@@ -84,6 +87,7 @@ private:
     launch_options m_launch;  // its adjustments are released when the processes have ended
     const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
     covey::event m_changed;
+    std::atomic<int> m_main_pid{0};
 
     mutable std::mutex m_mutex;  // guards what follows
     std::deque<happening> m_unread;
