@@ -1,6 +1,7 @@
 // `peerd doctor`: what on this machine is in the way of a mesh, and what to do about it.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/remote/cgroup_tree.hpp>
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
@@ -143,6 +144,14 @@ finding look_at_shared_memory() {
             "--shm-size=4g)"};
 }
 
+finding look_at_cgroup() {
+    const delegation found = find_delegation();
+    const std::string text = "for a daemon that is started here, " + found.describe();
+    if (found.obstacle.empty() && found.has_memory && found.has_cpu) return {"cgroup", verdict::good, text};
+    return {"cgroup", verdict::note, text + (found.obstacle.empty() ? "" : "; a child can also outlive its job on purpose"),
+            "give it a version 2 cgroup with both controllers: use peerd.service, or systemd-run --scope -p Delegate=yes peerd up"};
+}
+
 finding look_at_fabric() {
 #ifdef COVEY_HAVE_FABRIC
     std::string taken;
@@ -164,7 +173,8 @@ finding look_at_fabric() {
 int run_doctor(const mesh_options& mesh) {
     std::vector<finding> all{look_at_port(mesh), look_at_key(mesh)};
     if (!mesh.certificates.empty()) all.push_back(look_at_certificate(mesh));
-    for (finding (*const look)() : {look_at_clock, look_at_files, look_at_shared_memory, look_at_fabric}) all.push_back(look());
+    for (finding (*const look)() : {look_at_clock, look_at_files, look_at_shared_memory, look_at_fabric, look_at_cgroup})
+        all.push_back(look());
     int code = worked;
     std::vector<std::vector<std::string>> rows;
     nlohmann::json list = nlohmann::json::array();

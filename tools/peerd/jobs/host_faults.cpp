@@ -1,5 +1,7 @@
 #include <peerd/jobs/host_faults.hpp>
 
+#include <peerd/launch/control_group.hpp>
+
 #include <covey/util/files.hpp>
 
 #include <cerrno>
@@ -44,6 +46,7 @@ bool names_host_fault(std::string_view failure) {
     for (const int error : {ENOSPC, EDQUOT, EROFS, EIO, EMFILE, ENFILE, ENOMEM, EAGAIN}) {
         if (failure.find(std::generic_category().message(error)) != failure.npos) return true;
     }
+    if (failure.starts_with(control_group::failure_prefix)) return true;
     return failure.starts_with("no space for ");  // in the program cache
 }
 

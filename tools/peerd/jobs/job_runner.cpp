@@ -316,6 +316,9 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     log.end_lines(what.peer, now);
     if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
     if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
+    const bool has_lacked_memory = what.kind == happening::what::ended && what.text.find(out_of_memory_text) != std::string::npos;
+    if (has_lacked_memory && what.peer == 0 && !each.is_replica())
+        log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
     if (what.kind == happening::what::ended && what.peer == 0) log.finish(what.status != 0);
     if (what.kind == happening::what::failed) log.finish(false);
 }
@@ -352,6 +355,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     job_order order = order_of(each);
     launch_options options;
     options.has_main = each.has_main();
+    options.limits = {spec.needs.cpus, spec.needs.memory_mib};
     options.stop_grace = seconds_in_extra(spec, stop_grace_extra).value_or(options.stop_grace);
     options.adjustments.emplace_back([needs = spec.needs, share = each.assignment.share](program& process, std::uint32_t number) {
         grant_resources(process, needs, share, number);

@@ -10,15 +10,17 @@
 
 namespace peerd {
 
-/// Returns the value of the line "oom_kill N" in a file of counters.
-inline std::optional<std::uint64_t> read_oom_kills(const std::string& path) {
+/// Returns the value of the line "KEY N" in a file of counters.
+inline std::optional<std::uint64_t> read_counter(const std::string& path, const char* key) {
     std::ifstream file(path);
     std::uint64_t count = 0;
     for (std::string name; file >> name >> count;) {
-        if (name == "oom_kill") return count;
+        if (name == key) return count;
     }
     return std::nullopt;
 }
+
+inline std::optional<std::uint64_t> read_oom_kills(const std::string& path) { return read_counter(path, "oom_kill"); }
 
 /// Returns how many processes the kernel has killed for memory in this process's cgroup (v1 or v2), or else on this machine.
 /// `root` is a prefix for /proc and /sys.

@@ -1,12 +1,15 @@
 // Starts child processes. process_group.hpp supervises them.
 #pragma once
 
+#include <peerd/launch/control_group.hpp>
+
 #include <covey/core/detail/child_process.hpp>
 #include <covey/core/detail/descriptor.hpp>
 
 #include <chrono>
 #include <csignal>
 #include <functional>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -42,10 +45,12 @@ struct program {
     /// True: a process group of its own, nothing on its standard input, output and errors into pipes.
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
-    int inherited_fd = -1;         ///< one more descriptor that the program gets, under the same number
-    int launcher_fd = -1;          ///< the same for its end of the launcher socket
-    bool reports_address = false;  ///< it gets COVEY_READY_FD, for process_group::read_address
-    bool may_daemonize = false;    ///< descendants that leave its process group are left alone
+    int inherited_fd = -1;                  ///< one more descriptor that the program gets, under the same number
+    int launcher_fd = -1;                   ///< the same for its end of the launcher socket
+    bool reports_address = false;           ///< it gets COVEY_READY_FD, for process_group::read_address
+    bool may_daemonize = false;             ///< descendants that leave its process group are left alone
+    bool is_preferred_oom_victim = false;   ///< without memory, the kernel kills it rather than this process
+    std::shared_ptr<control_group> cgroup;  ///< for it alone; may be null
 };
 
 /// The program could not be started: one line for a person, and the exit code that shells use (127: not found, 126: found,

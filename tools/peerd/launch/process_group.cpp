@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <climits>
 #include <cstring>
+#include <fstream>
 #include <random>
 #include <thread>
 
@@ -65,7 +66,7 @@ void kill_processes(Predicate matches) noexcept {
 }
 
 /// Kills all that the launcher has marked, once the pipe closes with it. It runs after fork, so it allocates nothing.
-[[noreturn]] void become_guard(int launcher_pipe, std::uint64_t launcher) {
+[[noreturn]] void become_guard(int launcher_pipe, std::uint64_t launcher, const std::string& kill_file) {
     // Under its own name, it is spared by commands that kill peerd by name.
     constexpr const char* name = "covey-guard";
     prctl(PR_SET_NAME, name);
@@ -77,12 +78,13 @@ void kill_processes(Predicate matches) noexcept {
     });
     static_cast<void>(!chdir("/"));
     while (read(launcher_pipe, bytes.data(), 1) < 0 && errno == EINTR) {}
+    if (!kill_file.empty()) write_kernel_file(kill_file.c_str(), "1");
     kill_processes([launcher](pid_t pid) { return mark_of(pid) >> mark_pid_bits == launcher >> mark_pid_bits; });
     _exit(0);
 }
 
 /// Returns the launcher's part of a mark. The guard is no child, so that a launcher's children are its peers.
-std::uint64_t start_guard() {
+std::uint64_t start_guard(const std::string& kill_file) {
     std::random_device random;
     const std::uint64_t launcher = std::uniform_int_distribution<std::uint64_t>(1, INT64_MAX >> mark_pid_bits)(random) << mark_pid_bits;
     if (getpid() == 1) return launcher;  // the kernel kills all with it
@@ -92,7 +94,7 @@ std::uint64_t start_guard() {
     if (pid == 0) {
         setsid();
         clear_mark();
-        if (fork() == 0) become_guard(alive.read.get(), launcher);
+        if (fork() == 0) become_guard(alive.read.get(), launcher, kill_file);
         _exit(0);
     }
     waitpid(pid, nullptr, 0);
@@ -100,8 +102,8 @@ std::uint64_t start_guard() {
     return launcher;
 }
 
-std::uint64_t launcher_mark() {
-    static const std::uint64_t mark = start_guard();
+std::uint64_t launcher_mark(const std::string& kill_file = {}) {
+    static const std::uint64_t mark = start_guard(kill_file);
     return mark;
 }
 
@@ -122,6 +124,15 @@ descriptor open_child_pipe(descriptor& own_end) {
     return std::move(ends.write);
 }
 
+constexpr const char* oom_score_file = "/proc/self/oom_score_adj";
+
+/// With this score, a process counts as larger by a tenth of the memory.
+std::string raised_oom_score() {
+    int own = 0;
+    std::ifstream(oom_score_file) >> own;
+    return std::to_string(std::min(own + 100, 1000));
+}
+
 sigset_t stop_signals() {
     sigset_t all;
     sigemptyset(&all);
@@ -131,7 +142,7 @@ sigset_t stop_signals() {
 
 }  // namespace
 
-process_group::process_group(program what) : m_is_detached(what.detached), m_awaits_address(what.reports_address) {
+process_group::process_group(program what) : m_is_detached(what.detached), m_cgroup(what.cgroup), m_awaits_address(what.reports_address) {
     const std::uint64_t launcher = what.may_daemonize ? 0 : launcher_mark();
     descriptor out, err, ready;
     if (m_is_detached) {
@@ -143,7 +154,10 @@ process_group::process_group(program what) : m_is_detached(what.detached), m_awa
         ready = open_child_pipe(m_ready);
         what.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.get()));
     }
+    const std::string oom_score = what.is_preferred_oom_victim ? raised_oom_score() : "";
     m_pid = spawn(what, [&] {
+        if (m_cgroup && !m_cgroup->enter()) return false;
+        if (!oom_score.empty()) write_kernel_file(oom_score_file, oom_score);
         set_mark(launcher != 0 ? launcher | static_cast<std::uint64_t>(getpid()) : RLIM_INFINITY);
         if (ready) fcntl(ready.get(), F_SETFD, 0);
         if (!m_is_detached) return true;
@@ -159,12 +173,14 @@ process_group::process_group(program what) : m_is_detached(what.detached), m_awa
 process_group::~process_group() {
     if (has_ended()) return;
     ::kill(m_pid, SIGKILL);
+    if (m_cgroup) m_cgroup->kill();
     kill_processes([this](pid_t pid) { return has_member(pid); });
     waitpid(m_pid, nullptr, 0);
 }
 
 bool process_group::has_member(pid_t pid) const noexcept {
-    return pid != m_pid && ((m_is_detached && getpgid(pid) == m_pid) || (m_mark != 0 && mark_of(pid) == m_mark));
+    if (pid == m_pid) return false;
+    return (m_is_detached && getpgid(pid) == m_pid) || (m_mark != 0 && mark_of(pid) == m_mark) || (m_cgroup && m_cgroup->contains(pid));
 }
 
 void process_group::enter(phase next, clock::duration limit) noexcept {
@@ -191,6 +207,7 @@ void process_group::stop(clock::duration limit) {
 }
 
 void process_group::kill() {
+    if (m_cgroup) m_cgroup->kill();
     signal(SIGKILL);
     if (!has_ended()) enter(phase::killing, grace);
 }
@@ -221,6 +238,7 @@ bool process_group::update() {
     const bool is_late = clock::now() >= m_deadline;
     // A process that outlasts SIGKILL belongs to another user, or hangs in the kernel.
     if (m_status && (!m_awaited || (is_late && m_phase == phase::killing))) {
+        if (m_cgroup) m_cgroup->kill();  // a process that keeps forking can evade the search
         m_tie = pipe_ends();
         m_awaited.reset();
         waitpid(m_pid, nullptr, 0);
@@ -260,6 +278,8 @@ void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until
     if (poll(fds.data(), fds.size(), static_cast<int>(std::clamp<std::int64_t>(left, 0, INT_MAX))) < 0 && errno != EINTR)
         std::this_thread::sleep_for(std::chrono::milliseconds(10));  // there may be memory for it soon
 }
+
+void guard_cgroup(const std::string& folder) { launcher_mark(folder + "/cgroup.kill"); }
 
 void clear_mark() noexcept { set_mark(RLIM_INFINITY); }
 

@@ -33,6 +33,8 @@ public:
     bool has_ended() const noexcept { return m_phase == phase::ended; }
     /// Returns true if a process was killed because its time to stop was over.
     bool has_timed_out() const noexcept { return m_has_timed_out; }
+    /// May be null.
+    const control_group* cgroup() const noexcept { return m_cgroup.get(); }
 
     void signal(int number) const;
     /// Sends SIGTERM to all, once, and SIGKILL to those that remain after `limit`.
@@ -57,6 +59,7 @@ private:
     void enter(phase next, clock::duration limit) noexcept;
 
     const bool m_is_detached;
+    const std::shared_ptr<control_group> m_cgroup;
     pid_t m_pid = 0;  // the leader is reaped last, so that nobody else gets this number meanwhile
     std::uint64_t m_mark = 0;
     std::optional<int> m_status;
@@ -72,6 +75,9 @@ private:
 
 /// Waits until a descriptor is ready or the time has come.
 void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until);
+
+/// Has all in that cgroup killed when this process dies. Call it before the first process_group is made.
+void guard_cgroup(const std::string& folder);
 
 /// Lets the calling process outlive the process_group that it descends from, if it also calls setsid. It is safe after fork.
 void clear_mark() noexcept;

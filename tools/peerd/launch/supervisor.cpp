@@ -16,6 +16,7 @@ void supervisor::start(program what) {
     what.launcher_fd = other_end.get();
     what.environment.push_back(std::string(covey::detail::launcher_socket::variable) + "=" + std::to_string(other_end.get()));
     m_oom_kills_at_start = count_oom_kills();
+    m_oom_explanation.clear();
     m_started = clock::now();
     m_process = std::make_unique<process_group>(std::move(what));
 }
@@ -25,6 +26,7 @@ std::optional<crash_report> supervisor::on_end(bool may_restart) {
     using type = covey::detail::launcher_message::type;
     constexpr int max_messages = 8;
     const int status = m_process->status();
+    if (m_oom_explanation.empty() && m_process->cgroup() != nullptr) m_oom_explanation = m_process->cgroup()->explain_oom_kill();
     crash_report report;
     bool is_leaving = false;
     bool is_explained = false;
@@ -59,7 +61,13 @@ std::optional<crash_report> supervisor::on_end(bool may_restart) {
     return report;
 }
 
+void supervisor::kill_for_memory(std::string explanation) {
+    m_oom_explanation = std::move(explanation);
+    m_process->kill();
+}
+
 bool supervisor::was_out_of_memory() const {
+    if (!m_oom_explanation.empty()) return true;
     static std::uint64_t explained = 0;  // each kill that the kernel counted explains one end
     const std::uint64_t known = std::max(explained, m_oom_kills_at_start);
     if (count_oom_kills() <= known) return false;

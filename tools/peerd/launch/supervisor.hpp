@@ -48,6 +48,11 @@ public:
     /// Returns true if the last crash was one too many.
     bool has_given_up() const noexcept { return m_has_given_up; }
 
+    /// Kills the process, and reports that as a lack of memory with this explanation.
+    void kill_for_memory(std::string explanation);
+    /// Returns why the process or a descendant was killed for memory, if that is known.
+    const std::string& oom_explanation() const noexcept { return m_oom_explanation; }
+
     /// Tells the process about the crash of another one.
     void notify(const crash_report& report) const { m_socket.send({covey::detail::launcher_message::type::crashed, report}); }
 
@@ -62,6 +67,7 @@ private:
     bool m_has_run_peer = false;  // otherwise the program cannot start here, and a restart would not help
     bool m_has_given_up = false;
     std::uint64_t m_oom_kills_at_start = 0;
+    std::string m_oom_explanation;
     clock::time_point m_started{};
     std::optional<clock::time_point> m_restart_time;
     covey::detail::restart_pauses m_pauses;

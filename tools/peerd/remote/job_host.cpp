@@ -1,9 +1,12 @@
 #include <peerd/remote/job_host.hpp>
 
 #include <peerd/launch/job.hpp>
+#include <peerd/launch/process_table.hpp>
+#include <peerd/remote/cgroup_tree.hpp>
 #include <peerd/remote/drain.hpp>
 #include <peerd/remote/job_scaling.hpp>
 #include <peerd/remote/libraries.hpp>
+#include <peerd/remote/memory_watch.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -52,6 +55,7 @@ program program_of(const job_order& order, const std::string& file, std::uint32_
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
     share_machine(p.environment, order.threads, index, order.count);
     p.detached = true;
+    p.is_preferred_oom_victim = true;
     p.reports_address = is_main;
     p.inherited_fd = key;
     return p;
@@ -180,6 +184,8 @@ job_host::job_host(std::string directory, std::uint64_t bytes_max, bool wants_ce
     : m_programs(std::move(directory), bytes_max),
       m_wants_certificate(wants_certificate),
       m_bound_host(std::move(bound_host)),
+      m_cgroups(cgroup_tree::create()),
+      m_memory(memory_watch::create(cgroup_of(getpid()))),
       m_wake(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
     if (!m_wake) throw std::system_error(errno, std::generic_category(), "eventfd");
     m_thread = std::thread([this] { run(); });
@@ -301,6 +307,7 @@ bool job_host::look_around() {
         is_idle = is_idle && job->m_processes.empty();
     }
     if (is_closing && is_idle) return false;
+    if (m_memory && !is_idle && m_memory->is_nearly_full(steady::now())) free_memory(all);
     forget_oldest();
     wait_for_events(all);
     return true;
@@ -315,6 +322,7 @@ void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32
     const bool is_main = job.m_launch.has_main && number == 0;
     program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main, m_bound_host);
     for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
+    if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, job.m_launch.limits);
     lifecycle.start(std::move(p));
     job.m_monitor->on_start(number, lifecycle.process().pid());
     if (is_main) job.m_main_pid = lifecycle.process().pid();
@@ -405,6 +413,10 @@ void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
     const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
     if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
     peer.why_ended = crash ? describe_crash(*crash) : describe_status(status);
+    if (status != 0 && !peer.lifecycle.oom_explanation().empty()) {
+        if (!peer.why_ended.ends_with(out_of_memory_text)) peer.why_ended.append(", after a child ran ").append(out_of_memory_text);
+        peer.why_ended += ": " + peer.lifecycle.oom_explanation();
+    }
     if (!crash) return;
     if (peer.lifecycle.has_given_up()) peer.why_ended += ", and it has reached --max-restarts";
     const hosted_job::peer_process& main = job.m_processes.front();
@@ -436,6 +448,24 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
     return false;
 }
 
+void job_host::free_memory(const std::vector<std::shared_ptr<hosted_job>>& all) {
+    const process_table table;
+    supervisor* victim = nullptr;
+    std::int64_t max_excess = INT64_MIN;
+    for (const auto& job : all) {
+        for (auto& each : job->m_processes) {
+            if (each.lifecycle.process().has_ended()) continue;
+            if (!each.lifecycle.oom_explanation().empty()) return;  // its memory is about to be free
+            const process_usage used = table.of_tree(each.lifecycle.process().pid());
+            const auto excess = static_cast<std::int64_t>(std::max(used.resident_bytes, used.object_bytes)) -
+                                (std::int64_t{job->m_launch.limits.memory_mib} << 20);
+            if (excess > max_excess) victim = &each.lifecycle;
+            max_excess = std::max(max_excess, excess);
+        }
+    }
+    if (victim != nullptr) victim->kill_for_memory("its daemon's container was nearly full");
+}
+
 void job_host::forget_oldest() {
     const std::lock_guard lock(m_mutex);
     const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->m_has_begun && job->m_processes.empty(); };
@@ -447,6 +477,7 @@ void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& a
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}};
     steady::time_point wake_at = steady::time_point::max();
     for (const auto& job : all) {
+        if (m_memory && !job->m_processes.empty()) wake_at = std::min(wake_at, m_memory->next_check());
         const bool has_room = !job->is_full();
         for (const auto& each : job->m_processes) wake_at = std::min(wake_at, each.lifecycle.watch(fds, has_room, has_room));
     }

@@ -25,6 +25,12 @@
 
 namespace peerd {
 
+class cgroup_tree;
+class memory_watch;
+
+/// Part of the text of `happening::what::ended` if the process was killed for memory.
+inline constexpr const char* out_of_memory_text = "out of memory";
+
 /// How a daemon starts peers, beyond what the job_order says.
 struct launch_options {
     /// Peer 0 is the main peer. The others start when it listens, and end with it.
@@ -33,6 +39,8 @@ struct launch_options {
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
     /// The time between SIGTERM and SIGKILL.
     std::chrono::milliseconds stop_grace = grace;
+    /// Of each process with its descendants. They are enforced where the daemon has a delegated cgroup.
+    resource_limits limits;
 };
 
 /// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
@@ -164,6 +172,8 @@ private:
     void reap(hosted_job& job);
     /// Returns true if the peer runs, or will run again.
     bool supervise(hosted_job& job, hosted_job::peer_process& peer);
+    /// Kills the process that is furthest above its reservation.
+    static void free_memory(const std::vector<std::shared_ptr<hosted_job>>& all);
     void forget_oldest();
     void wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& all);
     void wake() noexcept;
@@ -171,6 +181,8 @@ private:
     program_store m_programs;
     const bool m_wants_certificate;
     const std::string m_bound_host;
+    const std::unique_ptr<cgroup_tree> m_cgroups;  // may be null, as may the next
+    const std::unique_ptr<memory_watch> m_memory;
     descriptor m_wake;  // an eventfd
     mutable std::mutex m_mutex;
     std::vector<std::shared_ptr<hosted_job>> m_jobs;  // guarded, as the next one

@@ -1,0 +1,53 @@
+// The cgroup (version 2) of one started program and its descendants.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include <sys/types.h>
+
+namespace peerd {
+
+inline constexpr const char* cgroup_mount = "/sys/fs/cgroup";
+
+/// Zero is no limit.
+struct resource_limits {
+    std::uint32_t cpus = 0;
+    std::uint32_t memory_mib = 0;
+};
+
+/// Writes to an existing file of /sys or /proc, and returns false with errno set on failure. It is safe after fork.
+bool write_kernel_file(const char* path, std::string_view value) noexcept;
+/// Returns the folder of a process's cgroup, or an empty text.
+std::string cgroup_of(pid_t pid);
+/// Kills the processes in and below a cgroup. Linux before 5.14 cannot.
+void kill_cgroup(const std::string& folder);
+/// Removes the cgroups in and below `folder` that have no processes.
+void remove_cgroup(const std::string& folder);
+
+class control_group {
+public:
+    /// Starts the message of the constructor's errors.
+    static constexpr const char* failure_prefix = "cannot create the cgroup ";
+
+    /// Creates the folder. Its parent must have enabled the controllers of the limits. Throws std::system_error.
+    control_group(std::string folder, resource_limits limits);
+    control_group(const control_group&) = delete;
+    control_group& operator=(const control_group&) = delete;
+    ~control_group() { remove_cgroup(m_folder); }
+
+    /// Moves the calling process in. It is safe after fork.
+    bool enter() const noexcept { return write_kernel_file(m_process_list.c_str(), "0"); }
+    bool contains(pid_t pid) const { return (cgroup_of(pid) + "/").starts_with(m_folder + "/"); }
+    void kill() const { kill_cgroup(m_folder); }
+    /// Returns why the kernel has killed a process here for memory, or an empty text if it has not.
+    std::string explain_oom_kill() const;
+
+private:
+    const std::string m_folder;
+    const std::string m_process_list = m_folder + "/cgroup.procs";
+    const resource_limits m_limits;
+};
+
+}  // namespace peerd
