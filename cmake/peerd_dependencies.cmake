@@ -39,3 +39,18 @@ if(NOT TARGET httplib::httplib AND COVEY_USES_LIBSTDCXX)
   endif()
 endif()
 covey_peerd_needs(httplib https://github.com/yhirose/cpp-httplib.git v0.53.1 httplib::httplib . "libcpp-httplib-dev pkg-config")
+
+# Boost is too large to download, so the relay of apps also builds without its HTTP parser.
+if(NOT TARGET covey_deps::beast)
+  find_path(COVEY_BOOST_INCLUDE_DIR boost/beast/http/basic_parser.hpp HINTS ${Boost_INCLUDE_DIRS} ${Boost_ROOT} ENV BOOST_ROOT
+    PATH_SUFFIXES include)
+  mark_as_advanced(COVEY_BOOST_INCLUDE_DIR)
+  add_library(covey_deps::beast INTERFACE IMPORTED GLOBAL)
+  if(EXISTS ${COVEY_BOOST_INCLUDE_DIR}/boost/url.hpp)  # new in 1.81
+    target_include_directories(covey_deps::beast INTERFACE ${COVEY_BOOST_INCLUDE_DIR})
+    target_compile_definitions(covey_deps::beast INTERFACE COVEY_HAVE_BEAST=1)
+  else()
+    target_compile_definitions(covey_deps::beast INTERFACE COVEY_HAVE_BEAST=0)
+    message(STATUS "covey: peerd routes only whole connections to apps, because requests need Boost 1.81 (Debian 12: libboost1.81-dev)")
+  endif()
+endif()

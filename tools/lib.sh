@@ -107,7 +107,7 @@ need_to_build() {
     need libsqlite3-dev "peerd's job records, and the studies of covey::tune" have_header sqlite3.h
     need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
     need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
-    need 'libboost1.81-dev|libboost-dev' "the parser of covey::http (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
+    need 'libboost1.81-dev|libboost-dev' "the parser of covey::http and of peerd (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
     need libtomlplusplus-dev "the configuration of peerd autoscale" have_header toml++/toml.h
     need catch2 "the tests, which are configured with the rest" have_catch2
 }

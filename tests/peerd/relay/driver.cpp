@@ -1,0 +1,103 @@
+// Runs a relay with one port. Each line of input is a command, which is answered with one line: JSON, or plain text after "!".
+#include <peerd/relay/relay.hpp>
+
+#include <covey/sched/pool.hpp>
+#include <covey/task/sync_wait.hpp>
+
+#include <atomic>
+#include <iomanip>
+#include <iostream>
+#include <sstream>
+
+namespace {
+
+template <class T = std::string>
+T next(std::istream& words) {
+    T value{};
+    words >> value;
+    return value;
+}
+
+class driver {
+public:
+    void run(const std::string& command, std::istream& words) {
+        if (command == "address") {
+            std::cout << std::quoted(m_port->address());
+        } else if (command == "reads_http") {
+            std::cout << peerd::relay_reads_http();
+        } else if (command == "hop") {
+            const peerd::hop_address hop = m_relay.hop("127.0.0.1", "127.0.0.1");
+            std::cout << std::quoted(hop.address + "," + hop.secret.substr(0, hop.secret.find('\n')));
+        } else if (command == "users") {
+            std::cout << m_relay.users(next(words));
+        } else if (command == "load") {
+            print(m_port->load());
+        } else if (command == "probe") {
+            peerd::health_check check;
+            words >> check.port;
+            check.timeout = std::chrono::milliseconds(next<int>(words));
+            words >> check.path >> check.token;
+            std::cout << std::quoted(covey::sync_wait(m_pool, m_relay.probe(check)));
+        } else {
+            change(command, words);
+            std::cout << "null";
+        }
+    }
+
+private:
+    void change(const std::string& command, std::istream& words) {
+        if (command == "offer") {
+            const std::string id = next(words);
+            m_relay.offer(id, next<std::uint16_t>(words));
+        } else if (command == "withdraw") {
+            m_relay.withdraw(next(words));
+        } else if (command == "replicas") {
+            std::vector<peerd::replica_address> replicas;
+            for (std::string word; words >> word;) {
+                std::istringstream parts(word);
+                peerd::replica_address& added = replicas.emplace_back();
+                for (std::string* part : {&added.id, &added.hop.address, &added.hop.secret}) std::getline(parts, *part, ',');
+            }
+            m_port->set_replicas(replicas);
+        } else if (command == "options") {
+            peerd::route_options options;
+            words >> options.max_in_flight >> options.max_waiting;
+            options.wait_timeout = std::chrono::milliseconds(next<int>(words));
+            words >> options.key;
+            m_port->set_options(options);
+        } else if (command == "refusing") {
+            m_port->set_refusing(next<bool>(words));
+        } else if (command == "close") {
+            m_port->close();
+        } else {
+            throw std::runtime_error("unknown command");
+        }
+    }
+
+    void print(const peerd::port_load& load) const {
+        std::cout << R"({"in_flight":)" << load.in_flight << R"(,"waiting":)" << load.waiting << R"(,"retries":)" << load.retries
+                  << R"(,"failures":)" << load.failures << R"(,"seconds":)" << load.request_seconds << R"(,"demands":)" << m_demands;
+        for (const peerd::replica_load& each : load.replicas)
+            std::cout << ',' << std::quoted(each.id) << R"(:{"in_flight":)" << each.in_flight << R"(,"ejected":)" << each.is_ejected << '}';
+        std::cout << '}';
+    }
+
+    covey::pool m_pool{{.threads = 1}};
+    std::atomic<int> m_demands{0};
+    peerd::app_relay m_relay;
+    std::unique_ptr<peerd::app_port> m_port = m_relay.listen("127.0.0.1:0", [this] { ++m_demands; });
+};
+
+}  // namespace
+
+int main() {
+    driver relay;
+    for (std::string line; std::getline(std::cin, line); std::cout << std::endl) {
+        std::istringstream words(line);
+        try {
+            relay.run(next(words), words);
+        } catch (const std::runtime_error& e) {
+            std::cout << '!' << e.what();
+        }
+    }
+}

@@ -1,0 +1,213 @@
+"""Where the relay sends requests, also when replicas and hosts fail: routing.py CASE"""
+
+import signal
+import sys
+from collections import Counter
+
+from harness import run_case, until
+from wires import OK, Relay, Replica, Wire, answer, both_ways, connect, request, take
+
+LONG_MS = 600000
+IDLE = {"in_flight": 0, "ejected": 0}
+EJECTED = {"in_flight": 0, "ejected": 1}
+
+
+def ask(relay, replicas, data, source="127.0.0.1"):
+    """Returns the name of the replica that answers."""
+    client, server = connect(relay.port, data, source), take(*replicas)
+    answer(server, client)
+    client.close()
+    return server.replica.name
+
+
+def balance():
+    relay, replicas = Relay(), [Replica(name) for name in "abc"]
+    relay.route(*replicas)
+    assert Counter(ask(relay, replicas, request()) for _ in range(9)) == Counter("abc" * 3)
+    busy = [(connect(relay.port, request()), take(*replicas)) for _ in range(5)]
+    [(free, count)] = Counter(server.replica.name for _, server in busy).most_common()[2:]
+    assert count == relay("load")[free]["in_flight"] == 1
+    assert {ask(relay, replicas, request()) for _ in range(5)} == {free}
+    relay.route()
+    for client, server in busy:
+        answer(server, client)
+    assert free not in relay.wait(in_flight=0)
+
+
+def keys():
+    one, other, replicas = Relay(), Relay(), [Replica(name) for name in "abc"]
+    one.route(*replicas)
+    other.route(*reversed(replicas))
+    one("options", 0, 9, LONG_MS, "header:User")
+
+    def owners(relay, make):
+        return "".join(ask(relay, replicas, make(i)) for i in range(40))
+
+    before = owners(one, lambda i: request(headers=f"user: /{i}\r\n"))
+    assert min(before.count(name) for name in "abc") >= 7, before
+    for key, make in (("cookie:id", lambda i: request(headers=f"Cookie: xid=1\r\nCookie: a=b; id=/{i}\r\n")),
+                      ("query:id", lambda i: request(target=f"/?xid=1&id=%2F{i}")), ("path", lambda i: request(target=f"/{i}?a"))):
+        other("options", 0, 9, LONG_MS, key)
+        assert owners(other, make) == before, key
+    assert set(owners(one, lambda _: request())) == set("abc")
+    other("options", 0, 9, LONG_MS, "client")
+    by_client = [ask(other, replicas, request(), f"127.0.0.{i % 10 + 1}") for i in range(20)]
+    assert by_client[:10] == by_client[10:] and len(set(by_client)) > 1
+    replicas.pop().kill()
+    after = owners(one, lambda i: request(headers=f"user: /{i}\r\n"))
+    assert all(old in (new, "c") for old, new in zip(before, after, strict=True))
+    for key in ("header", "header:", "path:x", "body:x", "cookie:a;b"):
+        assert "cannot route by" in one("options", 0, 9, LONG_MS, key)
+
+
+def waiting():
+    relay, first, second = Relay(), Replica("a"), Replica("b")
+    relay("options", 1, 4, LONG_MS)
+    clients = []
+    for i in range(4):
+        clients.append(connect(relay.port, request("POST", f"/{i}")))
+        relay.wait(waiting=i + 1, demands=1)
+    assert connect(relay.port, request()).status() == 503
+    clients[1].close()
+    clients[3].half_close()
+    assert relay.wait(waiting=3)["seconds"] > 0
+    relay.route(first)
+    slow = take(first)
+    relay.wait(waiting=2, in_flight=1)
+    relay.route(first, second)
+    for i in (2, 3):
+        assert answer(take(second), clients[i]).startswith(b"POST /%d " % i)
+    answer(slow, clients[0])
+
+    relay.route()
+    held = connect(relay.port, request("HEAD"))
+    relay.wait(waiting=1)
+    relay("refusing", 1)
+    assert held.status() == connect(relay.port, request()).status() == 503 and held.rest() == b""
+    relay("refusing", 0)
+    relay("options", 1, 4, 30)
+    assert connect(relay.port, request()).status() == 503
+
+
+def retries():
+    for relay, replica, host in both_ways():
+        body = b"x" * 300000
+        client = connect(relay.port)
+        client.send_later([request("PUT", body=body)])
+        for count, end in ((1000, Wire.reset), (len(body), Wire.close)):
+            server = take(replica)
+            server.head()
+            server.read(count)
+            server.send(OK[:20])
+            end(server)
+        answer(take(replica), client, body)
+
+        def is_retried_after_the_head(relay=relay, replica=replica):  # not if this process pauses for longer than a response is held
+            client, server = connect(relay.port, request()), take(replica)
+            server.head()
+            server.send(OK[:-1])
+            server.close()
+            server = take(replica, unless=client)
+            return server and answer(server, client)
+
+        assert any(is_retried_after_the_head() for _ in range(5))
+        for method, size, attempts in (("POST", 1, 1), ("PATCH", 0, 1), ("PUT", 2 << 20, 1), ("GET", 0, 4)):
+            client = connect(relay.port)
+            client.send_later([request(method, body=b"x" * size)])
+            for _ in range(attempts):
+                server = take(replica)
+                server.head()
+                server.read(size)
+                server.close()
+            assert client.status() == 502, method
+
+        spare = Replica("b")
+        replica.kill()
+        relay.route(replica, spare, host=host if host is not relay else None)
+        assert [ask(relay, [spare], request("POST")) for _ in range(4)] == ["b"] * 4
+        relay.wait(a=EJECTED)
+        replica.start()
+        until(lambda relay=relay, both=(replica, spare): ask(relay, both, request("POST")) == "a", pause=0.05)
+
+
+def withdrawal():
+    for relay, replica, host in both_ways():
+        client, server = connect(relay.port, request("POST")), take(replica)
+        ask(relay, [replica], request())
+        host("withdraw", "a")
+        until(lambda host=host: host("users", "a") == 1, pause=0.01)
+        late = connect(relay.port, request("POST"))
+        relay.wait(waiting=1)
+        answer(server, client)
+        until(lambda host=host: host("users", "a") == 0, pause=0.01)
+        assert server.rest() == b""
+        host("offer", "a", replica.port)
+        answer(take(replica), late)
+        relay.wait(failures=0)
+
+
+def silence():
+    """A stopped process closes nothing and answers nothing, like a host that has vanished."""
+    relay, host, far, near = Relay(), Relay(), Replica("a"), Replica("b")
+    relay.route(far, host=host)
+    (reader, _), (writer, server), (streamed, stream) = [(connect(relay.port, request(each)), take(far)) for each in ("GET", "POST", "POST")]
+    address = host("hop")
+    host.child.send_signal(signal.SIGSTOP)
+    relay("offer", "b", near.port)
+    relay("replicas", f"a,{address}", "b")
+    answer(take(near), reader)
+    assert relay("load")["a"] == {"in_flight": 2, "ejected": 1}
+    assert [ask(relay, [near], request("POST")) for _ in range(3)] == ["b"] * 3
+    host.child.send_signal(signal.SIGCONT)
+    answer(server, writer)
+    relay.wait(a={"in_flight": 1, "ejected": 0})
+
+    stream.send(b"HTTP/1.1 200 OK\r\n\r\n")
+    streamed.head()
+    host.child.kill()
+    host.child.wait()
+    assert streamed.rest() is None, "a truncated response looks complete"
+
+
+def lost():
+    """A request that cannot be retried does not wait for a silent host for ever."""
+    _, (relay, replica, host) = both_ways()
+    client, server = connect(relay.port, request("POST")), take(replica)
+    host.child.send_signal(signal.SIGSTOP)
+    assert client.status() == 502
+    host.child.send_signal(signal.SIGCONT)
+    assert server.rest() is None
+    relay.wait(a=IDLE)
+
+
+def secrets():
+    relay, host, replica = Relay(), Relay(), Replica("a")
+    host("offer", "a", replica.port)
+    address, secret = host("hop").split(",")
+    relay("refusing", 1)
+    for wrong in (f"a,{address},{'0' * 64}", f"a,{address},", f"a,{address},short", f"{replica.port},{address},{secret}"):
+        relay("replicas")
+        relay("replicas", wrong)
+        client = connect(relay.port, request())
+        assert take(replica, unless=client) is None and client.status() == 503
+    assert b"HTTP" not in (connect(int(address.rpartition(":")[2]), request()).rest() or b"")
+    assert host("users", "a") == 0 and not replica.idle
+    relay("refusing", 0)
+    relay.route(replica, host=host)
+    assert ask(relay, [replica], request()) == "a"
+
+
+def closing():
+    relay, replica, _ = next(both_ways())
+    idle = connect(relay.port, request())
+    answer(take(replica), idle)
+    busy, server = connect(relay.port, request()), take(replica)
+    relay("close")
+    assert idle.rest() == b"" and relay("load")["in_flight"] == 1
+    server.send(OK)
+    assert busy.rest() == OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
+    relay.wait(in_flight=0)
+
+
+if __name__ == "__main__":
+    run_case({case.__name__: case for case in (balance, keys, waiting, retries, withdrawal, silence, lost, secrets, closing)}[sys.argv[1]])

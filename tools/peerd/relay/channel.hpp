@@ -1,0 +1,80 @@
+// A TCP connection that has buffers only while they hold bytes.
+#pragma once
+
+#include <peerd/relay/reactor.hpp>
+
+#include <covey/core/bytes.hpp>
+
+#include <string_view>
+
+namespace peerd::relaying {
+
+/// Never blocks, and wakes its owner when `transfer` may make progress.
+class channel {
+public:
+    /// Reading pauses while this many bytes are unconsumed.
+    static constexpr std::size_t window = std::size_t{64} << 10;
+
+    /// Without a socket, it has failed.
+    channel(activity& owner, descriptor socket);
+    virtual ~channel() = default;
+
+    void set_owner(activity& owner) noexcept { m_socket.set_owner(owner); }
+    /// Writes the backlog and reads once. Returns true if anything has changed.
+    bool transfer();
+
+    /// Returns true once a dialled connection has reached the replica.
+    virtual bool is_established();
+    /// Returns true if the replica at the other end wants no further request.
+    virtual bool is_withdrawn() const noexcept { return false; }
+
+    std::string_view input() const noexcept { return covey::as_text(m_input.view()); }
+    void consume(std::size_t count) noexcept;
+    /// Returns true if nothing will be added to `input`.
+    bool has_ended() const noexcept { return m_has_ended; }
+    /// Returns true if nothing more can be sent. There may still be input.
+    bool has_failed() const noexcept { return m_has_failed; }
+    /// Returns true if it failed before the other side had ended its output.
+    bool is_cut() const noexcept { return m_is_cut; }
+
+    /// Keeps what the socket does not take as the backlog. Callers bound that by waiting until it is gone.
+    virtual void send(std::string_view bytes);
+    std::size_t backlog() const noexcept { return m_backlog.size(); }
+    /// Half-closes after the backlog. It may be repeated.
+    virtual void end_output();
+    /// Makes the destructor reset the connection. An orderly close would look as if this side had only finished sending.
+    void abort() noexcept;
+
+protected:
+    /// Takes what the socket has delivered, which is empty at its end.
+    virtual void on_received(std::string_view bytes);
+    void add_input(std::string_view bytes) { m_input.append(bytes.data(), bytes.size()); }
+    /// Records an orderly end, even if a reset has overtaken it.
+    void end_input() noexcept {
+        m_has_ended = true;
+        m_is_cut = false;
+    }
+    /// Ends both directions.
+    void fail() noexcept;
+    bool is_aborted() const noexcept { return m_is_aborted; }
+    std::span<char> scratch() const noexcept { return m_socket.loop().scratch(); }
+
+private:
+    bool flush();
+    bool receive();
+    std::size_t write_some(std::string_view bytes) noexcept;
+    void note_error(int number) noexcept;
+
+    watched_socket m_socket;
+    covey::byte_buffer m_input;
+    covey::byte_buffer m_backlog;
+    bool m_is_established = false;
+    bool m_is_reading = true;
+    bool m_is_ending_output = false;
+    bool m_has_ended = false;
+    bool m_has_failed = false;
+    bool m_is_cut = false;
+    bool m_is_aborted = false;
+};
+
+}  // namespace peerd::relaying

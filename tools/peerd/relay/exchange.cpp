@@ -1,0 +1,263 @@
+#include <peerd/relay/exchange.hpp>
+
+#include <peerd/relay/http_head.hpp>
+
+namespace peerd::relaying {
+
+namespace {
+
+constexpr unsigned max_retries = 3;
+/// What one request and its held response may take, and what those above `small_replay_bytes` may take together on one port.
+constexpr std::size_t max_replay_bytes = std::size_t{1} << 20;
+constexpr std::size_t max_port_replay_bytes = std::size_t{64} << 20;
+constexpr std::size_t small_replay_bytes = std::size_t{8} << 10;
+/// Longer than it takes to notice a silent host.
+constexpr auto max_hold_time = 1s;
+
+static_assert(message_reader::max_head_bytes <= channel::window);
+
+}  // namespace
+
+exchange::exchange(router& routes, activity& owner, channel& client, std::string_view client_host, std::unique_ptr<message_reader> request,
+                   std::string_view head)
+    : m_router(routes),
+      m_owner(owner),
+      m_client(client),
+      m_ticket(routes, owner, routes.key().of(head, client_host)),
+      m_request(std::move(request)),
+      m_deadline(now() + routes.options().wait_timeout) {
+    if (m_request) {
+        m_facts = *m_request->head();
+        m_replay = forwarded_head(head, m_facts, client_host);
+        m_can_retry = m_facts.is_idempotent;
+    }
+    m_ticket.acquire();
+}
+
+exchange::~exchange() {
+    abort_connection();
+    forbid_retry();
+}
+
+bool exchange::advance() {
+    if (m_outcome != outcome::undecided) return false;
+    if (!m_is_connected) return reach_replica();
+    bool has_moved = m_connection->transfer();
+    has_moved |= forward_request();
+    if (m_connection) has_moved |= forward_response();
+    return !m_connection || check_end() || has_moved;
+}
+
+/// Nothing is sent before the replica has accepted the connection, so until then any request can go elsewhere.
+bool exchange::reach_replica() {
+    upstream* const replica = m_ticket.replica();
+    bool has_moved = false;
+    if (replica != nullptr) {
+        if (!m_connection) m_connection = m_request ? replica->reuse(m_owner) : replica->connect(m_owner);
+        has_moved = m_connection->transfer();
+        if (m_connection->has_failed() || replica->is_silent()) {
+            if (m_connection->has_failed()) replica->eject();
+            abort_connection();
+            m_ticket.acquire();
+            return true;
+        }
+        if (m_connection->is_established()) {
+            if (m_request) m_response = message_reader::for_response(m_facts.is_head);
+            m_is_connected = true;
+            return true;
+        }
+    }
+    if (now() >= m_deadline || (replica == nullptr && !m_ticket.is_waiting())) {
+        fail(503, m_router.has_usable_replica() ? "the app is overloaded" : "the app is unavailable; see peerd app logs");
+        return true;
+    }
+    if (replica == nullptr && m_request && m_client.has_ended()) send_prefix(1);
+    m_owner.wake_by(m_deadline);
+    return has_moved;
+}
+
+bool exchange::forward_request() {
+    if (m_connection->backlog() != 0) return false;
+    std::string_view bytes = m_client.input();
+    if (m_request) bytes = bytes.substr(0, m_request->read_body(bytes));
+    if (const message_fault* fault = m_request ? m_request->fault() : nullptr) {
+        fail(fault->status, fault->reason);
+        return true;
+    }
+    const std::size_t taken = bytes.size();
+    if (m_can_retry || m_sent < m_replay.size()) {
+        bytes = std::string_view(m_replay.append(bytes)).substr(m_sent);
+        m_sent = m_replay.size();
+    }
+    const bool has_bytes = !bytes.empty();
+    if (has_bytes) {
+        m_connection->send(bytes);
+        m_client.consume(taken);
+        account_for_replay();
+    }
+    if (m_client.has_ended()) m_connection->end_output();
+    return has_bytes;
+}
+
+bool exchange::forward_response() {
+    if (m_is_answered || m_client.backlog() != 0) return false;
+    bool has_moved = false;
+    if (m_response && m_response->head() == nullptr) {
+        has_moved = read_response_head();
+        if (m_response && m_response->head() == nullptr) return has_moved;
+    }
+    std::string_view bytes = m_connection->input();
+    if (m_response) bytes = bytes.substr(0, m_response->read_body(bytes));
+    if (m_has_responded) {
+        m_client.send(bytes);
+    } else {
+        m_held += bytes;
+        deliver_response();
+    }
+    m_connection->consume(bytes.size());
+
+    const bool ends_with_connection = !m_response || m_response->head()->ends_with_connection;
+    m_is_answered = ends_with_connection ? m_connection->has_ended() && !m_connection->is_cut() : m_response->is_complete();
+    if (m_is_answered) {
+        if (!m_keeps_client) m_client.end_output();
+    } else if (m_response && m_response->fault() != nullptr) {
+        fail(502, concat({"the app's response is malformed: ", m_response->fault()->reason}));
+    } else if (m_connection->has_ended()) {
+        on_replica_failure();
+    }
+    return has_moved || !bytes.empty();
+}
+
+bool exchange::read_response_head() {
+    const std::string_view input = m_connection->input();
+    const std::string_view head = input.substr(0, m_response->read_head(input));
+    if (const message_fault* fault = m_response->fault()) {
+        // Simple programs end lines with LF or leave out the reason phrase, and clients accept that.
+        if (input.starts_with(response_prefix) && !fault->is_about_length) {
+            become_tunnel();
+        } else {
+            fail(502, concat({"the app's response is malformed: ", fault->reason}));
+        }
+        return true;
+    }
+    if (head.empty()) {
+        if (m_client.has_ended()) send_prefix(input.size());
+        if (m_connection->has_ended()) on_replica_failure();
+        return false;
+    }
+    const message_head response = *m_response->head();
+    if (response.status == 101 || (m_facts.is_connect && response.status / 100 == 2)) {
+        become_tunnel();
+        return true;
+    }
+    if (response.status / 100 == 1) {
+        send_to_client(head);
+        m_response = message_reader::for_response(m_facts.is_head);
+    } else {
+        // A careless program leaves a body unread, or answers HEAD with one. The next client must not get the consequences.
+        const bool has_read_body = !m_facts.has_body || (m_facts.expects_body && response.status < 300 && m_request->is_complete());
+        const bool asked_to_keep = m_facts.keep_alive || m_facts.is_http_11;
+        m_is_reusable = response.keep_alive && asked_to_keep && has_read_body && !m_facts.is_head && !m_facts.has_upgrade;
+        m_keeps_client = response.keep_alive && m_facts.keep_alive && !m_router.is_closed();
+        m_held.reserve(input.size());
+        m_held += response.keep_alive && !m_keeps_client ? std::string_view(closing_head(head)) : head;
+        m_deadline = now() + max_hold_time;
+    }
+    m_connection->consume(head.size());
+    return true;
+}
+
+/// Holds an incomplete response of known length for a moment, because the request cannot be retried once the client has any of it.
+void exchange::deliver_response() {
+    account_for_replay();
+    const bool is_worth_holding = m_can_retry && m_response->head()->has_length && !m_response->is_complete() && m_request->is_complete();
+    if (is_worth_holding && !m_client.has_ended() && now() < m_deadline) return m_owner.wake_by(m_deadline);
+    if (m_held.empty()) return;
+    send_to_client(std::exchange(m_held, {}));
+    m_has_responded = true;
+    forbid_retry();
+}
+
+bool exchange::check_end() {
+    upstream& replica = *m_ticket.replica();
+    if (!m_is_answered) {
+        if (!replica.is_silent() || !(replica.is_lost() || (m_can_retry && m_router.has_usable_replica()))) return false;
+        on_replica_failure();
+        return true;
+    }
+    const bool is_complete = m_request && m_request->is_complete();
+    const bool is_sent = (is_complete || (m_client.has_ended() && m_client.input().empty())) && m_connection->backlog() == 0;
+    const bool is_unwanted = m_connection->has_failed() || (m_request && m_connection->has_ended()) || replica.is_lost();
+    if (!is_sent && !is_unwanted) return false;
+    if (is_sent && m_is_reusable && !m_client.has_ended()) replica.keep(std::move(m_connection));
+    m_connection.reset();
+    end(is_complete && m_keeps_client ? outcome::keep : outcome::close);
+    return true;
+}
+
+void exchange::on_replica_failure() {
+    // Many servers take a half-close for a disconnect, and close too.
+    if (m_client.has_ended() && m_connection->has_ended() && !m_connection->is_cut()) return end(outcome::close);
+    m_ticket.replica()->close_idle();
+    if (!m_can_retry || m_retries == max_retries) return fail(502, "the app did not finish its response; see peerd app logs");
+    ++m_retries;
+    ++m_router.counts().retries;
+    abort_connection();
+    m_held.clear();
+    m_sent = 0;
+    m_deadline = now() + m_router.options().wait_timeout;
+    m_ticket.acquire();
+}
+
+void exchange::become_tunnel() noexcept {
+    m_request.reset();
+    m_response.reset();
+    m_is_reusable = m_keeps_client = false;
+    forbid_retry();
+}
+
+void exchange::account_for_replay() noexcept {
+    std::size_t& total = m_router.counts().replay_bytes;
+    const std::size_t size = m_replay.size() + m_held.size();
+    total += size - std::exchange(m_accounted, size);
+    if (!m_can_retry || size > max_replay_bytes || (size > small_replay_bytes && total > max_port_replay_bytes)) forbid_retry();
+}
+
+void exchange::forbid_retry() noexcept {
+    m_can_retry = false;
+    m_router.counts().replay_bytes -= std::exchange(m_accounted, 0);
+    covey::http::detail::release(m_replay);
+    m_sent = 0;
+}
+
+/// A client that has gone answers these bytes with a reset, unlike one that has only half-closed. Any response can still follow them.
+void exchange::send_prefix(std::size_t length) {
+    const std::string_view prefix = response_prefix.substr(0, length);
+    if (prefix.size() > m_prefix_sent) m_client.send(prefix.substr(std::exchange(m_prefix_sent, prefix.size())));
+}
+
+void exchange::send_to_client(std::string_view bytes) { m_client.send(bytes.substr(std::exchange(m_prefix_sent, 0))); }
+
+void exchange::abort_connection() noexcept {
+    if (m_connection) m_connection->abort();
+    m_connection.reset();
+    m_is_connected = false;
+}
+
+void exchange::fail(int status, std::string_view reason) {
+    if (status >= 500) ++m_router.counts().failures;
+    if (!m_has_responded && (m_request || !m_is_connected)) {
+        send_to_client(error_response(status, reason, m_facts.is_head));
+        return end(outcome::close);
+    }
+    // An orderly close must not make a truncated response look complete.
+    end(m_response && !m_response->head()->ends_with_connection ? outcome::close : outcome::reset);
+}
+
+void exchange::end(outcome result) noexcept {
+    abort_connection();
+    m_ticket.release();
+    m_outcome = result;
+}
+
+}  // namespace peerd::relaying

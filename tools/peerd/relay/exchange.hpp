@@ -1,0 +1,71 @@
+// Carries one request to a replica and its response back, and retries it while that is safe.
+#pragma once
+
+#include <peerd/relay/message_reader.hpp>
+#include <peerd/relay/router.hpp>
+
+namespace peerd::relaying {
+
+/// A tunnel is an exchange without readers, in which each direction lasts until its sender ends it.
+class exchange {
+public:
+    /// What to do with the client's connection once its backlog is written.
+    enum class outcome : std::uint8_t { undecided, keep, close, reset };
+
+    /// `request` has read `head`; the body follows in the client's input. For a tunnel both are empty.
+    exchange(router& routes, activity& owner, channel& client, std::string_view client_host, std::unique_ptr<message_reader> request,
+             std::string_view head);
+    ~exchange();
+    exchange(const exchange&) = delete;
+    exchange& operator=(const exchange&) = delete;
+
+    /// Returns true if anything has changed.
+    bool advance();
+    outcome result() const noexcept { return m_outcome; }
+    /// Returns true if the replica has nothing more to send.
+    bool is_answered() const noexcept { return m_is_answered; }
+
+private:
+    bool reach_replica();
+    bool forward_request();
+    bool forward_response();
+    bool read_response_head();
+    void deliver_response();
+    bool check_end();
+    void on_replica_failure();
+
+    void become_tunnel() noexcept;
+    void account_for_replay() noexcept;
+    void forbid_retry() noexcept;
+    void send_prefix(std::size_t length);
+    void send_to_client(std::string_view bytes);
+    void abort_connection() noexcept;
+    void fail(int status, std::string_view reason);
+    void end(outcome result) noexcept;
+    clock::time_point now() const noexcept { return m_owner.loop().now(); }
+
+    router& m_router;
+    activity& m_owner;
+    channel& m_client;
+    router::ticket m_ticket;
+    std::unique_ptr<message_reader> m_request;
+    std::unique_ptr<message_reader> m_response;
+    std::unique_ptr<channel> m_connection;
+    message_head m_facts;           // of the request
+    std::string m_replay;           // the request so far, until it has been sent and cannot be retried
+    std::string m_held;             // response bytes that the client has not been sent
+    std::size_t m_sent = 0;         // of m_replay, on this connection
+    std::size_t m_accounted = 0;    // in the router's replay_bytes
+    std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
+    clock::time_point m_deadline;   // for reaching a replica, and later for holding its response
+    unsigned m_retries = 0;
+    outcome m_outcome = outcome::undecided;
+    bool m_can_retry = false;
+    bool m_is_connected = false;
+    bool m_is_reusable = false;
+    bool m_keeps_client = false;
+    bool m_has_responded = false;  // the client has part of the final response
+    bool m_is_answered = false;
+};
+
+}  // namespace peerd::relaying

@@ -1,0 +1,58 @@
+// The replicas of this machine that take requests, and who is connected to them.
+#pragma once
+
+#include <peerd/relay/reactor.hpp>
+
+#include <string>
+
+namespace peerd::relaying {
+
+class replica_user : public activity {
+public:
+    using activity::activity;
+    virtual std::size_t connections() const noexcept = 0;
+};
+
+class offer_table {
+    using user_map = std::multimap<std::string, replica_user*>;
+
+public:
+    /// Counts a user's connections for a replica, and wakes it when that is offered or withdrawn.
+    class subscription {
+    public:
+        subscription(offer_table& table, const std::string& id, replica_user& user)
+            : m_table(table), m_entry(table.m_users.emplace(id, &user)) {}
+        ~subscription() { m_table.m_users.erase(m_entry); }
+        subscription(const subscription&) = delete;
+        subscription& operator=(const subscription&) = delete;
+
+        /// Returns 0 unless the replica is offered.
+        std::uint16_t port() const {
+            const auto found = m_table.m_ports.find(m_entry->first);
+            return found != m_table.m_ports.end() ? found->second : std::uint16_t{0};
+        }
+
+    private:
+        offer_table& m_table;
+        user_map::iterator m_entry;
+    };
+
+    /// Port 0 withdraws the replica.
+    void set(const std::string& id, std::uint16_t port) {
+        const bool has_changed = port == 0 ? m_ports.erase(id) != 0 : std::exchange(m_ports[id], port) != port;
+        if (!has_changed) return;
+        for (auto [each, end] = m_users.equal_range(id); each != end; ++each) each->second->wake();
+    }
+
+    std::size_t connections(const std::string& id) const {
+        std::size_t count = 0;
+        for (auto [each, end] = m_users.equal_range(id); each != end; ++each) count += each->second->connections();
+        return count;
+    }
+
+private:
+    std::map<std::string, std::uint16_t> m_ports;
+    user_map m_users;
+};
+
+}  // namespace peerd::relaying

@@ -1,0 +1,139 @@
+// Carries requests from an app's port to its replicas, on this machine or another. It starts no process and reads no record.
+//
+//     relay.offer("web/1", 41234);                           // on the replica's machine, once it is healthy
+//     const hop_address there = relay.hop("10.0.0.2", "10.0.0.2");
+//
+//     const auto port = relay.listen("0.0.0.0:8000", wake);  // on each machine that serves the app
+//     port->set_replicas({{"web/0", {}}, {"web/1", there}});
+//
+//     relay.withdraw("web/1");                               // on the replica's machine; stop it once `users` returns 0
+#pragma once
+
+#include <covey/task/task.hpp>
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+namespace relaying {
+struct engine;
+class listener;
+class router;
+}  // namespace relaying
+
+/// How other daemons reach the replicas of a machine. Give it only to trusted daemons, over the mesh, and never store or print it.
+struct hop_address {
+    std::string address;  ///< "IP:PORT"; empty: this machine
+    std::string secret;
+};
+
+struct replica_address {
+    std::string id;  ///< as offered on its machine; unique in the cluster, and new for each process
+    hop_address hop;
+};
+
+struct route_options {
+    /// "header:NAME", "cookie:NAME", "query:NAME", "path" or "client". Requests without that key go to the least loaded replica.
+    std::string key;
+    /// Requests that this port gives one replica at a time; further ones wait. 0: no limit.
+    std::size_t max_in_flight = 0;
+    /// Requests beyond this number, or that wait longer than this for a replica, get status 503. @{
+    std::size_t max_waiting = 4096;
+    std::chrono::milliseconds wait_timeout = std::chrono::seconds(60);
+    /// @}
+};
+
+/// Throws std::runtime_error unless `key` is empty or valid for route_options.
+void check_route_key(const std::string& key);
+/// Returns false if peerd was built without Boost. It then relays each connection as one long request.
+bool relay_reads_http() noexcept;
+
+struct replica_load {
+    std::string id;
+    std::size_t in_flight = 0;
+    std::uint64_t requests = 0;
+    bool is_ejected = false;  ///< it cannot be reached, or was withdrawn
+};
+
+/// What one port sees. A tunnel or WebSocket counts as one request.
+struct port_load {
+    std::size_t in_flight = 0;
+    std::size_t waiting = 0;
+    std::uint64_t requests = 0;
+    std::uint64_t retries = 0;
+    std::uint64_t failures = 0;            ///< requests that the relay answered with 502 or 503, or had to cut off
+    double request_seconds = 0;            ///< integral of in_flight + waiting; its slope is the mean concurrency
+    std::chrono::milliseconds idle_for{};  ///< since the last request ended, or else since `listen`; 0 while there is one
+    std::vector<replica_load> replicas;    ///< including removed ones that still have requests
+};
+
+/// An app's listening port. Thread-safe, and no call waits for I/O. Destroying it resets the requests in progress.
+class app_port {
+public:
+    app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand);
+    ~app_port();
+    app_port(const app_port&) = delete;
+    app_port& operator=(const app_port&) = delete;
+
+    /// Returns "HOST:PORT" with the port that was bound.
+    const std::string& address() const noexcept { return m_address; }
+    /// Throws as `check_route_key`.
+    void set_options(const route_options& options);
+    /// Sets where new requests go. A replica that is left out finishes its requests. Repeating a list is cheap.
+    void set_replicas(const std::vector<replica_address>& replicas);
+    /// While true, requests get status 503 instead of waiting if no replica is reachable. For an app that cannot start.
+    void set_refusing(bool is_refusing);
+    /// Stops listening, and closes each connection after its request. It has drained when `load` shows nothing in flight or waiting.
+    void close();
+    port_load load() const;
+
+private:
+    std::shared_ptr<relaying::engine> m_engine;
+    relaying::router* m_router = nullptr;
+    relaying::listener* m_listener = nullptr;  // null after `close`
+    std::string m_address;
+};
+
+struct health_check {
+    std::uint16_t port = 0;  ///< at 127.0.0.1
+    std::string path;        ///< GET must give a status of 200 to 399; empty: accepting a connection is enough
+    std::string token;       ///< sent as a bearer token unless empty
+    std::chrono::milliseconds timeout = std::chrono::seconds(2);
+};
+
+/// One for each daemon. Thread-safe, and no call waits for I/O. Its thread starts with its first socket.
+class app_relay {
+public:
+    app_relay();
+    ~app_relay();
+    app_relay(const app_relay&) = delete;
+    app_relay& operator=(const app_relay&) = delete;
+
+    /// Listens at "IP:PORT". `on_demand` is called when a request finds no replica with capacity and no other is waiting, and when a
+    /// replica is ejected. It runs with the relay locked, so it should only set an event. Throws std::runtime_error.
+    std::unique_ptr<app_port> listen(const std::string& address, std::function<void()> on_demand);
+
+    /// Lets the ports of all daemons reach the replica that listens at 127.0.0.1:`port`. The id has 1 to 255 bytes.
+    void offer(const std::string& id, std::uint16_t port);
+    /// Drains it: every daemon stops giving it requests, even if its list still names it, and none is lost. `offer` undoes this.
+    void withdraw(const std::string& id);
+    /// Returns the connections to it from all daemons. After `withdraw`, only those with a request in progress stay.
+    std::size_t users(const std::string& id) const;
+
+    /// Returns how other daemons reach the offered replicas. The first call opens a free port at the IP address `bind_host`. The secret
+    /// changes and each is valid for at least ten minutes, so call this for every report. Throws std::runtime_error.
+    hop_address hop(const std::string& bind_host, const std::string& advertised_host);
+
+    /// Returns why the check failed, or an empty string. The replica need not be offered.
+    covey::task<std::string> probe(health_check check);
+
+private:
+    std::shared_ptr<relaying::engine> m_engine;
+};
+
+}  // namespace peerd

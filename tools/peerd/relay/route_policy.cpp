@@ -1,0 +1,77 @@
+#include <peerd/relay/route_policy.hpp>
+
+#include <peerd/relay/http_head.hpp>
+
+#include <covey/core/hash.hpp>
+
+#include <stdexcept>
+
+namespace peerd::relaying {
+
+namespace {
+
+/// Returns the value of `name` in a list of NAME=VALUE.
+std::string_view value_in(std::string_view list, char separator, std::string_view name) {
+    while (!list.empty()) {
+        std::string_view pair = trimmed(take_until(list, separator));
+        if (take_until(pair, '=') == name) return pair;
+    }
+    return {};
+}
+
+}  // namespace
+
+std::uint64_t route_hash(std::string_view text) noexcept { return covey::mix64(covey::fnv1a(text)); }
+
+route_key::route_key(std::string_view text) {
+    std::string_view name = text;
+    const std::string_view kind = take_until(name, ':');
+    m_name = name;
+    if (text == "path") m_source = source::path;
+    if (text == "client") m_source = source::client;
+    if (covey::http::detail::is_token(name)) {
+        if (kind == "header") m_source = source::header;
+        if (kind == "cookie") m_source = source::cookie;
+        if (kind == "query") m_source = source::query;
+    }
+    if (m_source == source::none && !text.empty()) {
+        throw std::runtime_error(concat(
+            {"cannot route by \"", covey::util::printable(text, 80), "\": use header:NAME, cookie:NAME, query:NAME, path or client"}));
+    }
+}
+
+std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_view client) const {
+    if (m_source == source::none) return std::nullopt;
+    std::string_view query = target_of(head);
+    const std::string_view path = take_until(query, '?');
+    std::string value;
+    if (m_source == source::header) value = header_value(head, m_name, ", ");
+    if (m_source == source::cookie) value = value_in(header_value(head, "cookie", ";"), ';', m_name);
+    if (m_source == source::client) value = client;
+    if (m_source == source::path) value = covey::util::percent_decoded(path).value_or(std::string(path));
+    if (m_source == source::query) {
+        value = value_in(query, '&', m_name);
+        value = covey::util::percent_decoded(value, ' ').value_or(value);
+    }
+    if (value.empty()) return std::nullopt;
+    return route_hash(value);
+}
+
+std::optional<std::size_t> route_policy::choose(std::span<const route_candidate> candidates, const route_wish& wish) noexcept {
+    std::optional<std::size_t> best;
+    std::uint64_t best_cost = 0;
+    for (std::size_t offset = 0; offset < candidates.size(); ++offset) {
+        const std::size_t index = (m_next + offset) % candidates.size();
+        const route_candidate& each = candidates[index];
+        if (each.id == wish.avoided && candidates.size() > 1) continue;
+        const std::uint64_t cost = wish.key ? covey::mix64(*wish.key ^ each.id) : each.in_flight;
+        if (best && cost >= best_cost) continue;
+        best = index;
+        best_cost = cost;
+    }
+    if (!best || candidates[*best].is_full) return std::nullopt;
+    if (!wish.key) m_next = *best + 1;
+    return best;
+}
+
+}  // namespace peerd::relaying

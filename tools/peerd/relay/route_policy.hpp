@@ -1,0 +1,54 @@
+// Chooses the replica for a request, without I/O.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+namespace peerd::relaying {
+
+/// Is the same in every daemon and version, so that all ports agree on a key's replica.
+std::uint64_t route_hash(std::string_view text) noexcept;
+
+/// The part of a request that selects its replica.
+class route_key {
+public:
+    route_key() = default;
+    /// Takes route_options::key. Throws std::runtime_error.
+    explicit route_key(std::string_view text);
+
+    /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`.
+    std::optional<std::uint64_t> of(std::string_view head, std::string_view client) const;
+
+private:
+    enum class source : std::uint8_t { none, header, cookie, query, path, client };
+
+    source m_source = source::none;
+    std::string m_name;
+};
+
+struct route_candidate {
+    std::uint64_t id = 0;  ///< the route_hash of the replica's id
+    std::size_t in_flight = 0;
+    bool is_full = false;
+};
+
+struct route_wish {
+    std::optional<std::uint64_t> key;
+    std::optional<std::uint64_t> avoided;  ///< the candidate that has just failed this request; taken only if there is no other
+};
+
+/// Keys use rendezvous hashing, so adding or removing a replica moves only that replica's keys. Other requests go to the replica with
+/// the fewest in flight, and equal ones take turns.
+class route_policy {
+public:
+    /// Returns an index, or nothing if the request must wait.
+    std::optional<std::size_t> choose(std::span<const route_candidate> candidates, const route_wish& wish) noexcept;
+
+private:
+    std::size_t m_next = 0;
+};
+
+}  // namespace peerd::relaying

@@ -1,0 +1,164 @@
+#include <peerd/relay/router.hpp>
+
+#include <covey/util/assert.hpp>
+
+#include <algorithm>
+
+namespace peerd::relaying {
+
+router::ticket::ticket(router& routes, activity& owner, std::optional<std::uint64_t> key) noexcept
+    : m_router(routes), m_owner(owner), m_wish{key, std::nullopt} {
+    routes.integrate_load();
+    ++routes.m_tickets;
+    ++routes.m_total_requests;
+}
+
+router::ticket::~ticket() {
+    release();
+    m_router.integrate_load();
+    --m_router.m_tickets;
+}
+
+void router::ticket::acquire() {
+    const bool is_retry = m_replica != nullptr;
+    release();
+    std::list<ticket*>& queue = m_router.m_queue;
+    // A router that is not about to run has served every waiting request that it can.
+    if ((queue.empty() || !m_router.is_woken()) && m_router.find_candidates() && m_router.assign(*this)) return;
+    if (queue.empty() && m_router.m_on_demand) m_router.m_on_demand();
+    if (!is_retry && queue.size() >= m_router.m_options.max_waiting) return;
+    m_queued = queue.insert(is_retry ? queue.begin() : queue.end(), this);
+    if (m_router.m_is_refusing) m_router.wake();
+}
+
+void router::ticket::release() noexcept {
+    if (m_queued) m_router.m_queue.erase(*m_queued);
+    m_queued.reset();
+    if (m_replica == nullptr) return;
+    std::exchange(m_replica, nullptr)->remove_request(m_request);
+    if (!m_router.m_queue.empty() || !m_router.m_removed.empty()) m_router.wake();
+}
+
+router::router(reactor& loop, offer_table& offers, std::function<void()> on_demand)
+    : activity(loop), m_offers(offers), m_on_demand(std::move(on_demand)), m_last_change(loop.now()) {}
+
+void router::set_options(const route_options& options) {
+    m_key = route_key(options.key);
+    m_options = options;
+    wake();
+}
+
+void router::set_replicas(const std::vector<replica_address>& replicas) {
+    std::map<std::string_view, const replica_address*> added;
+    for (const replica_address& each : replicas) added[each.id] = &each;
+    m_removed.reserve(m_removed.size() + m_listed.size());
+    m_listed.reserve(replicas.size());
+    std::erase_if(m_listed, [&](const listed_replica& each) {
+        const auto found = added.find(each.replica->id());
+        if (found == added.end() || found->second->hop.address != each.replica->hop()) {
+            m_removed.push_back(each.replica);
+            return true;
+        }
+        each.replica->set_secret(found->second->hop.secret);
+        added.erase(found);
+        return false;
+    });
+    for (const auto& [id, address] : added) {
+        upstream& replica = loop().spawn<upstream>(m_offers, *address, *this);
+        m_listed.push_back({&replica, route_hash(id), false});
+        replica.set_secret(address->hop.secret);
+    }
+    wake();
+}
+
+void router::set_refusing(bool is_refusing) noexcept {
+    m_is_refusing = is_refusing;
+    wake();
+}
+
+void router::close() noexcept {
+    m_is_closed = true;
+    for (activity* each : m_clients) each->wake();
+}
+
+void router::shut_down() noexcept {
+    for (activity* each : m_clients) each->finish();
+    for (const listed_replica& each : m_listed) each.replica->finish();
+    for (upstream* each : m_removed) each->finish();
+    finish();
+}
+
+port_load router::load() {
+    if (m_tickets != 0) integrate_load();
+    port_load result{.in_flight = m_tickets - m_queue.size(),
+                     .waiting = m_queue.size(),
+                     .requests = m_total_requests,
+                     .retries = m_counts.retries,
+                     .failures = m_counts.failures,
+                     .request_seconds = m_request_seconds,
+                     .idle_for = std::chrono::duration_cast<std::chrono::milliseconds>(loop().now() - m_last_change),
+                     .replicas = {}};
+    const auto add = [&](const upstream& each) {
+        result.replicas.push_back({each.id(), each.in_flight(), each.total_requests(), !each.is_usable()});
+    };
+    for (const listed_replica& each : m_listed) add(*each.replica);
+    for (const upstream* each : m_removed) add(*each);
+    return result;
+}
+
+bool router::has_usable_replica() const noexcept {
+    return std::any_of(m_listed.begin(), m_listed.end(), [](const listed_replica& each) { return each.replica->is_usable(); });
+}
+
+void router::step() {
+    std::erase_if(m_removed, [](upstream* each) {
+        each->close_idle();
+        if (each->in_flight() == 0) each->finish();
+        return each->in_flight() == 0;
+    });
+    for (listed_replica& each : m_listed) {
+        const bool is_usable = each.replica->is_usable();
+        if (std::exchange(each.was_usable, is_usable) && !is_usable && m_on_demand) m_on_demand();
+    }
+    bool has_capacity = find_candidates();
+    const bool refuses = m_is_refusing && m_candidates.empty();
+    for (auto next = m_queue.begin(); next != m_queue.end() && (has_capacity || refuses);) {
+        ticket& request = **next++;
+        if (!refuses && !assign(request)) continue;
+        m_queue.erase(*request.m_queued);
+        request.m_queued.reset();
+        request.m_owner.wake();
+        has_capacity = find_candidates();
+    }
+}
+
+bool router::find_candidates() {
+    m_candidates.clear();
+    m_candidate_replicas.clear();
+    bool has_capacity = false;
+    for (const listed_replica& each : m_listed) {
+        if (!each.replica->is_usable()) continue;
+        const bool is_full = m_options.max_in_flight != 0 && each.replica->in_flight() >= m_options.max_in_flight;
+        m_candidates.push_back({each.hash, each.replica->in_flight(), is_full});
+        m_candidate_replicas.push_back(each.replica);
+        has_capacity |= !is_full;
+    }
+    return has_capacity;
+}
+
+bool router::assign(ticket& request) {
+    COVEY_ASSERT(request.m_replica == nullptr);
+    const std::optional<std::size_t> chosen = m_policy.choose(m_candidates, request.m_wish);
+    if (!chosen) return false;
+    request.m_request = m_candidate_replicas[*chosen]->add_request(request.m_owner);
+    request.m_replica = m_candidate_replicas[*chosen];
+    request.m_wish.avoided = m_candidates[*chosen].id;
+    return true;
+}
+
+void router::integrate_load() noexcept {
+    const std::chrono::duration<double> passed = loop().now() - std::exchange(m_last_change, loop().now());
+    m_request_seconds += passed.count() * static_cast<double>(m_tickets);
+}
+
+}  // namespace peerd::relaying

@@ -1,0 +1,99 @@
+// Assigns the requests of one port to its replicas, and queues those that must wait.
+#pragma once
+
+#include <peerd/relay/route_policy.hpp>
+#include <peerd/relay/upstream.hpp>
+
+#include <unordered_set>
+
+namespace peerd::relaying {
+
+class router final : public activity {
+public:
+    /// One request, which counts as load while this exists.
+    class ticket {
+    public:
+        ticket(router& routes, activity& owner, std::optional<std::uint64_t> key) noexcept;
+        ~ticket();
+        ticket(const ticket&) = delete;
+        ticket& operator=(const ticket&) = delete;
+
+        /// Asks for a replica, and for another one if it has had one. If it must wait, the owner is woken afterwards.
+        void acquire();
+        /// Gives up the replica or the place in the queue.
+        void release() noexcept;
+        bool is_waiting() const noexcept { return m_queued.has_value(); }
+        /// Returns null while it waits, and if it was refused.
+        upstream* replica() const noexcept { return m_replica; }
+
+    private:
+        friend class router;
+
+        router& m_router;
+        activity& m_owner;
+        route_wish m_wish;
+        std::optional<std::list<ticket*>::iterator> m_queued;
+        upstream* m_replica = nullptr;
+        upstream::request_entry m_request;
+    };
+
+    struct counters {
+        std::uint64_t retries = 0;
+        std::uint64_t failures = 0;
+        std::size_t replay_bytes = 0;  ///< that all requests hold now in order to be retried
+    };
+
+    router(reactor& loop, offer_table& offers, std::function<void()> on_demand);
+
+    /// See app_port. @{
+    void set_options(const route_options& options);
+    void set_replicas(const std::vector<replica_address>& replicas);
+    void set_refusing(bool is_refusing) noexcept;
+    void close() noexcept;
+    port_load load();
+    /// @}
+    /// Finishes its connections, its replicas and itself.
+    void shut_down() noexcept;
+
+    const route_options& options() const noexcept { return m_options; }
+    const route_key& key() const noexcept { return m_key; }
+    bool is_closed() const noexcept { return m_is_closed; }
+    bool has_usable_replica() const noexcept;
+    counters& counts() noexcept { return m_counts; }
+    std::unordered_set<activity*>& clients() noexcept { return m_clients; }
+
+private:
+    struct listed_replica {
+        upstream* replica;
+        std::uint64_t hash;
+        bool was_usable;
+    };
+
+    void step() override;
+    void on_exception() noexcept override {}
+    /// Returns true if a candidate has capacity.
+    bool find_candidates();
+    bool assign(ticket& request);
+    void integrate_load() noexcept;
+
+    offer_table& m_offers;
+    std::function<void()> m_on_demand;
+    route_options m_options;
+    route_key m_key;
+    route_policy m_policy;
+    std::vector<listed_replica> m_listed;
+    std::vector<upstream*> m_removed;  // until their requests have ended
+    std::vector<route_candidate> m_candidates;
+    std::vector<upstream*> m_candidate_replicas;
+    std::list<ticket*> m_queue;
+    std::unordered_set<activity*> m_clients;
+    counters m_counts;
+    std::size_t m_tickets = 0;
+    std::uint64_t m_total_requests = 0;
+    double m_request_seconds = 0;
+    clock::time_point m_last_change;
+    bool m_is_refusing = false;
+    bool m_is_closed = false;
+};
+
+}  // namespace peerd::relaying

@@ -1,0 +1,79 @@
+// One replica as one port sees it: its connections, and whether it can be reached.
+#pragma once
+
+#include <peerd/relay/hop_channel.hpp>
+#include <peerd/relay/offers.hpp>
+#include <peerd/relay/relay.hpp>
+
+#include <vector>
+
+namespace peerd::relaying {
+
+class upstream final : public replica_user {
+public:
+    using request_entry = std::list<activity*>::iterator;
+
+    /// Wakes `observer` when `is_usable` changes.
+    upstream(reactor& loop, offer_table& offers, const replica_address& address, activity& observer);
+
+    const std::string& id() const noexcept { return m_id; }
+    const std::string& hop() const noexcept { return m_hop.address; }
+    /// With a malformed secret, the replica cannot be reached.
+    void set_secret(const std::string& secret);
+
+    bool is_usable() const noexcept { return !m_is_ejected && !is_silent(); }
+    /// Returns true if its daemon has not answered for most of a second. The owners of requests are then woken repeatedly.
+    bool is_silent() const noexcept;
+    /// Returns true if that has lasted so long that even requests that cannot be retried should give up.
+    bool is_lost() const noexcept;
+    /// Makes it unusable until a trial connection succeeds.
+    void eject() noexcept;
+
+    request_entry add_request(activity& owner);
+    void remove_request(request_entry entry) noexcept { m_requests.erase(entry); }
+    std::size_t in_flight() const noexcept { return m_requests.size(); }
+    std::uint64_t total_requests() const noexcept { return m_total_requests; }
+    std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size(); }
+
+    std::unique_ptr<channel> connect(activity& owner);
+    /// Returns an idle connection, or else a new one.
+    std::unique_ptr<channel> reuse(activity& owner);
+    /// Takes a connection whose request has been answered.
+    void keep(std::unique_ptr<channel> connection);
+    void close_idle() noexcept { m_idle.clear(); }
+
+private:
+    struct idle_connection {
+        std::unique_ptr<channel> connection;
+        clock::time_point expiry;
+    };
+
+    void step() override;
+    void on_exception() noexcept override {}
+    void check_idle();
+    void try_to_readmit();
+    void exchange_heartbeats();
+    std::unique_ptr<hop_channel> dial_daemon(activity& owner);
+
+    std::string m_id;
+    activity& m_observer;
+    std::list<activity*> m_requests;
+    std::uint64_t m_total_requests = 0;
+    std::vector<idle_connection> m_idle;  // the oldest first
+    bool m_is_ejected = false;
+    std::unique_ptr<channel> m_trial;
+    clock::time_point m_trial_start;
+
+    // Of a replica on this machine.
+    std::optional<offer_table::subscription> m_offer;
+    std::uint16_t m_port = 0;
+
+    // Of one on another machine.
+    hop_address m_hop;
+    hop_keys m_keys;
+    std::unique_ptr<hop_channel> m_heartbeats;
+    clock::time_point m_next_tick;
+    unsigned m_silent_ticks = 0;  // not a time, so that a pause of this process ejects nobody
+};
+
+}  // namespace peerd::relaying
