@@ -27,19 +27,21 @@ only_storage = unittest.skipUnless(LIBRARY == "storage", "needs a process that m
 
 
 class Mock(BaseHTTPRequestHandler):
+    test: "Scene"
+
     def log_message(self, *_):
         pass
 
     def reply(self, status, body=b""):
         self.send_response(status)
-        self.send_header("Content-Length", len(body))
+        self.send_header("Content-Length", str(len(body)))
         self.send_header("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(body)
 
     def issue(self, source, token_name):
-        test = self.server.test
+        test = Mock.test
         test.issued += 1
         key = f"{source}-{test.issued}"
         expiry = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600))
@@ -62,7 +64,7 @@ class Mock(BaseHTTPRequestHandler):
         return self.reply(200, f"<{action}Response>{result}</{action}Response>".encode())
 
     def do_GET(self):
-        test = self.server.test
+        test = Mock.test
         if self.path == "/container" and self.headers["Authorization"] == "pod-token":
             return self.reply(200, json.dumps(self.issue("container", "Token")).encode())
         if "/security-credentials" in self.path and self.headers["x-aws-ec2-metadata-token"] == "metadata-session":
@@ -106,7 +108,7 @@ class Scene(unittest.TestCase):
 
     def serve(self, tls=None):
         server = ThreadingHTTPServer(("127.0.0.1", 0), Mock)
-        server.test = self
+        Mock.test = self
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
