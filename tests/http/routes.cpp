@@ -147,8 +147,22 @@ TEST_CASE("a method's exceptions and streams look the same from any peer", "[htt
     client.send("POST /spell", R"("a!")");
     CHECK_THAT(client.read_through("event: error"), Contains("data: \"a\""));
     CHECK_THROWS_WITH(client.read_through("0\r\n\r\n"), StartsWith("closed"));
+    CHECK(site.connect().call("GET /v2/models/same/ready").status == 200);
     site.peers[0].run(instance.stop());
     CHECK(site.connect().call("GET /fail/400").status == 503);
+    int readiness = 200;  // a busy peer may report the end too late for one probe
+    for (int i = 0; i < 300 && readiness == 200; ++i) readiness = site.connect().call("GET /v2/health/ready").status;
+    CHECK(readiness == 503);
+}
+
+TEST_CASE("input that no parameter takes is refused", "[http]") {
+    http_site site;
+    site.routes.post("/reset?dry", [](std::optional<bool> dry) { return dry.value_or(false); });
+    http_client client = site.start();
+    for (const char* const body : {"", "{}", "null"}) CHECK(client.call("POST /reset?dry=true", body).body == "true");
+    CHECK(client.call("POST /reset", R"( {"dry":true})").status == 400);
+    CHECK(client.call("POST /reset", "dry=true", "Content-Type: application/x-www-form-urlencoded\r\n").status == 400);
+    CHECK(client.call("POST /reset", "{}", "Content-Range: bytes 0-1/9\r\n").status == 400);
 }
 
 TEST_CASE("inference requests and results are checked against the model", "[http]") {
@@ -170,6 +184,11 @@ TEST_CASE("inference requests and results are checked against the model", "[http
     CHECK(failure_of(infer(with("INT8", "FP16"))) == "400 inputs[1].datatype: expected INT8, got FP16");
     CHECK(failure_of(infer(with("[2,2]", "[4]"))) == "400 inputs[1].shape: expected [-1,2], got [4]");
     CHECK(failure_of(infer(with("[2,2]", "[3,2]"))) == "400 inputs[1].data: the shape has 6 elements, got 4");
+    for (const char* const rows : {"[[1,2,3],[4]]", "[[1,2],3,4]", "[[1,2],[],[3,4]]"})
+        CHECK(failure_of(infer(with("[[1,2],[3,4]]", rows))) == "400 inputs[1].data: its rows differ from the shape");
+    CHECK(infer(with(R"([2,2],"data":[[1,2],[3,4]])", R"([3,2],"data":[[1,2,3],[4,5,6]])")).status == 400);
+    for (const char* const rows : {"[1,2,3,4]", "[[1,2,3,4]]"}) CHECK(infer(with("[[1,2],[3,4]]", rows)).body == expected);
+    CHECK_THAT(failure_of(infer(with(R"("shape":[1])", R"("shape":[5],"shape":[1])"))), Contains("a key twice"));
     CHECK_THAT(failure_of(infer(with("4", "400"))), StartsWith("400 inputs[1].data: expected an integer from -128"));
     CHECK_THAT(failure_of(infer(with("\"s\"", "\"x\""))), StartsWith("400 inputs[1].name"));
     CHECK_THAT(failure_of(infer(with("\"x\"", "\"y\""))), StartsWith("400 outputs[0].name"));

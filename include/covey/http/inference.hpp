@@ -22,6 +22,13 @@ task<bool> last_known_readiness(Handle handle) {
     co_return handle.is_ready();
 }
 
+template <class Handle>
+task<void> termination_of(Handle handle) {
+    static_cast<void>(co_await handle.terminated());
+}
+/// Returns false if an actor's end is reported at once.
+task<bool> is_alive(task<void> termination);
+
 /// Throws status_error if the JSON object has a key other than these.
 void refuse_other_keys(const json& object, std::initializer_list<std::string_view> known, std::string_view where);
 
@@ -34,6 +41,8 @@ model model_of(const model_info& info, const Handle& handle) {
         made.is_ready = [handle] { return handle.check_ready(); };
     } else if constexpr (requires { handle.is_ready(); }) {
         made.is_ready = [handle] { return last_known_readiness(handle); };
+    } else if constexpr (requires { handle.terminated(); }) {
+        made.is_ready = [handle] { return is_alive(termination_of(handle)); };
     }
     return made;
 }

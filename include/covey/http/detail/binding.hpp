@@ -68,6 +68,8 @@ struct bound_method {
 
 /// Parses JSON from a request within its limits. Throws status_error, as does everything that reads arguments.
 json parse_body(const exchange& current, std::string_view text);
+/// For a route that reads no body. Some clients always send one, so only a JSON object with members or a form is refused.
+void refuse_parameters_in_body(const exchange& current);
 /// Returns a parameter's text as a number or boolean if it is one, and otherwise as a string.
 json parse_scalar(std::string_view text);
 std::vector<std::string_view> values_of(const exchange& current, std::size_t index);
@@ -262,7 +264,8 @@ private:
 
     explicit binding(F function) : m_function(std::move(function)) {}
 
-    static std::tuple<Args...> read([[maybe_unused]] exchange& current) {
+    static std::tuple<Args...> read(exchange& current) {
+        if (count_of<request_ref> == 0 && sizeof...(Args) == current.matched->names.size()) refuse_parameters_in_body(current);
         [[maybe_unused]] std::size_t index = 0;
         return std::tuple<Args...>{read_argument < Args, count_of<request_ref> != 0 > (current, index)...};
     }

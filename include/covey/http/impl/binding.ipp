@@ -7,10 +7,11 @@
 
 namespace covey::http::detail {
 
-/// Runs before the parser, which would allocate every level.
-inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
+/// Runs before the parser, which would allocate every level. Returns the number of objects' members.
+inline std::size_t check_json_depth(std::string_view text, std::uint32_t max_depth) {
     constexpr std::int64_t max_containers = 1'000'000;
     std::int64_t depth = 0, containers = 0;
+    std::size_t members = 0;
     bool in_string = false;
     for (std::size_t i = 0; i < text.size(); ++i) {
         const char c = text[i];
@@ -19,6 +20,8 @@ inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
             in_string = !in_string;
         } else if (in_string) {
             if (c == '\\') ++i;
+        } else if (c == ':') {
+            ++members;
         } else if (c == ']' || c == '}') {
             --depth;
         } else if (c == '[' || c == '{') {
@@ -26,6 +29,14 @@ inline void check_json_depth(std::string_view text, std::uint32_t max_depth) {
             if (++depth > max_depth) throw status_error(400, concat({"body: nested more than ", max_depth, " deep (max_json_depth)"}));
         }
     }
+    return members;
+}
+
+inline std::size_t count_members(const json& value) {
+    if (!value.is_structured()) return 0;
+    std::size_t members = value.is_object() ? value.size() : 0;
+    for (const json& each : value) members += count_members(each);
+    return members;
 }
 
 /// Some clients name another charset for text that is plain ASCII.
@@ -41,14 +52,26 @@ inline void check_charset(const request& message, std::string_view text) {
 COVEY_INLINE json parse_body(const exchange& current, std::string_view text) {
     check_charset(current.message, text);
     if (text.empty()) throw status_error(400, "body: expected JSON, got nothing");
-    check_json_depth(text, current.max_json_depth);
+    const std::size_t members = check_json_depth(text, current.max_json_depth);
     try {
-        return json::parse(text);
+        json document = json::parse(text);  // keeps only the last value of a key
+        if (count_members(document) != members) throw status_error(400, "body: an object has a key twice; send it once");
+        return document;
     } catch (const json::exception& e) {
         std::string_view reason = e.what();
         take_until(reason, ' ');  // the exception's id
         throw status_error(400, concat({"body: invalid JSON: ", reason}));
     }
+}
+
+COVEY_INLINE void refuse_parameters_in_body(const exchange& current) {
+    const route& matched = *current.matched;
+    const std::string_view body = current.message.body;
+    if (matched.options.allow_unknown_fields) return;
+    const std::size_t first = body.find_first_not_of(" \t\r\n");
+    const bool has_members = first != body.npos && body[first] == '{' && body.find(':') != body.npos;
+    const bool is_form = current.message.header("content-type").value_or("").find("form") != body.npos && body.find('=') != body.npos;
+    if (has_members || is_form) throw status_error(400, "body: this route takes none; see /openapi.json");
 }
 
 COVEY_INLINE json parse_scalar(std::string_view text) {

@@ -2,6 +2,8 @@
 
 #include <covey/http/impl/tensor_codec.hpp>
 #include <covey/http/inference.hpp>
+#include <covey/task/timeout.hpp>
+#include <covey/task/when_all.hpp>
 
 namespace covey::http::detail {
 
@@ -165,6 +167,8 @@ private:
             read_json_elements(entry["data"], declared.datatype, input.data, where + "data");
         }
         if (const std::string problem = mismatch(input, declared); !problem.empty()) throw status_error(400, where + problem);
+        if (const auto data = entry.find("data"); data != entry.end() && !data->empty() && !is_nested_as(*data, input.shape))
+            throw status_error(400, where + "data: its rows differ from the shape");
         return input;
     }
 
@@ -269,6 +273,15 @@ inline response readiness(const char* key, const json& value, bool is_ready) {
     return response(is_ready ? 200 : 503, json_text(document), json_type);
 }
 
+COVEY_INLINE task<bool> is_alive(task<void> termination) {
+    try {
+        co_await timeout(std::move(termination), std::chrono::milliseconds(100));
+    } catch (const error& e) {
+        co_return e.code() == errc::timed_out;
+    }
+    co_return false;
+}
+
 inline task<response> model_ready(const model* served, exchange*) {
     bool is_ready = true;
     if (served->is_ready) is_ready = co_await served->is_ready();
@@ -276,11 +289,12 @@ inline task<response> model_ready(const model* served, exchange*) {
 }
 
 inline task<response> server_ready(const model*, exchange* current) {
-    bool is_ready = true;
+    std::vector<task<bool>> checks;
     for (const auto& each : current->table->all()) {
-        if (is_ready && each->is_ready) is_ready = co_await each->is_ready();
+        if (each->is_ready) checks.push_back(each->is_ready());
     }
-    co_return readiness("live", true, is_ready);
+    const auto answers = co_await when_all(std::move(checks));
+    co_return readiness("live", true, std::find(answers.begin(), answers.end(), false) == answers.end());
 }
 
 inline task<response> server_live(const model*, exchange*) { return at_once(response(200, R"({"live":true})", json_type)); }

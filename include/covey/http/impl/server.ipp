@@ -116,6 +116,8 @@ public:
         if (auto refusal = m_access.check(incoming.message, !no_route && incoming.matched->options.is_public)) return refusal;
         if (no_route) return no_route;
         if (auto refusal = check_query(incoming)) return refusal;
+        if (!incoming.matched->reads_request && incoming.message.header("content-range"))
+            return error_response(400, "Content-Range is not supported; send the whole body");
         const std::optional<content_coding> coding = coding_of(incoming.message);
         if (!coding) {
             response refusal = error_response(415, "this Content-Encoding is not supported; use gzip, deflate or none");

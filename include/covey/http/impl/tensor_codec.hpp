@@ -51,6 +51,15 @@ inline void for_each_leaf(const json& data, function_ref<void(const json&)> visi
     for (const json& each : data) for_each_leaf(each, visit);
 }
 
+/// Returns whether nested arrays divide the elements as the shape does. An array may span several dimensions.
+inline bool is_nested_as(const json& data, std::span<const std::int64_t> shape) {
+    if (!data.is_array()) return std::all_of(shape.begin(), shape.end(), [](std::int64_t size) { return size == 1; });
+    if (std::find(shape.begin(), shape.end(), 0) != shape.end()) return true;
+    std::size_t count = 1;
+    for (; count < data.size() && !shape.empty(); shape = shape.subspan(1)) count *= static_cast<std::size_t>(shape.front());
+    return count == data.size() && std::all_of(data.begin(), data.end(), [shape](const json& each) { return is_nested_as(each, shape); });
+}
+
 inline void read_json_elements(const json& data, std::string_view datatype, tensor_data& into, std::string_view where) {
     if (is_half(datatype)) {
         return for_each_leaf(data, [&](const json& each) {
