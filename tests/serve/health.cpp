@@ -140,4 +140,15 @@ TEST_CASE("an instance that waits for resources is withdrawn when the demand end
     CHECK(s.run(1, s.service.status()).starting == 0);
 }
 
+TEST_CASE("the trial of an app's build loads one instance of a deployment that scales to zero", "[serve]") {
+    ::setenv("COVEY_APP_TRIAL", "1", 1);
+    const std::shared_ptr<void> restore(nullptr, [](void*) { ::unsetenv("COVEY_APP_TRIAL"); });
+    scene s({.min_instances = 0, .idle_timeout = 2s});
+    CHECK(observed.starts == 1);
+    s.sim.run_for(10s);
+    CHECK(observed.stops == 1);
+    observed.max_starts = 0;
+    CHECK(s.run(0, error_of(serve::deploy<worker>({.min_instances = 0}, 2))) == errc::actor_lost);
+}
+
 }  // namespace serve_test::health

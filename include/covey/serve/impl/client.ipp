@@ -5,6 +5,7 @@
 #include <covey/serve/detail/controller.hpp>
 #include <covey/task/scope.hpp>
 
+#include <cstdlib>
 #include <exception>
 #include <utility>
 
@@ -65,6 +66,9 @@ COVEY_INLINE task<shared_ref> create_deployment(settings config, const char* typ
     service_host& host = service_host::of(co_await get_context());
     const std::uint64_t id = host.calls().env().random() | 1U;
     if (config.name.empty()) config.name = "unnamed-" + std::to_string(id);
+    // A new build of an app must show that it can load before it replaces a working one.
+    const bool is_trial = config->min_instances == 0 && std::getenv("COVEY_APP_TRIAL") != nullptr;
+    if (is_trial) config.resize(1, config->max_instances);
     const saved_deployment state{id, type, std::move(config), std::move(first), 1, {}};
     const std::string name = actor_name(state.config.name);
     const actor_options placement{.target = host.calls().self(), .name = name, .restarts = 1000, .replicas = 2};
@@ -77,6 +81,8 @@ COVEY_INLINE task<shared_ref> create_deployment(settings config, const char* typ
         const auto created = std::make_shared<const deployment_ref>(described.first);
         const command wait = commands::status{.waits_for_min = true};
         co_await execute(created, wait);
+        const command allow_zero = commands::resize{0, state.config->max_instances};
+        if (is_trial) co_await execute(created, allow_zero);
         co_return created;
     } catch (...) {
         cause = std::current_exception();
