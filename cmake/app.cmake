@@ -1,0 +1,10 @@
+# Defines covey::app where covey::http is defined. Also part of the installed package.
+if(NOT TARGET covey_http)
+  return()
+endif()
+covey_add_library(app app/impl)
+target_include_directories(covey_app SYSTEM PRIVATE ${COVEY_BOOST_INCLUDE_DIR})
+target_link_libraries(covey_app PUBLIC covey::http PRIVATE covey::storage)
+if(NOT COVEY_SANITIZE MATCHES "address|thread")
+  target_compile_options(covey_app PRIVATE $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
+endif()

@@ -1,0 +1,209 @@
+// Claims and runs an app's spawned calls on one replica.
+#pragma once
+
+#include <covey/app/impl/call_store.hpp>
+#include <covey/app/impl/dispatcher.hpp>
+#include <covey/task/event.hpp>
+#include <covey/task/scope.hpp>
+#include <covey/task/when_any.hpp>
+
+#include <set>
+
+namespace covey::app::detail {
+
+/// Runs on io_thread().
+class runner {
+public:
+    runner(const dispatcher& functions, const storage::store& blobs, const spawn_options& options, const client_options& own_port)
+        : m_functions(&functions), m_store(blobs), m_options(options), m_own_port(own_port) {}
+
+    call_store& store() noexcept { return m_store; }
+    bool is_full() const noexcept { return m_pending >= m_options.max_pending; }
+    void on_added() noexcept {
+        ++m_pending;
+        m_changed.set();
+    }
+
+    /// Runs until it is asked to stop, and then gives its calls back.
+    task<void> run() {
+        const task_context& here = co_await get_context();
+        scope children(here);
+        children.spawn(keep_awake({}));
+        children.spawn(keep_removing_expired());
+        children.spawn(keep_starting(&children));
+        co_await children.join();
+    }
+
+private:
+    static constexpr duration poll_period = std::chrono::seconds(1);
+    /// How many lease timeouts a call waits for a replica of the build that accepted it.
+    static constexpr int max_unfit_leases = 20;
+
+    static task<void> sleep(duration time) { co_await schedule_after(time); }
+    task<void> wait_for_change() {
+        co_await m_changed.wait();
+        m_changed.reset();
+    }
+
+    /// Logs a failure, which a later round repairs.
+    task<void> logged(const char* action, task<void> work) {
+        try {
+            co_await std::move(work);
+        } catch (const std::exception& e) {
+            const time_point now = io_thread().now();
+            if (now < m_quiet_until) co_return;
+            m_quiet_until = now + std::chrono::seconds(10);
+            m_functions->warn(std::string("cannot ") + action + ": " + e.what());
+        }
+    }
+
+    /// Daemons scale an app by its open requests, so each running call keeps one open. The backlog, which has no key, counts only
+    /// on a full replica. Others merely keep the app from going idle, or each new replica would ask for another.
+    task<void> keep_awake(std::string key) {
+        const std::string app = variable("COVEY_APP");
+        if (app.empty() || variable("COVEY_APPS_FILE").empty()) co_return;
+        for (;;) {
+            co_await schedule_after(std::chrono::milliseconds(100));
+            if (!key.empty() && !m_running.contains(key)) co_return;
+            const bool is_load = !key.empty() || (m_has_backlog && m_running.size() >= m_options.max_running);
+            if (is_load || m_has_backlog) co_await logged("keep the app awake", hold_request(app, m_own_port, is_load));
+            if (!is_load) co_await schedule_after(poll_period / 2);
+        }
+    }
+
+    task<void> keep_removing_expired() {
+        for (;;) {
+            co_await logged("remove expired results", m_store.remove_expired(m_options.retention));
+            co_await schedule_after(std::clamp<duration>(m_options.retention, poll_period, std::chrono::hours(1)));
+        }
+    }
+
+    task<void> keep_starting(scope* children) {
+        for (;;) {
+            co_await logged("list the spawned calls", start_round(children));
+            co_await when_any(wait_for_change(), sleep(poll_period));
+        }
+    }
+
+    /// Visits every pending call before any later one, so that none starves. Replicas begin at different calls.
+    task<void> start_round(scope* children) {
+        const std::vector<std::string> keys = co_await m_store.pending_keys();
+        m_pending = keys.size();
+        std::erase_if(m_unfit_since, [&keys](const auto& each) { return !std::binary_search(keys.begin(), keys.end(), each.first); });
+        const auto is_running = [this](const std::string& key) { return m_running.contains(key); };
+        m_has_backlog = !std::all_of(keys.begin(), keys.end(), is_running);
+        const std::size_t first = io_thread().random() >> 1;
+        for (std::size_t i = 0; i < keys.size(); ++i) {
+            const std::string& key = keys[(first + i) % keys.size()];
+            if (is_running(key)) continue;
+            co_await wait_for_fewer_than(m_options.max_running);
+            co_await logged("start a spawned call", start_or_fail(key, children));
+        }
+    }
+
+    task<void> wait_for_fewer_than(std::size_t count) {
+        while (m_running.size() >= count) {
+            m_call_ended.reset();
+            co_await m_call_ended.wait();
+        }
+    }
+
+    task<void> start_or_fail(std::string key, scope* children) {
+        json failure;
+        try {
+            co_await try_start(key, children);
+            co_return;
+        } catch (const storage::corrupt& e) {
+            m_functions->warn(e.what());
+            failure = failed_outcome(500, "the stored call is damaged; spawn it again");
+        } catch (const http::status_error& e) {
+            const time_point now = io_thread().now();
+            const bool is_unfit = e.status() == no_function || e.status() == other_types;
+            if (is_unfit && (now - m_unfit_since.try_emplace(key, now).first->second) / max_unfit_leases < m_options.lease_timeout)
+                co_return;
+            failure = failed_outcome(e.status(), e.what());
+        }
+        co_await m_store.finish(key, std::move(failure));
+    }
+
+    task<void> try_start(std::string key, scope* children) {
+        const std::uint64_t attempt = co_await m_store.next_attempt(key, m_options.lease_timeout);
+        if (attempt == 0) co_return;
+        if (attempt > m_options.max_attempts)
+            throw http::status_error(502, "the call was lost with its replica in every attempt (max_attempts); see `peerd app logs`");
+        const json stored = co_await m_store.read_call(key);
+        if (stored.is_null()) co_return;
+        auto what = wire::from_json<invocation>(stored);
+        task<json> work = m_functions->prepare(what);
+        // A call that crashes its process must not use up the attempts of others.
+        const bool is_alone = attempt > 1 && attempt == m_options.max_attempts;
+        if (is_alone) co_await wait_for_fewer_than(1);
+        const bool is_claimed = co_await m_store.claim(key, attempt);
+        if (!is_claimed) co_return;
+        m_running.insert(key);
+        children->spawn(run_attempt(key, attempt, std::move(work)));
+        children->spawn(keep_awake(key));
+        if (is_alone) co_await wait_for_fewer_than(1);
+    }
+
+    task<void> run_attempt(std::string key, std::uint64_t attempt, task<json> work) {
+        json ended;
+        try {
+            co_await when_any(logged("run a spawned call", execute(key, std::move(work), &ended)), keep_lease(key, attempt));
+        } catch (const stopped&) {
+            // The replica is stopping. A function may have finished nevertheless.
+        }
+        const stop_token stop = co_await get_stop_token();
+        scope uninterrupted(io_thread());
+        uninterrupted.spawn(logged("record the end of a spawned call", conclude(key, attempt, std::move(ended), stop.stop_requested())));
+        co_await uninterrupted.join();
+        m_running.erase(key);
+        if (m_pending != 0) --m_pending;
+        m_call_ended.set();
+    }
+
+    task<void> execute(std::string key, task<json> work, json* ended) {
+        const bool has_ended = co_await m_store.has_ended(key);
+        if (!has_ended) *ended = co_await std::move(work);
+    }
+
+    /// Returns when the call was cancelled, or has ended elsewhere.
+    task<void> keep_lease(std::string key, std::uint64_t attempt) {
+        for (bool has_ended = false; !has_ended;) {
+            co_await schedule_after(m_options.lease_timeout / 4);
+            try {
+                co_await m_store.renew(key, attempt);
+                has_ended = co_await m_store.has_ended(key);
+            } catch (const storage::storage_error& e) {
+                m_functions->warn(e.what());
+            }
+        }
+    }
+
+    /// A call that gets no outcome here runs again when its lease ends.
+    task<void> conclude(std::string key, std::uint64_t attempt, json ended, bool is_stopping) {
+        const int status = ended.is_null() ? 0 : ended["status"].get<int>();
+        const bool is_final_failure = status != 0 && !is_stopping && (status != 503 || attempt == m_options.max_attempts);
+        const bool has_ended = co_await m_store.has_ended(key);
+        if (has_ended) {
+            co_await m_store.remove_pending(key);
+        } else if (status == 200 || is_final_failure) {
+            co_await m_store.finish(key, std::move(ended));
+        } else if (is_stopping) {
+            co_await m_store.release(key, attempt);
+        }
+    }
+
+    const dispatcher* m_functions;
+    call_store m_store;
+    spawn_options m_options;
+    client_options m_own_port;
+    std::set<std::string> m_running;
+    std::map<std::string, time_point> m_unfit_since;
+    std::size_t m_pending = 0;
+    bool m_has_backlog = false;
+    time_point m_quiet_until = time_point::min();
+    event m_changed, m_call_ended;
+};
+
+}  // namespace covey::app::detail

@@ -1,0 +1,257 @@
+"""calls.py CASE: typed and spawned calls between real processes."""
+
+import json
+import os
+import random
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+from harness import PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
+
+PROGRAM, EXAMPLE = (str(Path(PEERD).with_name(name)) for name in ("app_program", "app_calls"))
+SAMPLE = Path(__file__).resolve().parent / "samples/v1"
+
+
+def client(*arguments, code=0, program=PROGRAM, **variables):
+    done = subprocess.run([program, *arguments], env=os.environ | variables, capture_output=True, timeout=240, check=False)
+    assert done.returncode == code, done
+    return done.stdout.decode()
+
+
+def refused(pattern, *arguments, **variables):
+    text = client(*arguments, code=1, **variables)
+    assert re.search(pattern, text), text
+
+
+def reserve_port():
+    """Returns a port that refuses connections until a server shares it."""
+    holder = cleanup.enter_context(socket.socket())
+    holder.bind(("127.0.0.1", 0))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return holder.getsockname()[1]
+
+
+def runs(path):
+    """Returns the processes in which a call has started."""
+    return [int(pid) for pid in Path(path + ".runs").read_text().split()] if Path(path + ".runs").exists() else []
+
+
+def stored_files(folder):
+    return [name for _, _, names in os.walk(folder) for name in names if not name.startswith(".")]
+
+
+class Replica:
+    def __init__(self, *arguments):
+        self.port, self.arguments = reserve_port(), arguments
+        self.address = f"127.0.0.1:{self.port}"
+        os.environ["ADDRESSES"] = os.environ.get("ADDRESSES", "") + "," + self.address
+        self.start()
+        client("void", "nothing", ADDRESSES=self.address)
+
+    def start(self):
+        self.process = Process(PROGRAM, "serve", str(self.port), *self.arguments)
+
+
+def types():
+    replica = Replica("store")
+    assert client("call", "echo", 'é "\r\n\\') == 'é "\r\n\\'
+    assert client("milliseconds", "scale") == "6000"
+    assert client("many", "echo", "200", "10") == client("many", "echo", "2", "1000000") == "equal"
+    refused("max_body_bytes", "many", "echo", "1", "17000000")
+    refused("scale is .*other types", "seconds", "scale")
+    refused("other types", "void", "echo")
+    assert stored_files("store") == []
+    refused("no function absent; the app has: block", "call", "absent", "")
+    refused("invalid name", "call", "a/b", "")
+    refused("not UTF-8", "call", "echo", b"\xff")
+    refused("time", "timeout", "gate", "never")
+    for how, text in {"invalid": "400 too small", "status": "404 no such order", "bytes": "500 ", "other": "500 fail failed; see"}.items():
+        refused("^" + text, "call", "fail", how)
+        refused("^" + text, "get", client("spawn", "fail", how))
+    assert "internal detail" in replica.process.output()
+    refused("another type", "get-int", client("spawn", "echo", "1"))
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(f"http://{replica.address}/covey/demo/call", b'{"function":"scale","arguments":[5,2]}') as response:
+        assert json.load(response)["value"] == 10
+
+
+def addresses():
+    os.environ["COVEY_HTTP_TOKEN"] = "a-token-of-sixteen-characters"
+    closed = os.environ["ADDRESSES"] = f"127.0.0.1:{reserve_port()}"
+    refused("refused", "call", "echo", "", IMPATIENT="1")
+    first, second, last = Replica(""), Replica(""), Replica("")
+    for replica, command, expected in (first, "call", (1, 1)), (second, "idempotent", (0, 2)):
+        caller = Process(PROGRAM, command, "gate", command)
+        until(lambda command=command: runs(command))
+        replica.process.kill()
+        Path(command).touch()
+        assert (caller.child.wait(240), len(runs(command))) == expected
+    refused("token", "call", "echo", "", COVEY_HTTP_TOKEN="wrong")
+    refused("need storage", "spawn", "echo", "")
+    refused("https is not supported", "call", "echo", "", ADDRESSES="https://" + last.address)
+
+    del os.environ["ADDRESSES"]
+    refused("COVEY_APPS_FILE", "call", "echo", "")
+    os.environ["COVEY_APPS_FILE"] = "apps"
+    Path("apps").write_text(f"demo2 {last.address}\n")
+    refused("no address is known", "call", "echo", "", IMPATIENT="1")
+    Path("apps").write_text(f"\ufeffdemo {closed}\thttp://localhost:{last.port}/\r\n\r\n")
+    assert client("call", "echo", "found") == "found"
+
+
+def spawning():
+    os.environ["COVEY_THREADS"] = "1"
+    replica = Replica("store", "3600000")
+    call = client("once", "gate", "a", "key")
+    assert client("once", "gate", "a", "key") == call
+    refused("other arguments", "once", "gate", "b", "key")
+    for count in range(1, 6):  # more than max_attempts, and no lease ends
+        until(lambda count=count: len(runs("a")) == count)
+        replica.process.stop()
+        replica.start()
+    assert client("done", call) == "no"
+    Path("a").touch()
+    assert client("get", call) == "a" and client("once", "gate", "a", "key") == call
+    refused("other arguments", "once", "gate", "b", "key")
+    client("cancel", call)
+    assert client("get", call) == "a" and len(runs("a")) == 6
+    refused("no such call", "get", call[:-8] + "0" * 8)
+    refused("not the id", "get", "demo/../x")
+
+    waiting = client("once", "gate", "never", "first")
+    script = 'for i in $(seq 120); do "$0" spawn gate never || break; done'
+    assert "max_pending" in client("-c", script, PROGRAM, program="sh") and 95 <= len(stored_files("store/pending")) <= 105
+    assert client("once", "gate", "never", "first") == waiting
+
+    os.environ["ADDRESSES"] = Replica("other", "1000").address
+    refused("one shared `--storage`", "get", call)
+    for each in [client("spawn", "gate", "never") for _ in range(6)]:
+        client("cancel", each)
+        refused("^499", "get", each)
+    call = client("spawn", "block", "c")  # it needs a cancelled call's slot, and then holds the only worker
+    until(lambda: runs("c"))
+    lease = Path("other/attempts", call[-32:], "00000001")
+    claimed = lease.read_bytes()
+    until(lambda: lease.read_bytes() != claimed)
+    assert client("done", client("spawn", "echo", "")) == "no"
+    Path("c").touch()
+    assert client("get", call) == "c"
+
+
+def kills():
+    seed = int(os.environ.get("COVEY_TEST_SEED", "1"))
+    print("COVEY_TEST_SEED", seed)
+    choices, calls = random.Random(seed), {}
+    replicas = [Replica("many-attempts", "1000") for _ in range(3)]
+    for number in range(60):
+        caller = Process(PROGRAM, "spawn", "gate", str(number))
+        Path(str(choices.randint(0, number))).touch()
+        if choices.random() < 0.4:
+            time.sleep(choices.random() / 30)
+            for each in choices.sample(replicas, choices.randint(1, 3)):
+                each.process.kill()
+                each.start()
+        assert caller.child.wait(240) == 0
+        calls[str(number)] = caller.output()
+    for name in calls:
+        Path(name).touch()
+    assert [client("get", call) for call in calls.values()] == list(calls)
+    until(lambda: not stored_files("many-attempts/pending"))
+    assert len(stored_files("many-attempts/outcomes")) == len(calls)
+
+    del os.environ["ADDRESSES"]
+    replicas = [Replica("calm", "3600000") for _ in range(3)]
+    spread = [client("spawn", "gate", "once", ADDRESSES=choices.choice(replicas).address) for _ in range(40)]
+    until(lambda: len(runs("once")) == 12)
+    Path("once").touch()
+    assert {client("get", call) for call in spread} == {"once"} and len(runs("once")) == 40
+
+
+def poison():
+    replica = Replica("store", "300")
+    innocent, spawner = client("spawn", "gate", "a"), Process(PROGRAM, "spawn", "crash", "b")
+
+    def supervise():
+        if replica.process.child.poll() is not None:
+            replica.start()
+        if Path("store/attempts", innocent[-32:], "00000004").exists() or stored_files("store/outcomes"):
+            time.sleep(1)  # a crash beside it would happen now
+            Path("a").touch()
+        return len(stored_files("store/outcomes")) == 2
+
+    until(supervise)
+    assert client("get", innocent) == "a" and spawner.child.wait(240) == 0
+    refused("^502 .*max_attempts", "get", spawner.output())
+    assert len(runs("b")) == 4
+
+
+def stored():
+    if b"libc++.so" in Path(PROGRAM).read_bytes():
+        skip("the sample has the types of libstdc++")
+    shutil.copytree(SAMPLE, "store")
+    ended, interrupted = Path("store/ids").read_text().split()
+    Path("sample").touch()
+    Path("store/pending", "0" * 32).write_text("damaged")
+    replica = Replica("store", "100", str(200 * 365 * 86_400_000))
+    assert (client("get", ended), client("get", interrupted)) == ("kept", "sample")
+    refused("damaged", "get", ended[:-32] + "0" * 32)
+    replica.process.stop()
+    Replica("store", "100", "1")
+    until(lambda: sorted(stored_files("store")) == ["identity", "ids"])
+    refused("expired", "get", ended)
+
+
+def start_daemon(port):
+    need_state_directories()
+    if not Path("key").exists():
+        peerd("keygen", "key")
+    daemon = Process(PEERD, "up", "--json", "--key-file", "key", "--state-dir", "state", "--storage", "shared", "--bind", f"127.0.0.1:{port}")
+    daemon.address = daemon.expect(r"(127\.0\.0\.1:\d+)")
+    os.environ.update(COVEY_ADDRESS=daemon.address, COVEY_KEY_FILE=os.path.abspath("key"))
+    return daemon
+
+
+def deploy(name, *arguments):
+    address = f"127.0.0.1:{reserve_port()}"
+    peerd("deploy", "--name", name, "--listen", address, *arguments)
+    Path("apps").write_text(f"{name} {address}\n")
+
+
+def example():
+    start_daemon(0)
+    deploy("texts", EXAMPLE, "serve", "{port}")
+    call = re.findall(r"5 bytes; spawned (\S+)", peerd("submit", "-n", "1", EXAMPLE, "call", "hello"))[0]
+    assert client("fetch", call, program=EXAMPLE, COVEY_APPS_FILE="apps") == "5 bytes\n"
+    refused("belongs to the app texts", "call", "echo", "", ADDRESSES=Path("apps").read_text().split()[1])
+
+
+def scale_to_zero():
+    daemon = start_daemon(0)
+    deploy("demo", "--min", "0", "--max", "2", "--idle", "3s", PROGRAM, "serve", "{port}", "", "2000")
+    outside = {"COVEY_APPS_FILE": "apps"}
+    first, second = os.path.abspath("a"), os.path.abspath("b")
+    call = client("spawn", "gate", first, **outside)
+    os.kill(until(lambda: runs(first))[0], 9)
+    until(lambda: len(runs(first)) >= 2)
+    time.sleep(8)  # with no request from outside
+    Path(first).touch()
+    until(lambda: stored_files("shared/apps/demo/calls/outcomes"))
+    until(lambda: not Path("/proc", str(runs(first)[-1])).exists())
+    assert client("get", call, **outside) == first
+
+    call = client("spawn", "gate", second, **outside)
+    pid = until(lambda: runs(second))[0]
+    daemon.kill()
+    until(lambda: not Path("/proc", str(pid), "exe").exists())
+    Path(second).touch()
+    start_daemon(daemon.address.split(":")[1])
+    assert client("get", call, **outside) == second
+
+
+run_case(globals()[sys.argv[1]])
