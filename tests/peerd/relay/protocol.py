@@ -4,7 +4,7 @@ import contextlib
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import run_case
+from harness import run_case, until
 from wires import OK, TIMEOUT, Relay, Replica, answer, both_ways, connect, request, take
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
@@ -66,6 +66,23 @@ def isolation():
             answer(take(replica), second)  # `server` is not among the connections that it watches
 
 
+def reuse():
+    """A POST is not risked on a connection that the program may be about to close, but gets kept ones in the end."""
+    def is_reused(relay, replica):
+        known = list(replica.idle)
+        client, server = connect(relay.port, request("POST")), take(replica)
+        answer(server, client)
+        return server in known
+
+    relay, first_uses = Relay(), []
+    for name in "abcde":  # a pause of this process looks like a kept connection
+        replica = Replica(name)
+        relay.route(replica)
+        first_uses.append(is_reused(relay, replica) or is_reused(relay, replica))
+    assert not all(first_uses)
+    until(lambda: is_reused(relay, replica), pause=0.02)
+
+
 def tunnels():
     for relay, replica, _ in both_ways():
         for opening in (b"\x16\x03\x01\x02\x00", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"GET key\r\n", b"*1\r\n$4\r\nPING\r\n", b"ping", b"{}"):
@@ -125,4 +142,4 @@ def probes():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (framing, headers, isolation, tunnels, backpressure, probes)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (framing, headers, isolation, reuse, tunnels, backpressure, probes)}[sys.argv[1]])

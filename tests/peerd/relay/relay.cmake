@@ -8,6 +8,6 @@ add_dependencies(covey_tests test_relay)
 
 list(APPEND python_environment COVEY_TEST_RELAY=$<TARGET_FILE:relay_driver>)
 covey_add_peerd_script(relay relay/transparency.py test_relay conversations mutations)
-covey_add_peerd_script(relay relay/protocol.py test_relay framing headers isolation tunnels backpressure probes)
+covey_add_peerd_script(relay relay/protocol.py test_relay framing headers isolation reuse tunnels backpressure probes)
 covey_add_peerd_script(relay relay/routing.py test_relay balance keys waiting retries withdrawal silence secrets closing lost)
 set_tests_properties(relay.lost PROPERTIES LABELS "cluster;full")

@@ -2,6 +2,8 @@
 
 #include <cerrno>
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 
@@ -34,6 +36,11 @@ bool channel::is_established() {
 void channel::consume(std::size_t count) noexcept {
     m_input.consume(count);
     m_input.shrink(0);
+}
+
+void channel::acknowledge() noexcept {
+    const int yes = 1;
+    setsockopt(m_socket.get(), IPPROTO_TCP, TCP_QUICKACK, &yes, sizeof yes);
 }
 
 void channel::send(std::string_view bytes) {

@@ -30,6 +30,8 @@ public:
 
     std::string_view input() const noexcept { return covey::as_text(m_input.view()); }
     void consume(std::size_t count) noexcept;
+    /// Acknowledges the input now. A program without TCP_NODELAY would otherwise wait 40 ms between the parts of a response.
+    void acknowledge() noexcept;
     /// Returns true if nothing will be added to `input`.
     bool has_ended() const noexcept { return m_has_ended; }
     /// Returns true if nothing more can be sent. There may still be input.

@@ -42,10 +42,12 @@ exchange::~exchange() {
 bool exchange::advance() {
     if (m_outcome != outcome::undecided) return false;
     if (!m_is_connected) return reach_replica();
-    bool has_moved = m_connection->transfer();
-    has_moved |= forward_request();
+    const bool has_transferred = m_connection->transfer();
+    bool has_moved = forward_request();
     if (m_connection) has_moved |= forward_response();
-    return !m_connection || check_end() || has_moved;
+    if (!m_connection || check_end()) return true;
+    if (has_transferred && m_response) m_connection->acknowledge();
+    return has_transferred || has_moved;
 }
 
 /// Nothing is sent before the replica has accepted the connection, so until then any request can go elsewhere.
@@ -53,7 +55,11 @@ bool exchange::reach_replica() {
     upstream* const replica = m_ticket.replica();
     bool has_moved = false;
     if (replica != nullptr) {
-        if (!m_connection) m_connection = m_request ? replica->reuse(m_owner) : replica->connect(m_owner);
+        if (!m_connection && m_request) {
+            m_connection = replica->reuse(m_owner, m_can_retry && !m_facts.has_body && m_retries == 0);
+            m_is_reused = m_connection != nullptr;
+        }
+        if (!m_connection) m_connection = replica->connect(m_owner);
         has_moved = m_connection->transfer();
         if (m_connection->has_failed() || replica->is_silent()) {
             if (m_connection->has_failed()) replica->eject();
@@ -189,7 +195,7 @@ bool exchange::check_end() {
     const bool is_sent = (is_complete || (m_client.has_ended() && m_client.input().empty())) && m_connection->backlog() == 0;
     const bool is_unwanted = m_connection->has_failed() || (m_request && m_connection->has_ended()) || replica.is_lost();
     if (!is_sent && !is_unwanted) return false;
-    if (is_sent && m_is_reusable && !m_client.has_ended()) replica.keep(std::move(m_connection));
+    if (is_sent && m_is_reusable && !m_client.has_ended()) replica.keep(std::move(m_connection), m_is_reused);
     m_connection.reset();
     end(is_complete && m_keeps_client ? outcome::keep : outcome::close);
     return true;

@@ -62,6 +62,7 @@ private:
     outcome m_outcome = outcome::undecided;
     bool m_can_retry = false;
     bool m_is_connected = false;
+    bool m_is_reused = false;
     bool m_is_reusable = false;
     bool m_keeps_client = false;
     bool m_has_responded = false;  // the client has part of the final response

@@ -86,7 +86,10 @@ private:
         if (m_offer->port() == 0 && !std::exchange(m_has_sent_withdrawn, true)) m_hop.send_frame(hop_frame::withdrawn);
         bool has_moved = pass_on(m_hop, *m_replica);
         has_moved |= m_replica->transfer();
-        if (!m_hop.has_failed()) has_moved |= pass_on(*m_replica, m_hop);
+        if (!m_hop.has_failed() && pass_on(*m_replica, m_hop)) {
+            m_replica->acknowledge();
+            has_moved = true;
+        }
         const bool is_over = m_replica->has_failed() && m_replica->has_ended() && m_replica->input().empty();
         if (is_over && !std::exchange(m_has_sent_cut, true)) m_hop.send_frame(hop_frame::cut);
         return has_moved;
@@ -113,7 +116,10 @@ hop_address hop_server::open(reactor& loop, const std::string& bind_host, const 
         m_next_secret = loop.now() + secret_lifetime;
     }
     if (m_listener == nullptr) {
-        const auto serve = [this, &loop](accepted_socket client) { loop.spawn<connection>(*this, std::move(client)); };
+        const auto serve = [this, &loop](accepted_socket client) {
+            keep_alive(client.socket, 5s, 1s);  // a daemon that has vanished must not hold up a drain
+            loop.spawn<connection>(*this, std::move(client));
+        };
         m_listener = &loop.spawn<listener>(bind_host + ":0", m_limit, serve);
     }
     const std::string& bound = m_listener->address();

@@ -1,6 +1,6 @@
 #include <peerd/relay/message_reader.hpp>
 
-#if COVEY_HAVE_BEAST
+#ifndef COVEY_NO_BEAST
 
 #include <peerd/relay/http_head.hpp>
 

@@ -19,7 +19,13 @@ struct relaying::engine {
 
 using relay_lock = relaying::reactor::lock;
 
-bool relay_reads_http() noexcept { return COVEY_HAVE_BEAST != 0; }
+bool relay_reads_http() noexcept {
+#ifdef COVEY_NO_BEAST
+    return false;
+#else
+    return true;
+#endif
+}
 
 void check_route_key(const std::string& key) {
     static_cast<void>(relaying::route_key(key));

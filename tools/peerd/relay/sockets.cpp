@@ -46,9 +46,7 @@ descriptor open_listener(const std::string& address) {
     if (!opened || bind(opened.get(), at->ai_addr, at->ai_addrlen) != 0 || listen(opened.get(), SOMAXCONN) != 0)
         throw std::system_error(errno, std::generic_category(), "cannot listen at " + address);
     // The stream of a client that has vanished must not keep a replica busy for hours.
-    set_option(opened, SOL_SOCKET, SO_KEEPALIVE, 1);
-    set_option(opened, IPPROTO_TCP, TCP_KEEPIDLE, 65);
-    set_option(opened, IPPROTO_TCP, TCP_KEEPINTVL, 6);
+    keep_alive(opened, 65s, 6s);
     return opened;
 }
 
@@ -75,6 +73,12 @@ descriptor dial(const std::string& address) {
 }
 
 descriptor dial(std::uint16_t port) { return dial("127.0.0.1:" + std::to_string(port)); }
+
+void keep_alive(const descriptor& socket, std::chrono::seconds after, std::chrono::seconds interval) {
+    set_option(socket, SOL_SOCKET, SO_KEEPALIVE, 1);
+    set_option(socket, IPPROTO_TCP, TCP_KEEPIDLE, static_cast<int>(after.count()));
+    set_option(socket, IPPROTO_TCP, TCP_KEEPINTVL, static_cast<int>(interval.count()));
+}
 
 listener::listener(reactor& loop, const std::string& address, connection_limit& limit, std::function<void(accepted_socket)> on_accept)
     : activity(loop), m_socket(*this, open_listener(address)), m_limit(limit), m_on_accept(std::move(on_accept)) {

@@ -13,6 +13,9 @@ descriptor dial(const std::string& address);
 descriptor dial(std::uint16_t port);
 /// @}
 
+/// Has the kernel probe a connection that is silent for `after`, and end it if the probes go unanswered.
+void keep_alive(const descriptor& socket, std::chrono::seconds after, std::chrono::seconds interval);
+
 /// Bounds the connections of one or more listeners. Further clients wait in the kernel's queue.
 struct connection_limit {
     std::size_t divisor;  ///< of the process's limit on descriptors

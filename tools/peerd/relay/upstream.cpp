@@ -8,6 +8,7 @@ namespace {
 
 /// Below the keep-alive time of common servers, so that none closes a connection just as a request is sent on it.
 constexpr auto idle_upstream_timeout = 1s;
+constexpr auto proof_of_keep_alive = 250ms;
 constexpr std::size_t max_idle_upstreams = 1024;
 constexpr auto trial_interval = 250ms;
 constexpr auto trial_timeout = 3s;
@@ -67,15 +68,21 @@ std::unique_ptr<channel> upstream::connect(activity& owner) {
     return connection;
 }
 
-std::unique_ptr<channel> upstream::reuse(activity& owner) {
-    if (m_idle.empty()) return connect(owner);
+std::unique_ptr<channel> upstream::reuse(activity& owner, bool can_retry) {
+    if (m_idle.empty()) return nullptr;
+    m_keeps_alive |= loop().now() >= m_idle.front().expiry - idle_upstream_timeout + proof_of_keep_alive;
+    if (!m_keeps_alive && !can_retry) {
+        m_idle.resize(1);  // enough for the proof
+        return nullptr;
+    }
     std::unique_ptr<channel> connection = std::move(m_idle.back().connection);
     m_idle.pop_back();
     connection->set_owner(owner);
     return connection;
 }
 
-void upstream::keep(std::unique_ptr<channel> connection) {
+void upstream::keep(std::unique_ptr<channel> connection, bool was_reused) {
+    m_keeps_alive |= was_reused;
     while (connection->transfer() && is_clean(*connection)) {}
     if (connection->is_withdrawn()) eject();
     if (!is_usable() || !is_clean(*connection) || m_idle.size() >= max_idle_upstreams) return;
@@ -102,7 +109,10 @@ void upstream::check_idle() {
     std::erase_if(m_idle, [this](const idle_connection& each) {
         while (each.connection->transfer() && is_clean(*each.connection)) {}
         if (each.connection->is_withdrawn()) eject();
-        return !is_clean(*each.connection) || loop().now() >= each.expiry;
+        if (!is_clean(*each.connection)) return true;
+        const bool has_expired = loop().now() >= each.expiry;
+        m_keeps_alive |= has_expired;
+        return has_expired;
     });
     if (!is_usable()) close_idle();
     if (!m_idle.empty()) wake_by(m_idle.front().expiry);

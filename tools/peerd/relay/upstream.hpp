@@ -36,11 +36,15 @@ public:
     std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size(); }
 
     std::unique_ptr<channel> connect(activity& owner);
-    /// Returns an idle connection, or else a new one.
-    std::unique_ptr<channel> reuse(activity& owner);
+    /// Returns an idle connection, or null. Simple programs close after each response without saying so, so a request that cannot
+    /// be retried gets one only after the replica has been seen to keep a connection open.
+    std::unique_ptr<channel> reuse(activity& owner, bool can_retry);
     /// Takes a connection whose request has been answered.
-    void keep(std::unique_ptr<channel> connection);
-    void close_idle() noexcept { m_idle.clear(); }
+    void keep(std::unique_ptr<channel> connection, bool was_reused);
+    void close_idle() noexcept {
+        m_idle.clear();
+        m_keeps_alive = false;
+    }
 
 private:
     struct idle_connection {
@@ -60,6 +64,7 @@ private:
     std::list<activity*> m_requests;
     std::uint64_t m_total_requests = 0;
     std::vector<idle_connection> m_idle;  // the oldest first
+    bool m_keeps_alive = false;
     bool m_is_ejected = false;
     std::unique_ptr<channel> m_trial;
     clock::time_point m_trial_start;
