@@ -42,6 +42,7 @@ SHORT_ARGUMENTS = {
     ],
     "fabric": ["--mib 64 --repeat 5"],
     "flow": ["--runs 50 --repeat 5"],
+    "relay": ["--seconds 1 --repeat 3"],
     "rl": ["--steps 4096 --repeat 1"],
     "train": ["--steps 100 --repeat 1"],
     "tune": ["--seeds 2"],

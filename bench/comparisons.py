@@ -58,6 +58,8 @@ SETUPS = [
     Setup("object", "memcpy", ONE, shown_as="`memcpy`"),
     Setup("object", "Asio", TCP),
     Setup("parallel", "oneTBB", ONE),
+    Setup("relay", "nginx proxy", TCP),
+    Setup("relay", "no idle connections", TCP),
     Setup("rl", "Stable-Baselines3", ONE),
     Setup("serve", "remote call", MEMORY, "another process", "`remote`"),
     Setup("serve", "remote call", ONE, shown_as="`remote`"),
