@@ -37,7 +37,7 @@ endfunction()
 # ---- Bundles, schedules, secrets and apps
 
 set(job_folders launch common remote records jobs)
-covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp remote/bundles.cpp remote/program_store.cpp FOLDERS ${job_folders} apps)
+covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp remote/bundles.cpp remote/program_store.cpp FOLDERS ${job_folders} relay apps)
 target_link_libraries(test_apps PRIVATE httplib::httplib)
 
 # apps_probe finds its library in "private libs" next to itself, through DT_RPATH with an absolute entry, as conda's programs do.
@@ -154,9 +154,9 @@ if(NOT has_toml OR NOT has_sqlite)
   covey_skip_peerd_test(test_autoscale "toml++ and SQLite")
   return()
 endif()
-covey_add_peerd_test(test_autoscale sim SOURCES autoscale/*.cpp FOLDERS ${job_folders} apps autoscale)
+covey_add_peerd_test(test_autoscale sim SOURCES autoscale/*.cpp FOLDERS ${job_folders} relay apps autoscale)
 covey_add_peerd_program(autoscale_burst autoscale/programs/burst.cpp test_autoscale)
-set(cases local queued daemons drained launcher kubernetes misuse)
+set(cases local app queued daemons drained launcher kubernetes misuse)
 if(COVEY_SANITIZE STREQUAL "none")
   list(APPEND cases slurm)
 endif()

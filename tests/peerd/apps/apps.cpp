@@ -1,8 +1,6 @@
 // `peerd deploy` and `peerd app`, with real daemons and services.
 #include "support.hpp"
 
-#include <peerd/apps/http_tracker.hpp>
-
 #include <httplib.h>
 
 #include <atomic>
@@ -108,37 +106,6 @@ void roll_and_roll_back(const app_cluster& mesh, const std::string& example, con
 }
 
 }  // namespace
-
-TEST_CASE("a connection is quiet exactly between exchanges") {
-    const std::string get = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    const std::string ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n";
-    const std::string chunks = "Transfer-Encoding: chunked\r\n\r\nA;x\r\n\r\n0\r\n\r\n123\r\n0\r\nT: 1\r\n\r\n";
-    const std::pair<std::string, std::string> exchanges[] = {
-        {get, ok + "hi"},
-        {get + get, ok + "hiHTTP/1.1 204 No Content\r\n\r\n"},
-        {"HEAD / HTTP/1.1\r\n\r\n", ok},
-        {"POST / HTTP/1.1\r\ncontent-LENGTH:4\r\n\r\n\r\n\r\n", "HTTP/1.1 100 Continue\r\n\r\n" + ok + "hi"},
-        {"POST / HTTP/1.1\r\n" + chunks, "HTTP/1.1 200 OK\r\n" + chunks}};
-    peerd::http_tracker tracker;
-    for (const auto& each : exchanges) {
-        CAPTURE(each.first);
-        for (const char& c : each.first) {
-            tracker.from_client({&c, 1});
-            REQUIRE_FALSE(tracker.is_quiet());
-        }
-        for (const char& c : each.second) {
-            tracker.from_server({&c, 1});
-            REQUIRE(tracker.is_quiet() == (&c == &each.second.back()));
-        }
-    }
-    for (const char* const last :
-         {"HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 101 Switching\r\n\r\n", "HTTP/1.1 204 \r\nConnection: close\r\n\r\n"}) {
-        peerd::http_tracker ending;
-        ending.from_client(get);
-        ending.from_server(last);
-        CHECK_FALSE(ending.is_quiet());
-    }
-}
 
 TEST_CASE("an app stops when idle, starts on a request, and keeps its port when its daemon restarts", "[timeout=300]") {
     if (!has_example("serve_echo")) return;

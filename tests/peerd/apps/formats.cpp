@@ -39,7 +39,22 @@ TEST_CASE("version 1 schedules and apps open") {
     const peerd::app_record app = peerd::decode_app(sample("app-v1"));
     CHECK(app.builds.at(0).secrets == words{"TOKEN"});
     CHECK(peerd::encode_app(app) == sample("app-v1"));
-    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), " 1\n", " 3\n")), Contains("upgrade"));
+}
+
+TEST_CASE("a version 2 app and a version 1 rollout open") {
+    const peerd::app_definition app = peerd::decode_app_definition(sample("app-v2"));
+    CHECK(app.gateways.at(1).listen == "[::]:8001");
+    CHECK(app.versions.at(0).options.max == 6);
+    CHECK(peerd::encode_app_definition(app) == sample("app-v2"));
+    CHECK(peerd::decode_app(sample("app-v2")).machine == "a");
+    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v2"), R"("max":6)", R"("max":1)")), Contains("damaged"));
+
+    const peerd::app_rollout rollout = peerd::decode_rollout(sample("rollout-v1"));
+    CHECK(rollout.failure == "bad\nbuild");
+    CHECK(rollout.app.version_id == app.version_id);
+    CHECK(peerd::encode_rollout(rollout) == sample("rollout-v1"));
+    CHECK_THROWS_WITH(peerd::decode_rollout(replaced(sample("rollout-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 }
 
 TEST_CASE("a schedule or app with a number that does not fit its field is damaged") {

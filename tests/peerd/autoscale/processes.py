@@ -9,6 +9,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
+import app_clients
 import mock_kubernetes
 import slurm
 from cluster import Cluster, adopt_orphans
@@ -67,6 +68,22 @@ def run_burst(cluster, provider):
 
 def case_local(cluster):
     run_burst(cluster, LOCAL)
+
+
+def case_app(cluster):
+    """Replicas get nodes, which stop when the app is idle, and return for a request."""
+    cluster.start_daemon("head")
+    cluster.configure(LOCAL, SMALL, idle_timeout="1s")
+    cluster.start_autoscaler().wait_for("active")
+    app_clients.deploy("one", "--max 2 --cpus 1 --where node-type=small --concurrency 1 --idle 1")
+    until(cluster.nodes, lambda nodes: not nodes)
+    Path("hold").touch()
+    load = app_clients.Load(app_clients.addresses(), path="/hold")
+    assert len({each["machine"] for each in app_clients.settled(2)}) == 2
+    Path("hold").unlink()
+    load.finish()
+    until(cluster.nodes, lambda nodes: not nodes)
+    assert peerd("app", "logs", "web").count("started one") >= 3
 
 
 def case_slurm(cluster):

@@ -4,6 +4,7 @@ import json
 import os
 import sys
 
+from app_clients import Load, addresses, deploy, settled
 from harness import PEERD, Process, peerd, run_case, until
 
 OLD = os.path.abspath(sys.argv[1])
@@ -74,4 +75,39 @@ def upgrade():
     assert len(json.loads(peerd("ps", "--all", "--json"))) == 8
 
 
+def upgrade_app():
+    """Requests fail only while the app's one gateway is down. That is upgraded first, so it serves under an old leader."""
+    peerd("keygen", "key")
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    daemons = {"a": start(OLD, "a")}
+    os.environ["COVEY_ADDRESS"] = daemons["a"].address
+    daemons.update({name: start(OLD, name, "--join", daemons["a"].address) for name in "bc"})
+    wait_for_voters(OLD)
+    for text in ("previous", "current"):
+        deploy(text, "--on b", program=OLD)
+    port = addresses()
+
+    def replace(name, other):
+        os.environ["COVEY_ADDRESS"] = daemons[other].address
+        assert daemons[name].stop() == 0
+        daemons[name] = start(PEERD, name, "--join", daemons[other].address)
+        wait_for_voters(PEERD)
+
+    replace("b", "a")
+    until(lambda: json.loads(peerd("app", "list", "--json", program=OLD)), lambda apps: apps[0]["state"] != "down")
+    load = Load(port)
+    assert "need a newer peerd" in deploy("replicated", "--min 3", code=1)
+    for name in "ac":
+        replace(name, "b")
+        assert load.texts() == {"current"}
+    peerd("app", "rollback", "web", program=OLD)
+    assert load.texts() == {"previous"}
+    deploy("replicated", "--min 3")
+    settled(3)
+    assert load.texts() == {"replicated"}
+    assert "running" in peerd("app", "list", program=OLD)
+    load.finish()
+
+
 run_case(upgrade)
+run_case(upgrade_app)

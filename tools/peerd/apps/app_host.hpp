@@ -1,11 +1,10 @@
-// The apps of a daemon: their records, and the remote functions that change them.
+// The remote functions behind `peerd deploy` and `peerd app`. They need the deploy role, and any daemon may be asked unless stated.
 #pragma once
 
-#include <peerd/apps/app_server.hpp>
+#include <peerd/apps/replica_policy.hpp>
 #include <peerd/apps/stored_formats.hpp>
 
 #include <covey/call/context.hpp>
-#include <covey/task/scope.hpp>
 #include <covey/task/task.hpp>
 
 #include <map>
@@ -13,30 +12,50 @@
 
 namespace peerd {
 
-class app_host;
-class job_files;
-class secret_store;
+struct app_status {
+    std::string state;     ///< "idle", "starting", "running", "unhealthy", "failed" or "down"
+    std::int32_t pid = 0;  ///< of a replica in that state
+    std::uint64_t starts = 0;
+    std::string failure;  ///< of the last process, with its last error output
+};
 
-std::shared_ptr<app_host> make_app_host(job_files& files, const secret_store& secrets, covey::scope& tasks);
-/// Serves this daemon's apps until it is asked to stop. Run it in those `tasks`.
-covey::task<void> serve_apps(app_host& apps);
-/// Closes the ports, and returns at once. Requests in progress continue.
-void close_apps(app_host& apps);
-/// After that, blocks until the apps' processes have ended.
-void wait_for_apps(app_host& apps);
+struct replica_status {
+    std::string id;
+    std::string machine;
+    std::uint64_t build = 0;
+    replica_state state = replica_state::queued;
+    std::int32_t pid = 0;
+    std::string reason;  ///< why it is queued
+};
 
-// ---- Remote functions. They need the deploy role, and are called on the app's daemon unless stated otherwise.
+struct app_details {
+    app_status status;
+    std::uint64_t load = 0;
+    std::vector<replica_status> replicas;
+};
 
-/// Starts the build, records it once it listens, and then retires the previous one. An empty `listen` keeps the address, or picks
-/// a loopback port.
-covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated);
-/// Exchanges the current and the previous build in the same way.
-covey::task<app_record> roll_back_app(covey::context& ctx, std::string name);
-/// Any daemon may be asked if the app's own is gone. Returns false if there is no such app.
+struct app_request {
+    std::string name;
+    std::string listen;                     ///< for gateways without an address; empty: keep it, or pick a loopback port
+    std::vector<gateway_address> gateways;  ///< empty: keep them, or use the daemon that is asked
+    std::optional<app_version> version;     ///< nothing: exchange the current and the previous one
+    bool allow_unauthenticated = false;
+};
+
+/// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
+covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
+/// Returns false if there is no such app. On a gateway it waits for the replicas to end.
 covey::task<bool> remove_app(covey::context& ctx, std::string name);
-/// Any daemon may be asked. Leaves out arguments and environment.
+/// Leaves out arguments and environment.
+covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::context& ctx);
+/// Ask a gateway. Queued replicas are missing; `list_jobs` has them.
+app_details tell_app_details(covey::context& ctx, const std::string& name);
+
+// ---- The same in the forms that earlier versions know.
+
+covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated);
+covey::task<app_record> roll_back_app(covey::context& ctx, std::string name);
 covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx);
 app_status tell_app_status(covey::context& ctx, const std::string& name);
-std::string tell_app_log(covey::context& ctx, const std::string& name);
 
 }  // namespace peerd

@@ -2,6 +2,10 @@
 
 #include <peerd/records/record_json.hpp>
 
+#include <covey/core/endpoint.hpp>
+#include <covey/core/hash.hpp>
+
+#include <algorithm>
 #include <array>
 #include <memory>
 #include <stdexcept>
@@ -15,9 +19,16 @@ PEERD_JSON_FIELDS(schedule_rule, cron, zone, missed, overlap)
 PEERD_JSON_FIELDS(schedule_progress, handled, pending, started, skipped)
 PEERD_JSON_FIELDS(app_build, number, program, blobs, argv, environment, secrets, idle_s, ready_limit_s, by)
 PEERD_JSON_FIELDS(app_record, daemon, machine, listen, builds)
+PEERD_JSON_FIELDS(replica_options, min, max, concurrency, max_requests, peers, cpus, gpus, memory_mib, resources, where, health,
+                  health_timeout_s, route_by, extras)
+PEERD_JSON_FIELDS(app_version, build, options)
+PEERD_JSON_FIELDS(gateway_address, daemon, machine, listen)
+PEERD_JSON_FIELDS(app_definition, gateways, versions)
+PEERD_JSON_FIELDS(app_rollout, id, failure)
 
 namespace {
 
+constexpr std::string_view second_app_format = "covey-app 2\n";
 constexpr int secret_nonce_bytes = 12;
 constexpr int secret_tag_bytes = 16;
 
@@ -109,23 +120,108 @@ schedule_record decode_schedule(std::string_view value) {
     }
 }
 
-std::string encode_app(const app_record& app) {
+bool app_version::has_token() const { return std::count(build.secrets.begin(), build.secrets.end(), "COVEY_HTTP_TOKEN") != 0; }
+
+bool app_definition::is_local() const {
+    const replica_options& options = versions.front().options;
+    return gateways.size() == 1 && options.max == 1 && options.peers == 1 && options.cpus == 0 && options.gpus == 0 &&
+           options.memory_mib == 0 && options.resources.empty() && options.where.empty();
+}
+
+bool app_definition::has_first_format() const {
+    const auto has_defaults = [](const app_version& each) { return each.options == replica_options(); };
+    return gateways.size() == 1 && std::all_of(versions.begin(), versions.end(), has_defaults);
+}
+
+const gateway_address* app_definition::gateway_on(daemon_id daemon) const {
+    const auto found = std::find_if(gateways.begin(), gateways.end(), [daemon](const auto& each) { return each.daemon == daemon; });
+    return found != gateways.end() ? &*found : nullptr;
+}
+
+void check_app(const app_definition& app) {
+    const auto require = [](bool holds, const char* rule) {
+        if (!holds) throw std::runtime_error(rule);
+    };
+    require(!app.gateways.empty() && !app.versions.empty(), "an app needs a daemon and a build");
+    for (const gateway_address& each : app.gateways) {
+        require(each.daemon != 0 && app.gateway_on(each.daemon) == &each, "--on must name each daemon once");
+        static_cast<void>(covey::endpoint::parse(each.listen));
+    }
+    for (const auto& [build, options] : app.versions) {
+        require(!build.argv.empty() && build.ready_limit_s != 0, "an app needs a program and a ready limit");
+        require(options.max != 0 && options.max <= max_replicas && options.min <= options.max,
+                "--max must be 1 to 256, and at least --min");
+        require(options.concurrency != 0 && options.peers != 0 && options.health_timeout_s != 0,
+                "--concurrency, -n and --health-timeout must be at least 1");
+        check_health_path(options.health);
+    }
+}
+
+void check_health_path(const std::string& path) {
+    const bool is_path =
+        path.starts_with('/') && path.size() <= 1000 && std::all_of(path.begin(), path.end(), [](char c) { return c > ' ' && c <= '~'; });
+    if (!is_path && !path.empty() && path != no_health_check)
+        throw std::runtime_error("a health check is `none` or a path such as /healthz, in ASCII without spaces");
+}
+
+app_record record_of(const app_definition& app) {
+    const gateway_address& first = app.gateways.at(0);
+    app_record plain{first.daemon, first.machine, first.listen, {}};
+    for (const app_version& each : app.versions) plain.builds.push_back(each.build);
+    return plain;
+}
+
+app_definition definition_of(const app_record& app) {
+    app_definition whole{{{app.daemon, app.machine, app.listen}}, {}};
+    for (const app_build& each : app.builds) whole.versions.push_back({each, {}});
+    return whole;
+}
+
+std::string encode_app(const app_record& app) { return encode_app_definition(definition_of(app)); }
+
+app_record decode_app(std::string_view value) { return record_of(decode_app_definition(value)); }
+
+std::string encode_app_definition(const app_definition& app) {
     try {
-        return format_line("app") + nlohmann::json(app).dump();
+        if (app.has_first_format()) return format_line("app") + nlohmann::json(record_of(app)).dump();
+        return std::string(second_app_format) + nlohmann::json(app).dump();
     } catch (const nlohmann::json::exception&) {
         throw std::runtime_error("an app's arguments and environment must be UTF-8");
     }
 }
 
-app_record decode_app(std::string_view value) {
-    const std::string_view body = after_format_line(value, "app");
+app_definition decode_app_definition(std::string_view value) {
+    const bool is_second = value.starts_with(second_app_format);
+    const std::string_view body = is_second ? value.substr(second_app_format.size()) : after_format_line(value, "app");
     try {
-        app_record app = nlohmann::json::parse(body);
-        if (app.builds.empty()) reject_damaged("app");
+        const nlohmann::json json = nlohmann::json::parse(body);
+        app_definition app = is_second ? json.get<app_definition>() : definition_of(json.get<app_record>());
+        check_app(app);
+        // Running replicas carry this number, so a change to it replaces them.
+        app.version_id = covey::fnv1a(nlohmann::json(app.versions[0]).dump()) ^ (app.is_local() ? app.gateways[0].daemon : 0);
         return app;
     } catch (const std::exception&) {
         reject_damaged("app");
     }
+}
+
+std::string encode_rollout(const app_rollout& rollout) {
+    const std::string head = nlohmann::json(rollout).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+    return format_line("rollout") + head + "\n" + encode_app_definition(rollout.app);
+}
+
+app_rollout decode_rollout(std::string_view value) {
+    const std::string_view body = after_format_line(value, "rollout");
+    const std::size_t end = body.find('\n');
+    app_rollout rollout;
+    try {
+        nlohmann::json::parse(body.substr(0, end)).get_to(rollout);
+    } catch (const std::exception&) {
+        reject_damaged("rollout");
+    }
+    if (end == std::string_view::npos || rollout.id == 0) reject_damaged("rollout");
+    rollout.app = decode_app_definition(body.substr(end + 1));
+    return rollout;
 }
 
 }  // namespace peerd

@@ -14,6 +14,7 @@
 namespace peerd {
 
 inline constexpr std::string_view apps_prefix = "app/";
+inline constexpr std::string_view rollouts_prefix = "rollout/";
 inline constexpr std::string_view schedules_prefix = "schedule/";
 
 // Decoding throws std::runtime_error for damage and for a newer version.
@@ -45,6 +46,7 @@ struct app_build {
     std::string by;
 };
 
+/// An app as version 1 of its record has it: with one gateway, and default options.
 struct app_record {
     daemon_id daemon = 0;
     std::string machine;            ///< the daemon's name
@@ -53,5 +55,73 @@ struct app_record {
 };
 std::string encode_app(const app_record& app);
 app_record decode_app(std::string_view value);
+
+inline constexpr std::uint32_t max_replicas = 256;
+inline constexpr const char* no_health_check = "none";
+
+/// The options of `peerd deploy` with these names.
+struct replica_options {
+    std::uint32_t min = 0;
+    std::uint32_t max = 1;
+    std::uint32_t concurrency = 8;
+    std::uint32_t max_requests = 0;
+    std::uint32_t peers = 1;
+    std::uint32_t cpus = 0;
+    std::uint32_t gpus = 0;
+    std::uint32_t memory_mib = 0;
+    std::map<std::string, std::uint32_t> resources;
+    std::map<std::string, std::string> where;
+    std::string health;
+    std::uint32_t health_timeout_s = 30;
+    std::string route_by;
+    std::map<std::string, std::string> extras;  ///< for each replica's job_spec
+
+    friend bool operator==(const replica_options&, const replica_options&) = default;
+};
+
+struct app_version {
+    app_build build;
+    replica_options options;
+
+    /// Returns true if it names the secret with which covey::http authenticates clients.
+    bool has_token() const;
+};
+
+/// A gateway is a daemon that serves an app's port.
+struct gateway_address {
+    daemon_id daemon = 0;
+    std::string machine;
+    std::string listen;
+};
+
+struct app_definition {
+    std::vector<gateway_address> gateways;
+    std::vector<app_version> versions;  ///< the current one, then the previous one if there is any
+    std::uint64_t version_id = 0;       ///< identifies the current one; computed by decoding
+
+    /// Returns true if there is nothing to schedule: one process that reserves nothing runs on the only gateway.
+    bool is_local() const;
+    /// Returns true if an app_record says it all. It is then stored as one, which earlier versions can read.
+    bool has_first_format() const;
+    /// Returns null if that daemon is none.
+    const gateway_address* gateway_on(daemon_id daemon) const;
+};
+/// Throws std::runtime_error for one that cannot be run.
+void check_app(const app_definition& app);
+/// Throws std::runtime_error for a value that replica_options::health cannot have.
+void check_health_path(const std::string& path);
+app_record record_of(const app_definition& app);
+app_definition definition_of(const app_record& app);
+std::string encode_app_definition(const app_definition& app);
+app_definition decode_app_definition(std::string_view value);
+
+/// A deployment in progress. It replaces the app's record when it has succeeded.
+struct app_rollout {
+    std::uint64_t id = 0;
+    std::string failure;  ///< not empty: it was given up
+    app_definition app;
+};
+std::string encode_rollout(const app_rollout& rollout);
+app_rollout decode_rollout(std::string_view value);
 
 }  // namespace peerd

@@ -40,11 +40,12 @@ host_activity activity_here(const record_store& records, const job_host& host) {
     return activity;
 }
 
-/// An app stays on its daemon, also while it has no process.
+/// An app's port stays on its daemon, also while it has no process.
 void mark_app_hosts(cluster_load& load, const record_store& records) {
     for (const auto& [key, stored] : records.local_copy("app/")) {
-        const std::string machine = decode_app(stored.value).machine;
-        for (host_load& host : load.hosts) host.is_busy = host.is_busy || host.name == machine;
+        for (const gateway_address& gateway : decode_app_definition(stored.value).gateways) {
+            for (host_load& host : load.hosts) host.is_busy = host.is_busy || host.name == gateway.machine;
+        }
     }
 }
 

@@ -1,11 +1,13 @@
 // `peerd deploy` and `peerd app`.
 #include <peerd/apps/app_host.hpp>
+#include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/records/record_changes.hpp>
+#include <peerd/relay/relay.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -19,52 +21,76 @@ namespace peerd {
 namespace {
 
 struct app_options {
-    submit_options job;  // only the mesh, the environment and the bundle
+    submit_options job;  // only the mesh, the environment, the bundle, labels and resources
     std::string name;
     std::string listen;
-    std::string machine;
+    std::vector<std::string> machines;  // "NAME" or "NAME=IP:PORT"
     app_build build;
+    replica_options replicas;
     bool allow_unauthenticated = false;
 };
+
+/// Calls `older` if the daemon lacks the remote function that `newer` calls.
+template <class Newer, class Older>
+auto with_fallback(Newer newer, Older older) {
+    try {
+        return newer();
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::unknown_function) throw;
+    }
+    return older();
+}
 
 /// A view of the mesh's apps, and of the daemons that serve them.
 struct app_directory {
     explicit app_directory(const mesh_options& mesh)
-        : looking(mesh, "peerd-app"),
-          first(find_state_daemon(looking)),
-          daemons(state_daemons(looking)),
-          apps(looking.call(covey::on(first), list_apps)) {}
+        : looking(mesh, "peerd-app"), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
+        with_fallback([&] { apps = looking.call(covey::on(first), list_app_definitions); },
+                      [&] {
+                          for (const auto& each : looking.call(covey::on(first), list_apps)) apps[each.first] = definition_of(each.second);
+                      });
+    }
 
-    template <class Predicate>
-    std::optional<covey::peer_id> find_daemon(Predicate fits) {
-        const auto found = std::find_if(daemons.begin(), daemons.end(), fits);
-        if (found == daemons.end()) return std::nullopt;
-        looking.wait_for(found->id());
-        return found->id();
+    const app_definition& app(const std::string& name) const {
+        const auto found = apps.find(name);
+        if (found == apps.end()) throw std::runtime_error("there is no app " + name + "; `peerd app list` lists the apps");
+        return found->second;
     }
-    std::optional<covey::peer_id> daemon_of(const std::string& name) {
-        const auto app = apps.find(name);
-        if (app == apps.end()) throw std::runtime_error("there is no app " + name + "; `peerd app list` lists the apps");
-        return find_daemon([&](const covey::member& each) { return daemon_id_of(each) == app->second.daemon; });
+    /// Prefers the daemon that has already answered.
+    std::optional<covey::peer_id> find_gateway(const std::vector<gateway_address>& gateways) {
+        std::multimap<std::pair<bool, bool>, covey::peer_id> ranked;
+        for (const covey::member& m : daemons) {
+            if (std::any_of(gateways.begin(), gateways.end(), [&m](const auto& each) { return each.daemon == daemon_id_of(m); }))
+                ranked.emplace(std::pair(m.id() != first, m.state() != covey::member_state::alive), m.id());
+        }
+        if (ranked.empty()) return std::nullopt;
+        looking.wait_for(ranked.begin()->second);
+        return ranked.begin()->second;
     }
-    covey::peer_id require_daemon_of(const std::string& name) {
-        if (const auto daemon = daemon_of(name)) return *daemon;
-        throw std::runtime_error("the app's machine, " + apps.at(name).machine + ", is down; start it, or use peerd app remove");
+    covey::peer_id require_gateway(const std::vector<gateway_address>& gateways) {
+        if (const auto daemon = find_gateway(gateways)) return *daemon;
+        throw std::runtime_error("the app's machine, " + gateways.at(0).machine + ", is down; start it, or use peerd app remove");
     }
 
     observer looking;
     covey::peer_id first;
     std::vector<covey::member> daemons;
-    std::map<std::string, app_record> apps;
+    std::map<std::string, app_definition> apps;
 };
 
-nlohmann::json app_json(const std::string& name, const app_record& app) {
-    return {{"name", name},
-            {"machine", app.machine},
-            {"url", "http://" + app.listen},
-            {"build", app.builds.at(0).number},
-            {"previous_build", app.builds.size() > 1 ? nlohmann::json(app.builds[1].number) : nlohmann::json()},
-            {"program", app.builds[0].argv.at(0)}};
+nlohmann::json app_json(const std::string& name, const app_definition& app) {
+    nlohmann::json gateways = nlohmann::json::array();
+    for (const gateway_address& each : app.gateways) gateways.push_back({{"machine", each.machine}, {"url", "http://" + each.listen}});
+    const app_version& current = app.versions.at(0);
+    nlohmann::json all = gateways.at(0);
+    all.update({{"name", name},
+                {"gateways", gateways},
+                {"build", current.build.number},
+                {"previous_build", app.versions.size() > 1 ? nlohmann::json(app.versions[1].build.number) : nlohmann::json()},
+                {"program", current.build.argv.at(0)},
+                {"min", current.options.min},
+                {"max", current.options.max}});
+    return all;
 }
 
 void check_app_variable(const std::string& variable) {
@@ -73,33 +99,76 @@ void check_app_variable(const std::string& variable) {
         throw std::runtime_error("the daemon sets " + name + " for an app; it cannot be overridden");
 }
 
-int report_deployment(const app_options& options, const app_record& app) {
-    const auto has_token = [](const app_build& build) {
-        return std::count(build.secrets.begin(), build.secrets.end(), "COVEY_HTTP_TOKEN") != 0;
-    };
-    if (app.builds.size() > 1 && has_token(app.builds[1]) && !has_token(app.builds[0]))
+int report_deployment(const app_options& options, const app_definition& app) {
+    if (!relay_reads_http())
+        std::fputs("peerd: warning: this peerd was built without Boost, so it routes whole connections and retries no request\n", stderr);
+    if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
         std::fputs("peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN, and this one does not; it may serve anyone\n",
                    stderr);
     if (options.job.mesh.json) {
         print_json(app_json(options.name, app));
-    } else {
-        const std::string build = std::to_string(app.builds.at(0).number);
-        std::puts(printable("app " + options.name + " serves build " + build + " at http://" + app.listen + " on " + app.machine).c_str());
+        return worked;
     }
+    const std::string start = "app " + options.name + " serves build " + std::to_string(app.versions.at(0).build.number) + " at http://";
+    for (const gateway_address& each : app.gateways) std::puts(printable(start + each.listen + " on " + each.machine).c_str());
     return worked;
 }
 
-covey::peer_id choose_app_daemon(app_directory& mesh, const app_options& options) {
-    if (options.machine.empty()) return mesh.apps.contains(options.name) ? mesh.require_daemon_of(options.name) : mesh.first;
-    if (const auto named = mesh.find_daemon([&](const covey::member& each) { return each.name() == options.machine; })) return *named;
-    throw std::runtime_error("no daemon with a state directory is named " + options.machine);
+/// A daemon that serves the app already may be down.
+std::vector<gateway_address> chosen_gateways(const app_directory& mesh, const app_options& options) {
+    std::map<std::string, daemon_id> known;
+    std::map<std::string, daemon_id> fixed;
+    if (mesh.apps.contains(options.name)) {
+        for (const gateway_address& each : mesh.app(options.name).gateways) known[each.machine] = fixed[each.machine] = each.daemon;
+    }
+    for (auto each = mesh.daemons.rbegin(); each != mesh.daemons.rend(); ++each) {
+        known[each->name()] = daemon_id_of(*each);
+        if (!each->label(worker_label)) fixed[each->name()] = daemon_id_of(*each);
+    }
+    std::vector<gateway_address> chosen;
+    for (const std::string& text : options.machines) {
+        const std::string name = text.substr(0, text.find('='));
+        const std::string listen = text.substr(std::min(name.size() + 1, text.size()));
+        if (known.contains(name)) {
+            chosen.push_back({known[name], name, listen});
+        } else if (name == "all") {
+            for (const auto& each : fixed) chosen.push_back({each.second, each.first, listen});
+        } else {
+            throw std::runtime_error("no daemon with a state directory is named " + name);
+        }
+    }
+    return chosen;
+}
+
+int roll_and_report(app_directory& mesh, covey::peer_id daemon, const app_options& options, const app_request& request) {
+    const covey::call_options there = covey::on(daemon);
+    const auto older = [&] {
+        if (!request.version) return definition_of(mesh.looking.call(there, roll_back_app, request.name));
+        if (request.gateways.size() > 1 || request.version->options != replica_options())
+            throw std::runtime_error("these options need a newer peerd on all daemons");
+        const std::string& listen =
+            request.gateways.empty() || request.gateways[0].listen.empty() ? request.listen : request.gateways[0].listen;
+        return definition_of(
+            mesh.looking.call(there, deploy_app, request.name, listen, request.version->build, request.allow_unauthenticated));
+    };
+    return report_deployment(options, with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older));
 }
 
 int run_deploy(const app_options& options, const CLI::App& command) {
     const std::optional<std::vector<std::string>> argv = program_arguments(command);
     if (!argv) return misused;
+    replica_options replicas = options.replicas;
+    if (command.count("--max") == 0) replicas.max = std::max(replicas.min, 1U);
+    if (command.count("--concurrency") == 0 && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
+    if (replicas.max < replicas.min) {
+        std::fputs("peerd: --max must be at least --min\n", stderr);
+        return misused;
+    }
     app_directory mesh(options.job.mesh);
-    const covey::peer_id daemon = choose_app_daemon(mesh, options);
+    app_request request{options.name, options.listen, chosen_gateways(mesh, options), {}, options.allow_unauthenticated};
+    covey::peer_id daemon = mesh.first;
+    if (!request.gateways.empty() || mesh.apps.contains(options.name))
+        daemon = mesh.require_gateway(request.gateways.empty() ? mesh.app(options.name).gateways : request.gateways);
     job_spec spec;
     try {
         spec = prepare_spec(mesh.looking, daemon, options.job, *argv);
@@ -112,46 +181,98 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     build.argv = spec.argv;
     build.environment = spec.environment;
     build.by = spec.by;
-    return report_deployment(
-        options, mesh.looking.call(covey::on(daemon), deploy_app, options.name, options.listen, build, options.allow_unauthenticated));
+    replicas.resources = spec.needs.custom;
+    replicas.where = spec.where;
+    replicas.extras = spec.extras;
+    request.version = app_version{std::move(build), std::move(replicas)};
+    return roll_and_report(mesh, daemon, options, request);
 }
 
 int run_app_rollback(const app_options& options) {
     app_directory mesh(options.job.mesh);
-    const covey::peer_id daemon = mesh.require_daemon_of(options.name);
-    return report_deployment(options, mesh.looking.call(covey::on(daemon), roll_back_app, options.name));
+    return roll_and_report(mesh, mesh.require_gateway(mesh.app(options.name).gateways), options, {options.name, {}, {}, {}});
 }
 
+/// An app whose first deployment is in progress is not listed yet.
 int run_app_remove(const app_options& options) {
     app_directory mesh(options.job.mesh);
-    mesh.looking.call(covey::on(mesh.daemon_of(options.name).value_or(mesh.first)), remove_app, options.name);
+    covey::peer_id daemon = mesh.first;
+    if (mesh.apps.contains(options.name)) daemon = mesh.find_gateway(mesh.app(options.name).gateways).value_or(daemon);
+    if (!mesh.looking.call(covey::on(daemon), remove_app, options.name)) mesh.app(options.name);
     return worked;
 }
 
+/// It also shows the output of a first deployment that has failed.
 int run_app_logs(const app_options& options) {
     app_directory mesh(options.job.mesh);
-    const std::string log = mesh.looking.call(covey::on(mesh.require_daemon_of(options.name)), tell_app_log, options.name);
-    std::fwrite(log.data(), 1, log.size(), stdout);
+    const auto app = mesh.apps.find(options.name);
+    std::string text;
+    if (app != mesh.apps.end() && app->second.has_first_format()) {
+        text = mesh.looking.call(covey::on(mesh.require_gateway(app->second.gateways)), tell_app_log, options.name);
+    } else {
+        replica_logs logs;
+        for_each_machine(mesh.looking, [&](const covey::member& m) {
+            if (daemon_id_of(m) != 0) merge_logs(logs, ask_daemon(mesh.looking, m.id(), records_deadline, tell_replica_logs, options.name));
+        });
+        if (logs.empty()) mesh.app(options.name);
+        text = format_logs(logs);
+    }
+    std::fwrite(text.data(), 1, text.size(), stdout);
     return worked;
+}
+
+app_details details_of_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {
+    app_details details;
+    try {
+        const covey::call_options there = covey::on(mesh.require_gateway(mesh.app(name).gateways), {.deadline = std::chrono::seconds(10)});
+        with_fallback([&] { details = mesh.looking.call(there, tell_app_details, name); },
+                      [&] { details.status = mesh.looking.call(there, tell_app_status, name); });
+    } catch (const std::exception& e) {
+        details.status = {"down", 0, 0, words_of(e)};
+    }
+    for (const job_record& job : jobs) {
+        const auto is_it = [&job](const replica_status& each) { return each.id == job.spec.id; };
+        if (job.phase != job_phase::queued || !is_replica_id(job.spec.id) || app_of_replica(job.spec.id) != name) continue;
+        if (std::any_of(details.replicas.begin(), details.replicas.end(), is_it)) continue;
+        details.replicas.push_back({job.spec.id, {}, 0, replica_state::queued, 0, job.reason});
+        if (details.status.state == "idle") details.status.state = "starting";
+    }
+    return details;
 }
 
 int run_app_list(const mesh_options& options) {
     app_directory mesh(options);
-    std::vector<std::vector<std::string>> rows{{"APP", "STATE", "MACHINE", "URL", "BUILD", "PROGRAM"}};
+    const std::vector<job_record> jobs = list_submitted(mesh.looking, false);
+    std::vector<std::vector<std::string>> rows{{"APP", "STATE", "MACHINE", "URL", "BUILD", "PROGRAM", "REPLICAS"}};
     nlohmann::json all = nlohmann::json::array();
     for (const auto& [name, app] : mesh.apps) {
-        app_status status;
-        try {
-            const covey::peer_id daemon = mesh.require_daemon_of(name);
-            covey::peer& self = mesh.looking.self();
-            status = self.run(self.remote(covey::on(daemon, {.deadline = std::chrono::seconds(10)}), tell_app_status, name));
-        } catch (const std::exception& e) {
-            status = {"down", 0, 0, words_of(e)};
+        const app_details details = details_of_app(mesh, name, jobs);
+        const app_status& status = details.status;
+        nlohmann::json replicas = nlohmann::json::array();
+        std::map<replica_state, int> counts;
+        for (const replica_status& each : details.replicas) {
+            ++counts[each.state];
+            replicas.push_back({{"id", each.id},
+                                {"machine", each.machine},
+                                {"build", each.build},
+                                {"state", state_name(each.state)},
+                                {"pid", each.pid},
+                                {"reason", each.reason}});
         }
         all.push_back(app_json(name, app));
-        all.back().update({{"state", status.state}, {"pid", status.pid}, {"starts", status.starts}, {"failure", status.failure}});
-        rows.push_back({name, status.state, printable(app.machine), "http://" + app.listen, std::to_string(app.builds[0].number),
-                        printable(app.builds[0].argv[0])});
+        all.back().update({{"state", status.state},
+                           {"pid", status.pid},
+                           {"starts", status.starts},
+                           {"failure", status.failure},
+                           {"load", details.load},
+                           {"replicas", replicas}});
+        std::string summary, machines;
+        for (const auto& [state, count] : counts)
+            summary.append(summary.empty() ? "" : ", ").append(std::to_string(count)).append(" ").append(state_name(state));
+        for (const gateway_address& each : app.gateways) machines.append(machines.empty() ? "" : ",").append(each.machine);
+        const app_build& build = app.versions[0].build;
+        rows.push_back({name, status.state, printable(machines), "http://" + app.gateways[0].listen, std::to_string(build.number),
+                        printable(build.argv[0]), summary.empty() ? "-" : summary});
     }
     if (options.json) {
         print_json(all);
@@ -170,6 +291,47 @@ std::string normalize_listen(const std::string& text) {
     }
 }
 
+std::string normalize_gateway(const std::string& text) {
+    const std::size_t sign = text.find('=');
+    return sign == std::string::npos ? text : text.substr(0, sign + 1) + normalize_listen(text.substr(sign + 1));
+}
+
+void add_replica_options(CLI::App& command, app_options& options) {
+    replica_options& replicas = options.replicas;
+    const auto add_count = [&command](const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
+        return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N");
+    };
+    add_count("--min", replicas.min, "Replicas that always run (default 0)", 0, max_replicas);
+    add_count("--max", replicas.max, "Most replicas (default: --min, or 1)", 1, max_replicas);
+    add_count("--concurrency", replicas.concurrency, "Simultaneous requests per replica to scale for (default: --max-requests, or 8)", 1,
+              1000000);
+    add_count("--max-requests", replicas.max_requests, "Most requests that one gateway gives a replica at a time; others wait", 1, 1000000);
+    add_count("-n,--peers", replicas.peers, "Processes of each replica of a covey program", 1, 1024);
+    add_count("--cpus", replicas.cpus, "CPUs to reserve for each process", 0, 1024);
+    add_count("--gpus", replicas.gpus, "GPUs for each process", 0, 1024);
+    add_count("--memory-mib", replicas.memory_mib, "Memory to reserve for each process", 0, 1U << 30)->transform(as_mib());
+    command.add_option("--resource", options.job.resources, "Custom resource for each process; may be repeated")
+        ->type_name("NAME=COUNT")
+        ->allow_extra_args(false)
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
+    command.add_option("--where", options.job.where, "Label that the daemons of its replicas must have; may be repeated")
+        ->type_name("NAME=VALUE")
+        ->allow_extra_args(false)
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+    command
+        .add_option("--health", replicas.health, "Path at which a healthy replica answers GET with 2xx or 3xx; none: listening is enough")
+        ->type_name("PATH")
+        ->check(check_by(check_health_path));
+    add_count("--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced", 1, 86400)
+        ->transform(as_seconds())
+        ->type_name("S")
+        ->capture_default_str();
+    command
+        .add_option("--route-by", replicas.route_by, "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path or client")
+        ->type_name("KEY")
+        ->check(check_by(check_route_key));
+}
+
 void add_deploy_command(command_line& line) {
     const auto run = [&line](const app_options& options) { return run_deploy(options, *line.app.get_subcommand("deploy")); };
     auto [command, options] =
@@ -182,13 +344,18 @@ void add_deploy_command(command_line& line) {
     command.add_option("--listen", options.listen, "The app's address (default: a free loopback port)")
         ->type_name("[IP:]PORT")
         ->transform(normalize_listen);
-    command.add_option("--on", options.machine, "Name of the daemon that serves it (default: the one at --address)")->type_name("MACHINE");
-    command.add_option("--idle", options.build.idle_s, "Seconds without requests after which its process stops; 0: never")
+    command.add_option("--on", options.machines, "The gateways: daemons that serve the port, or `all` (default: the one at --address)")
+        ->type_name("MACHINE[=[IP:]PORT],...")
+        ->delimiter(',')
+        ->allow_extra_args(false)
+        ->transform(normalize_gateway);
+    add_replica_options(command, options);
+    command.add_option("--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never")
         ->transform(as_seconds())
         ->check(CLI::Range(0, 31'536'000))
         ->type_name("S")
         ->capture_default_str();
-    command.add_option("--ready-limit", options.build.ready_limit_s, "Seconds to wait for the program to listen")
+    command.add_option("--ready-limit", options.build.ready_limit_s, "Seconds to wait for a replica to become healthy")
         ->transform(as_seconds())
         ->check(CLI::Range(1, 3600))
         ->type_name("S")

@@ -1,5 +1,4 @@
 // `peerd stop` and `logs`.
-#include <peerd/apps/app_monitor.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
@@ -104,10 +103,10 @@ std::optional<int> print_submitted_log(observer& looking, const jobs_options& op
     return worked;
 }
 
-/// `peerd top` shows apps among the jobs.
+/// `peerd top` shows apps among the jobs. Scheduled replicas are jobs.
 void refuse_app_as_job(const std::string& id, const std::string& command) {
     const std::string_view prefix = app_job_prefix;
-    if (id.starts_with(prefix))
+    if (id.starts_with(prefix) && id.find(':', prefix.size()) == std::string::npos)
         throw std::runtime_error(id + " is an app; use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
 }
 

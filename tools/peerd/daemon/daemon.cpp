@@ -1,6 +1,6 @@
 #include <peerd/daemon/daemon.hpp>
 
-#include <peerd/apps/app_host.hpp>
+#include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
@@ -25,6 +25,7 @@
 
 #include <csignal>
 #include <cstdio>
+#include <filesystem>
 #include <thread>
 
 #include <malloc.h>
@@ -80,6 +81,11 @@ covey::task<void> watch_lease(job_runner& runner) {
     co_return;
 }
 
+covey::task<void> update_apps(app_service& apps) {
+    apps.update();
+    co_return;
+}
+
 /// glibc keeps what a burst of commands or output has freed, which would make an idle daemon large.
 covey::task<void> release_memory() {
 #ifdef __GLIBC__
@@ -101,6 +107,7 @@ host_report identity_of(const up_options& options, const record_store& records, 
     report.capacity.memory_mib = options.memory_mib != 0 ? options.memory_mib : covey::machine_memory_mib();
     report.capacity.custom.insert(own.resources().begin(), own.resources().end());
     report.labels.insert(own.labels().begin(), own.labels().end());
+    report.labels[replicas_label] = "yes";
     if (options.gpus != 0) report.gpus = covey::machine_gpus();
     if (report.gpus.empty()) {
         for (unsigned i = 0; i < options.gpus; ++i) report.gpus.push_back(std::to_string(i));
@@ -137,11 +144,19 @@ public:
                               has_no_storage ? no_storage : storage_of(m_options.state),
                               log_directory(m_options.state),
                               launch_steps(),
-                              [this] { m_report_now.set(); },
+                              [this] {
+                                  m_report_now.set();
+                                  m_apps_changed.set();
+                              },
                               [this](const std::string& id, std::uint64_t first) { return copy_job_log(m_jobs, id, first); },
                               {m_options.state.directory, m_host.programs().directory()}});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
-        m_apps = make_app_host(m_files, m_secrets, tasks);
+        const std::string& bound = m_options.advertise.empty() ? address : m_options.mesh.address;
+        m_apps.emplace(
+            m_files, runner, tasks,
+            app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
+                               std::filesystem::absolute(m_options.state.directory) / "apps", m_apps_changed, m_app_records_changed,
+                               m_leader.has_news()});
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, agent, *m_apps);
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
@@ -152,7 +167,8 @@ public:
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
-        tasks.spawn(keep_running([this] { return serve_apps(*m_apps); }));
+        tasks.spawn(repeat([this] { return update_apps(*m_apps); }, m_apps_changed, 250ms));
+        tasks.spawn(repeat([this] { return m_apps->synchronize(false); }, m_app_records_changed, 250ms));
         tasks.spawn(keep_running([this] { return report_activity(m_records, m_host); }));
     }
 
@@ -160,6 +176,7 @@ public:
     void finish_jobs(std::chrono::milliseconds timeout) {
         if (timeout == 0ms) return;
         m_runner->begin_draining();
+        m_apps->begin_leaving();
         m_host.end_workers();
         const std::chrono::milliseconds give_up = steady_ms() + timeout;
         while (m_runner->has_running_main() && steady_ms() < give_up) std::this_thread::sleep_for(50ms);
@@ -168,9 +185,10 @@ public:
     /// Ends this daemon's processes, hands their jobs back, and stops all tasks. Call it before the peer leaves.
     void close() {
         m_runner->begin_closing();
-        close_apps(*m_apps);
+        m_report_now.set();
+        m_host.end_workers();
+        count_killed(m_apps->close(std::max<std::chrono::milliseconds>(worker_grace(grace), 1s + grace)));
         m_host.close();
-        wait_for_apps(*m_apps);
         m_records.self().run(shut_down());
     }
 
@@ -179,8 +197,10 @@ private:
     std::vector<launch_step> launch_steps() {
         return {
             [this](const job_spec& spec, job_order&, launch_options&) { return m_files.fetch_for_launch(files_of(spec)); },
+            [this](const job_spec& spec, job_order& order, launch_options& launch) { return m_apps->add_variables(spec, order, launch); },
             [this](const job_spec& spec, job_order&, launch_options& launch) { return m_secrets.add_to_job(spec, launch); },
-            [this](const job_spec& spec, job_order&, launch_options& launch) {
+            [this](const job_spec& spec, job_order& order, launch_options& launch) {
+                if (is_replica_id(spec.id)) return m_apps->replicas().add_files(spec, order, launch);
                 return add_workspace(m_files.store(), spec.program, launch);
             },
             [this](const job_spec& spec, job_order& order, launch_options&) { return prepare_growing_job(m_records.self(), spec, order); }};
@@ -204,6 +224,8 @@ private:
     job_host& m_host;
     covey::event m_report_now;
     covey::event m_files_changed;
+    covey::event m_apps_changed;
+    covey::event m_app_records_changed;
     covey::event m_never;
     record_store m_records;
     job_files m_files;
@@ -213,7 +235,7 @@ private:
     std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;
-    std::shared_ptr<app_host> m_apps;
+    std::optional<app_service> m_apps;
 };
 
 covey::peer_config config_of(const up_options& options) {

@@ -36,8 +36,9 @@ inline constexpr std::string_view app_job_prefix = "app:";
 inline bool is_replica_id(std::string_view id) noexcept { return id.starts_with(app_job_prefix); }
 /// Returns the NAME in a replica's id.
 inline std::string_view app_of_replica(std::string_view id) { return id.substr(0, id.rfind(':')).substr(app_job_prefix.size()); }
-/// Key of a replica's extras: the id of a daemon that it gets only if no other fits.
-inline constexpr const char* avoided_daemon_extra = "avoid";
+/// Keys of a replica's extras: the number that identifies its version of the app, and the id of a daemon that it gets only if no other fits.
+inline constexpr const char* app_version_extra = "app/version";
+inline constexpr const char* avoided_daemon_extra = "app/avoid";
 
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;

@@ -147,6 +147,7 @@ void job_runner::begin_closing() {
     const std::lock_guard lock(m_mutex);
     m_is_closing = true;
     for (const auto& each : m_attempts) {
+        if (each->is_replica() && each->has_main() && each->processes) continue;
         if (!each->processes) settle(*each, attempt_outcome::lost, 0, "");
         end(*each, false);
     }

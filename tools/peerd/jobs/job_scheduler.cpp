@@ -35,6 +35,7 @@ struct host_capacity {
     std::uint32_t peers = 0;
     bool is_autoscaled = is_autoscaled_daemon(host->labels);
     std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
+    std::size_t crowding = 0;                   // for the replica that is being placed; it goes where this is lowest
 
     bool fits(const job_spec& spec) const {
         const auto has_label = [this](const auto& label) {
@@ -58,6 +59,7 @@ struct host_capacity {
     }
     /// Fixed daemons come first, the least busy first. Autoscaled ones are filled one by one, so that others become idle.
     bool is_better_than(const host_capacity& other, const job_resources& needs) const {
+        if (crowding != other.crowding) return crowding < other.crowding;
         if (is_autoscaled != other.is_autoscaled) return !is_autoscaled;
         if (!is_autoscaled || (needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0)) return peers < other.peers;
         return std::tuple(gpus.size(), peers == 0, free.cpus) < std::tuple(other.gpus.size(), other.peers == 0, other.free.cpus);
@@ -74,6 +76,18 @@ void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
         for (std::uint32_t i = 0; i < share.count; ++i) found->take(needs);
         for (const std::string& gpu : share.gpus) std::erase(found->gpus, gpu);
     }
+}
+
+/// Spreads the replicas of one build of an app over the daemons.
+void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, const std::vector<job_record>& jobs) {
+    std::map<daemon_id, std::size_t> crowding{{number_extra(replica, avoided_daemon_extra), jobs.size()}};
+    for (const job_record& other : jobs) {
+        if (other.phase != job_phase::running || !other.stopped_by.empty() || !is_replica_id(other.spec.id)) continue;
+        if (app_of_replica(other.spec.id) == app_of_replica(replica.id) &&
+            number_extra(other.spec, app_version_extra) == number_extra(replica, app_version_extra))
+            ++crowding[other.shares[0].daemon];
+    }
+    for (host_capacity& each : hosts) each.crowding = crowding[each.host->daemon];
 }
 
 /// Puts the main peer on `home` if it fits. Returns no shares unless all peers fit.
@@ -170,7 +184,7 @@ std::string describe_needs(const job_spec& spec) {
 }
 
 std::string describe_wait(const job_spec& spec, const std::string& node_types) {
-    return (node_types.empty() ? "waits for capacity" : "waits for a node of type " + node_types) + " for " + describe_needs(spec);
+    return (node_types.empty() ? "waits for capacity" : waits_for_node_reason + node_types) + " for " + describe_needs(spec);
 }
 
 /// A job starts with all its peers, numbered without gaps, and with GPUs that no running job has.
@@ -269,6 +283,7 @@ void job_scheduler::hear(host_report report, time now) {
     if (report.boot < known.report.boot && now - known.heard <= time(known.report.lease_ms)) return;
     if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
     known.has_fault = report.labels.erase(fault_label) != 0;
+    known.runs_replicas = report.labels.erase(replicas_label) != 0;
     known.report = std::move(report);
     known.heard = now;
 }
@@ -408,12 +423,16 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             if (was_refused && job->spec.extras.contains(refused_by_key(each.host->daemon))) return false;
             return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
         });
+        if (is_replica_id(job->spec.id)) {
+            std::erase_if(open, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });
+            note_crowding(open, job->spec, jobs);
+        }
         std::vector<job_share> shares = place_job(open, *job);
         if (shares.empty() && was_refused) continue;  // its reason says so
         if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
             job->reason = "waits for a daemon without a fault; see peerd state";
         } else if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
-            job->reason = "the daemons cannot run " + describe_needs(job->spec) + ", even when idle";
+            job->reason = cannot_run_reason + describe_needs(job->spec) + ", even when idle";
             if (!m_wishes.types.empty())
                 job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
         } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
@@ -456,6 +475,7 @@ job_scheduler::decision job_scheduler::plan(const record_map& active, time now, 
         std::string value = encode_job(job);
         if (job.has_ended()) {
             decided.writes.push_back({key, stored.version, std::nullopt});
+            if (is_replica_id(job.spec.id)) continue;
             decided.writes.push_back({ended_jobs_prefix + job.spec.id, 0, std::move(value)});
             decided.has_ended_jobs = true;
         } else if (value != stored.value) {

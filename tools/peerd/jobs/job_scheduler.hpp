@@ -33,6 +33,13 @@ struct attempt_report {
 
 /// In the labels of a host_report: the daemon has a fault, and gets no jobs.
 inline constexpr const char* fault_label = "covey.fault";
+/// Likewise: the daemon can run the replicas of apps, unlike those of earlier versions.
+inline constexpr const char* replicas_label = "covey.replicas";
+
+/// How the reasons of queued jobs begin, if they wait for the autoscaler or fit nowhere. @{
+inline constexpr const char* waits_for_node_reason = "waits for a node of type ";
+inline constexpr const char* cannot_run_reason = "the daemons cannot run ";
+/// @}
 
 struct host_report {
     daemon_id daemon = 0;
@@ -105,6 +112,7 @@ private:
         host_activity activity{};
         time activity_until{};
         bool has_fault = false;
+        bool runs_replicas = false;
     };
     const attempt_report* attempt_on(daemon_id daemon, const job_record& job) const;
     std::string why_lost(const job_record& job, time now) const;

@@ -1,6 +1,6 @@
 #include <peerd/observe/job_picture.hpp>
 
-#include <peerd/apps/app_monitor.hpp>
+#include <peerd/jobs/job_record.hpp>
 #include <peerd/observe/mesh_reader.hpp>
 
 #include <covey/impl/demand_metrics.hpp>

@@ -153,6 +153,7 @@ covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool fol
 std::vector<job_part> tell_jobs(covey::context&) {
     std::vector<job_part> all;
     for (const std::shared_ptr<hosted_job>& job : host().jobs()) all.push_back(job->describe());
+    std::erase_if(all, [](const job_part& each) { return each.job.starts_with("app:"); });  // `peerd app` lists those
     return all;
 }
 

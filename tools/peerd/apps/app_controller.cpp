@@ -1,0 +1,124 @@
+#include <peerd/apps/app_controller.hpp>
+
+#include <peerd/apps/replica_host.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+void app_controller::on_failure(daemon_id daemon, const replica_report& replica, time now) {
+    m_policy.on_failure(replica.version, replica.rollout, replica.was_ready, replica.failure, now);
+    if (replica.was_ready || replica.rollout != 0) return;
+    m_avoided = daemon;
+    m_avoided_until = now + std::chrono::seconds(30);
+}
+
+replica_policy::goal app_controller::goal_of(const app_definition& app) const {
+    const auto& [build, options] = app.versions.front();
+    const std::uint32_t max = m_home != 0 ? 1 : options.max;  // a local replica gives way to the first scheduled one
+    return {app.version_id,      std::min(options.min, max),         max,
+            options.concurrency, std::chrono::seconds(build.idle_s), std::chrono::seconds(build.ready_limit_s),
+            app.is_local()};
+}
+
+replica_policy::replica app_controller::replica_of(const job_record& job, const heard_reports& reports, time now) const {
+    replica_policy::replica seen{job.spec.id, number_extra(job.spec, app_version_extra)};
+    const job_resources& needs = job.spec.needs;
+    seen.holds_resources = needs.cpus != 0 || needs.gpus != 0 || needs.memory_mib != 0 || !needs.custom.empty();
+    seen.reason = job.reason;
+    if (job.reason.starts_with(waits_for_node_reason)) seen.waits_for = replica_policy::obstacle::new_node;
+    if (job.reason.starts_with(cannot_run_reason)) seen.waits_for = replica_policy::obstacle::no_such_machine;
+    if (!job.stopped_by.empty()) seen.state = replica_state::stopping;
+    if (!job.stopped_by.empty() || job.phase != job_phase::running) return seen;
+    seen.state = replica_state::starting;
+    seen.daemon = job.shares[0].daemon;
+    std::size_t intact_shares = 0;
+    for (const job_share& share : job.shares) {
+        const auto heard = reports.find(share.daemon);
+        if (heard == reports.end()) continue;
+        const bool is_recent = heard->second.is_recent(now), is_leaving = heard->second.report.is_leaving;
+        for (const replica_report& each : heard->second.about(m_name).replicas) {
+            if (each.id != job.spec.id || each.token != job.token) continue;
+            if (each.has_main) {
+                seen.state = is_recent ? std::min(each.state, replica_state::stopping) : replica_state::unhealthy;
+                seen.is_leaving = is_leaving;
+            }
+            if (is_recent && !is_leaving && each.state < replica_state::stopping) ++intact_shares;
+        }
+    }
+    seen.is_degraded = seen.state == replica_state::ready && intact_shares < job.shares.size();
+    return seen;
+}
+
+app_controller::changes app_controller::step(const app_entry& entry, const std::vector<job_record>& jobs, const heard_reports& reports,
+                                             time now) {
+    if (!entry.damage.empty()) return {};
+    replica_policy::observation seen;
+    if (entry.current) seen.current = goal_of(*entry.current);
+    const app_definition* const next = entry.next();
+    // A conclusion holds from now on, however long it takes to record it.
+    if (next != nullptr && entry.rollout->id != m_concluded) {
+        seen.next = goal_of(*next);
+        seen.rollout = entry.rollout->id;
+    } else if (next != nullptr && m_failure.empty()) {
+        seen.current = goal_of(*next);
+    }
+    std::set<std::string> used;
+    std::set<std::size_t> own;
+    std::map<std::string, time> earlier = std::exchange(m_degraded_since, {});
+    for (const job_record& job : jobs) {
+        used.insert(job.spec.id);
+        own.insert(seen.replicas.size());
+        bool& is_degraded = seen.replicas.emplace_back(replica_of(job, reports, now)).is_degraded;
+        if (!is_degraded) continue;
+        const time since = m_degraded_since[job.spec.id] = earlier.try_emplace(job.spec.id, now).first->second;
+        is_degraded = now - since >= std::chrono::seconds(5);  // the report on a worker may only be late
+    }
+    for (const auto& [daemon, heard] : reports) {
+        if (!heard.is_recent(now)) continue;
+        const app_report& report = heard.about(m_name);
+        seen.load += report.load;
+        if (report.requests != 0 && std::exchange(m_requests[daemon], report.requests) != report.requests)
+            seen.had_requests = m_has_stepped;
+        for (const replica_report& each : report.replicas) {
+            if (each.state == replica_state::ended) continue;
+            used.insert(each.id);
+            if (!each.has_main || (m_home == 0 && !each.is_local)) continue;
+            if (each.is_local && daemon == m_home) own.insert(seen.replicas.size());
+            seen.replicas.push_back({each.id, each.version, each.state, daemon});
+        }
+    }
+    m_has_stepped = true;
+
+    const replica_policy::decision decided = m_policy.step(seen, now);
+    if ((decided.commits || !decided.failure.empty()) && is_in_charge(m_home, entry.rollout->app)) {
+        m_concluded = seen.rollout;
+        m_failure = decided.failure;
+    }
+    changes made;
+    for (const std::size_t i : decided.stops) {
+        if (own.contains(i)) made.stops.insert(seen.replicas[i].id);
+    }
+    // The lowest free slots are used again, which bounds the number of logs.
+    const std::string stem = std::string(app_job_prefix) + m_name + (m_home != 0 ? ":local" : ":");
+    std::size_t slot = 0;
+    for (const std::uint64_t version : decided.starts) {
+        const bool is_next = next != nullptr && next->version_id == version;
+        const app_definition& app = is_next ? *next : *entry.current;
+        if (!is_in_charge(m_home, app)) continue;
+        while (used.contains(stem + std::to_string(slot))) ++slot;
+        made.starts.push_back(replica_spec(stem + std::to_string(slot++), app, is_next ? seen.rollout : 0));
+        if (now < m_avoided_until) made.starts.back().extras[avoided_daemon_extra] = std::to_string(m_avoided);
+    }
+    return made;
+}
+
+std::optional<app_entry> app_controller::conclusion(const app_entry& entry) const {
+    if (entry.next() == nullptr || entry.rollout->id != m_concluded) return std::nullopt;
+    app_entry changed = entry;
+    changed.rollout->failure = m_failure;
+    if (m_failure.empty()) changed.current = std::exchange(changed.rollout, std::nullopt)->app;
+    return changed;
+}
+
+}  // namespace peerd

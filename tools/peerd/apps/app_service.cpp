@@ -1,0 +1,406 @@
+#include <peerd/apps/app_service.hpp>
+
+#include <peerd/jobs/job_service.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/util/files.hpp>
+
+#include <algorithm>
+#include <thread>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr auto silent_report_lifetime = 10min;  // its replicas may still answer, which the relay finds out
+constexpr auto first_app_reports_time = 3s;     // a new leader waits so long for daemons with replicas
+constexpr auto refusal_time = 1s;               // after a failed start
+constexpr std::chrono::milliseconds max_successor_wait = 60s;
+
+/// Returns a line "NAME IP:PORT..." for each app, with the addresses that work from this machine and its own first.
+std::string describe_addresses(const app_catalog& apps, const std::vector<covey::member>& daemons, daemon_id own) {
+    std::map<daemon_id, covey::endpoint> hosts;
+    for (const covey::member& each : daemons) hosts[daemon_id_of(each)] = each.address();
+    std::string text;
+    for (const auto& [name, entry] : apps) {
+        const app_definition* const app = entry.current ? &*entry.current : entry.next();
+        if (app == nullptr) continue;
+        std::string line;
+        for (const gateway_address& each : app->gateways) {
+            covey::endpoint address = covey::endpoint::parse(each.listen);
+            if (address.is_loopback() && hosts[each.daemon].address != hosts[own].address) continue;
+            if (address.is_unspecified()) address.address = hosts[each.daemon].address;
+            if (!address.is_unspecified()) line.insert(each.daemon == own ? 0 : line.size(), to_string(address).insert(0, 1, ' '));
+        }
+        text.append(name).append(line).append("\n");
+    }
+    return text;
+}
+
+bool has_version_for(daemon_id home, const app_entry& entry) {
+    const std::vector<const app_definition*> all = entry.definitions();
+    return std::any_of(all.begin(), all.end(), [home](const app_definition* each) { return app_controller::is_in_charge(home, *each); });
+}
+
+void add_replica_writes(std::vector<record_write>& writes, app_controller::changes made, const record_map& records) {
+    for (job_spec& spec : made.starts) {
+        job_record job;
+        job.spec = std::move(spec);
+        job.submitted_ms = wall_clock_ms();
+        writes.push_back({active_jobs_prefix + job.spec.id, 0, encode_job(job)});
+    }
+    for (const std::string& id : made.stops) {
+        const record& stored = records.at(active_jobs_prefix + id);
+        job_record job = decode_job(stored.value);
+        job.stopped_by = "its app";
+        writes.push_back({active_jobs_prefix + id, stored.version, encode_job(job)});
+    }
+}
+
+}  // namespace
+
+app_service::app_service(job_files& files, job_runner& runner, covey::scope& tasks, setup how)
+    : m_records(files.records()),
+      m_setup(std::move(how)),
+      m_replicas(runner, files.store(), m_relay, tasks, m_setup.changed),
+      m_sender(m_records, tasks) {}
+
+app_service::app& app_service::app_named(const std::string& name) {
+    const auto found = m_apps.find(name);
+    return found != m_apps.end() ? found->second
+                                 : m_apps.emplace(name, app{{name, m_records.id(), m_relay, m_setup.changed}}).first->second;
+}
+
+const app_entry& app_service::entry_of(const std::string& name) const {
+    static const app_entry nothing;
+    const auto found = m_catalog.find(name);
+    return found != m_catalog.end() ? found->second : nothing;
+}
+
+covey::task<void> app_service::add_variables(const job_spec& spec, job_order& order, launch_options& launch) {
+    const std::string prefix = "COVEY_APPS_FILE=";
+    if (std::none_of(spec.environment.begin(), spec.environment.end(), [&](const auto& each) { return each.starts_with(prefix); }))
+        order.environment.push_back(prefix + m_setup.addresses_file);
+    if (!is_replica_id(spec.id)) co_return;
+    m_replicas.add_port(spec, order, launch);
+    m_setup.changed.set();
+}
+
+std::string app_service::reserve_port(const std::string& name, const std::string& listen) {
+    constexpr std::ptrdiff_t max_ports = 256;
+    const std::lock_guard lock(m_mutex);
+    if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
+    if (std::count_if(m_apps.begin(), m_apps.end(), [](const auto& each) { return each.second.gateway.has_port(); }) >= max_ports)
+        throw std::runtime_error("this daemon has 256 apps already; remove some");
+    return app_named(name).gateway.reserve(listen, steady_ms());
+}
+
+// ---- Reports
+
+void app_service::hear(apps_report report) {
+    const std::lock_guard lock(m_mutex);
+    const time now = steady_ms();
+    const heard_report& known = m_reports[report.daemon];
+    const bool is_older = std::pair(report.boot, report.sequence) < std::pair(known.report.boot, known.report.sequence);
+    if (report.daemon == m_records.id() || (is_older && known.is_recent(now))) return;
+    if (take(std::move(report), now)) m_setup.changed.set();
+}
+
+/// Returns true if it has news that should not wait.
+bool app_service::take(apps_report report, time now) {
+    heard_report& known = m_reports[report.daemon];
+    bool has_news = false;
+    for (const auto& [name, about] : report.apps) {
+        const app_report& earlier = known.about(name);
+        has_news = has_news || (about.load != 0 && earlier.load == 0 && about.replicas.empty());
+        for (const replica_report& each : about.replicas) {
+            const auto is_it = [&each](const replica_report& other) { return other.token == each.token && other.id == each.id; };
+            const auto before = std::find_if(earlier.replicas.begin(), earlier.replicas.end(), is_it);
+            if (before != earlier.replicas.end() && before->state == each.state) continue;
+            note_change(name, report.daemon, each, before != earlier.replicas.end() ? &*before : nullptr, now);
+            has_news = true;
+        }
+    }
+    known = {std::move(report), now};
+    if (has_news) m_setup.records_changed.set();
+    return has_news;
+}
+
+void app_service::note_change(const std::string& name, daemon_id daemon, const replica_report& replica, const replica_report* before,
+                              time now) {
+    app& each = app_named(name);
+    if (before == nullptr && replica.has_main) ++each.starts;
+    if (replica.state == replica_state::ready) each.failure.clear();
+    if (replica.failure.empty() || (before != nullptr && !before->failure.empty())) return;
+    if (each.local) each.local->on_failure(daemon, replica, now);
+    if (each.scheduled) each.scheduled->on_failure(daemon, replica, now);
+    const app_entry& entry = entry_of(name);
+    if (!entry.current || entry.current->version_id != replica.version) return;
+    each.failure = replica.failure;
+    if (!replica.was_ready) each.refuses_until = now + refusal_time;
+}
+
+std::set<daemon_id> app_service::recipients_of(const apps_report& own) const {
+    std::set<daemon_id> all;
+    for (const auto& [name, about] : own.apps) {
+        for (const app_definition* const each : entry_of(name).definitions()) {
+            if (!each->is_local()) all.insert(report_sender::leader);
+            for (const gateway_address& gateway : each->gateways) all.insert(gateway.daemon);
+        }
+        for (const replica_report& each : about.replicas) {
+            if (!each.is_local) all.insert(report_sender::leader);
+        }
+    }
+    all.erase(own.daemon);
+    return all;
+}
+
+void app_service::update() {
+    const std::lock_guard lock(m_mutex);
+    const time now = steady_ms();
+    apps_report own{m_records.id(), m_records.boot(), 0, m_setup.machine, m_is_leaving, {}, {}};
+    bool has_scheduled = false;
+    for (replica_report& each : m_replicas.update(m_is_leaving)) {
+        has_scheduled = has_scheduled || (!each.is_local && each.has_main);
+        app_report& about = own.apps[std::string(app_of_replica(each.id))];
+        about.replicas.push_back(std::move(each));
+    }
+    try {
+        if (has_scheduled) own.hop = m_relay.hop(m_setup.bound_host, m_setup.advertised_host);
+    } catch (const std::runtime_error&) {
+        // Other gateways do without these replicas until a later call has a descriptor for the port.
+    }
+    for (auto& [name, each] : m_apps) {
+        each.gateway.update_port(entry_of(name), m_is_closing, now);
+        if (each.gateway.has_port()) each.gateway.measure(own.apps[name], now);
+    }
+    take(own, now);
+    std::erase_if(m_reports, [now](const auto& each) { return now - each.second.at > silent_report_lifetime; });
+    std::erase_if(m_apps, [&](const auto& each) { return !m_catalog.contains(each.first) && !own.apps.contains(each.first); });
+    for (auto& [name, each] : m_apps) {
+        const app_entry& entry = entry_of(name);
+        each.gateway.route(entry, m_reports, now < each.refuses_until || (m_is_closing && each.local), now);
+        if (!m_is_closing) control_local(name, each, now);
+    }
+    const std::set<daemon_id> recipients = recipients_of(own);
+    m_sender.publish(std::move(own), recipients);
+}
+
+app_details app_service::details(const std::string& name) const {
+    const std::lock_guard lock(m_mutex);
+    const auto found = m_apps.find(name);
+    const std::set<std::string> unreachable = found != m_apps.end() ? found->second.gateway.unreachable() : std::set<std::string>();
+    app_details all;
+    for (const auto& [daemon, heard] : m_reports) {
+        if (!heard.is_recent(steady_ms())) continue;
+        all.load += heard.about(name).load;
+        for (const replica_report& each : heard.about(name).replicas) {
+            if (!each.has_main || each.state == replica_state::ended) continue;
+            all.replicas.push_back({each.id, heard.report.machine, each.build, each.state, each.pid, {}});
+            if (each.state != replica_state::ready || daemon == m_records.id() || !unreachable.contains(each.address())) continue;
+            all.replicas.back().state = replica_state::unhealthy;
+            all.replicas.back().reason = m_setup.machine + " cannot reach it through " + heard.report.hop.address;
+        }
+    }
+    if (found == m_apps.end() || !found->second.gateway.has_port()) {
+        const std::string cause = found != m_apps.end() ? found->second.gateway.failure() : "";
+        all.status = {"down", 0, 0, "its daemon does not serve " + name + (cause.empty() ? " yet" : ": " + cause)};
+        return all;
+    }
+    const app& served = found->second;
+    all.status = {served.failure.empty() ? "idle" : "failed", 0, served.starts, served.failure};
+    for (const replica_state state : {replica_state::unhealthy, replica_state::starting, replica_state::ready}) {
+        for (const replica_status& each : all.replicas) {
+            if (each.state != state) continue;
+            all.status.state = state_name(state);
+            all.status.pid = each.pid;
+        }
+    }
+    return all;
+}
+
+// ---- Control
+
+void app_service::control_local(const std::string& name, app& each, time now) {
+    const app_entry& entry = entry_of(name);
+    const std::vector<replica_report>& here = m_reports[m_records.id()].about(name).replicas;
+    if (!has_version_for(m_records.id(), entry) && std::none_of(here.begin(), here.end(), std::mem_fn(&replica_report::is_local)))
+        return each.local.reset();
+    if (!each.local) each.local.emplace(name, m_records.id());
+    app_controller::changes made = each.local->step(entry, {}, m_reports, now);
+    for (job_spec& spec : made.starts) m_replicas.start_local(std::move(spec));
+    if (!made.stops.empty()) m_replicas.retire([&made](const replica_report& replica) { return made.stops.contains(replica.id); });
+    if (each.local->conclusion(entry)) m_setup.records_changed.set();
+}
+
+std::vector<record_write> app_service::control_scheduled(const record_map& records, const store_status& status) {
+    const std::lock_guard lock(m_mutex);
+    const time now = steady_ms();
+    if (const std::uint64_t term = status.is_leader ? status.term : 0; std::exchange(m_term, term) != term) {
+        m_leads_since = now;
+        for (auto& each : m_apps) each.second.scheduled.reset();
+    }
+    if (!status.is_leader) return {};
+    record_map active = records;
+    std::erase_if(active, [](const auto& each) { return !each.first.starts_with(active_jobs_prefix); });
+    std::map<std::string, std::vector<job_record>> jobs;
+    for (job_record& job : decode_jobs(active)) {
+        for (const job_share& share : job.shares) {
+            if (now - m_leads_since < first_app_reports_time && m_reports[share.daemon].at < m_leads_since) return {};
+        }
+        const std::string name(app_of_replica(job.spec.id));
+        app_named(name);
+        jobs[name].push_back(std::move(job));
+    }
+    std::vector<record_write> writes;
+    for (auto& [name, each] : m_apps) {
+        if (!jobs.contains(name) && !has_version_for(0, entry_of(name))) {
+            each.scheduled.reset();
+            continue;
+        }
+        if (!each.scheduled) each.scheduled.emplace(name, 0);
+        add_replica_writes(writes, each.scheduled->step(entry_of(name), jobs[name], m_reports, now), records);
+    }
+    return writes;
+}
+
+/// Call it with the mutex held.
+app_catalog app_service::conclusions() const {
+    app_catalog concluded;
+    for (const auto& [name, each] : m_apps) {
+        for (const auto* const controller : {&each.local, &each.scheduled}) {
+            if (!*controller) continue;
+            if (auto entry = (*controller)->conclusion(entry_of(name))) concluded[name] = std::move(*entry);
+        }
+    }
+    return concluded;
+}
+
+// ---- Records
+
+/// A deployment asks all daemons to read at once, so these intervals matter only when one has missed that.
+bool app_service::is_read_due(const store_status& status) const {
+    const std::lock_guard lock(m_mutex);
+    if (!m_read_at || m_term != (status.is_leader ? status.term : 0) || !conclusions().empty()) return true;
+    const auto own = m_reports.find(m_records.id());
+    const bool takes_part = status.is_leader || (own != m_reports.end() && !own->second.report.apps.empty());
+    const auto is_scheduled = [](const auto& each) { return has_version_for(0, each.second); };
+    if (status.is_leader && std::any_of(m_catalog.begin(), m_catalog.end(), is_scheduled)) return true;
+    return steady_ms() - *m_read_at >= (takes_part ? 1s : 10s);
+}
+
+/// Blocks.
+void app_service::adopt(const record_map& records) {
+    std::unique_lock lock(m_mutex);
+    m_catalog = decode_catalog(records, std::move(m_catalog));
+    if (!std::exchange(m_read_at, steady_ms())) m_setup.changed.set();
+    std::set<std::pair<std::string, std::uint64_t>> versions;
+    for (const auto& [name, entry] : m_catalog) {
+        app_named(name);
+        for (const app_definition* const each : entry.definitions()) versions.emplace(name, each->version_id);
+    }
+    std::string addresses = describe_addresses(m_catalog, m_records.daemons(), m_records.id());
+    lock.unlock();
+    m_replicas.keep_workspaces(versions);
+    try {
+        if (m_addresses != addresses) covey::util::replacement(m_setup.addresses_file, {.single_writer = true}).write(addresses).commit();
+        m_addresses = std::move(addresses);
+    } catch (const std::system_error&) {
+        // The daemon reports a full disk itself, and the next read tries again.
+    }
+}
+
+/// Lets a voter that has started without a majority serve what it last knew. Blocks.
+void app_service::adopt_own_copy() {
+    const std::vector<daemon_id> voters = m_records.status().voters;
+    if (m_read_at || std::count(voters.begin(), voters.end(), m_records.id()) == 0) return;
+    adopt(m_records.local_copy(std::string(apps_prefix)));
+}
+
+covey::task<void> app_service::synchronize(bool is_forced) {
+    const auto alone = co_await m_synchronizing.lock();
+    const store_status status = m_records.status();
+    if (!is_forced && !is_read_due(status)) co_return;
+    record_request request;
+    request.prefixes = {std::string(apps_prefix), std::string(rollouts_prefix)};
+    if (status.is_leader) request.prefixes.push_back(active_jobs_prefix + std::string(app_job_prefix));
+    record_result read;
+    try {
+        read = co_await m_records.execute(request);
+    } catch (const covey::error&) {
+        // Ports and replicas continue with what was last read.
+    }
+    app_catalog concluded;
+    const auto decide = [&] {
+        if (read.status != record_status::done) return adopt_own_copy();
+        adopt(read.records);
+        request = {control_scheduled(read.records, status), {}, {}, status.term};
+        const std::lock_guard lock(m_mutex);
+        concluded = conclusions();
+    };
+    co_await covey::blocking(decide);
+    if (!request.writes.empty()) {
+        const record_result written = co_await m_records.execute_here(request);
+        if (written.status == record_status::conflict) m_setup.records_changed.set();
+        m_setup.jobs_changed.set();
+    }
+    for (const auto& each : concluded) co_await write_app(m_records, each.first, each.second);
+}
+
+// ---- Leaving
+
+void app_service::begin_leaving() {
+    const std::lock_guard lock(m_mutex);
+    m_is_leaving = true;
+    m_setup.changed.set();
+}
+
+/// Returns the apps with requests in progress here, or with a replica that waits for its successor.
+std::set<std::string> app_service::busy_apps(bool waits_for_successors) {
+    std::set<std::string> names;
+    const std::lock_guard lock(m_mutex);
+    const bool has_leader = m_read_at && steady_ms() - *m_read_at < 5s;
+    if (!waits_for_successors || !has_leader) m_replicas.retire([](const replica_report& each) { return !each.is_local; });
+    for (const auto& [name, each] : m_apps) {
+        if (each.gateway.has_port()) names.insert(name);
+        for (const replica_report& replica : m_reports[m_records.id()].about(name).replicas) {
+            if (!replica.is_local && (replica.state == replica_state::ready || m_relay.users(replica.address()) != 0)) names.insert(name);
+        }
+    }
+    return names;
+}
+
+std::size_t app_service::close(time limit) {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_is_leaving = m_is_closing = true;
+    }
+    const time began = steady_ms();
+    const time successor_wait = m_records.daemons().size() > 1 ? std::min(limit / 2, max_successor_wait) : 0ms;
+    for (;;) {
+        const time elapsed = steady_ms() - began;
+        const std::size_t busy = busy_apps(elapsed < successor_wait).size();
+        if (busy == 0 || elapsed >= limit) {
+            m_replicas.retire([](const replica_report&) { return true; });
+            return busy;
+        }
+        m_setup.changed.set();
+        std::this_thread::sleep_for(20ms);
+    }
+}
+
+covey::task<void> take_apps_report(covey::context& ctx, apps_report report, bool passes_on) {
+    for_daemon<app_service>(ctx).hear(report);
+    const covey::peer_id leader = state_service<record_store>().status().leader;
+    if (!passes_on || !leader) co_return;
+    passes_on = false;
+    co_await covey::remote(covey::on(leader), take_apps_report, std::as_const(report), passes_on);
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::take_apps_report>;

@@ -1,0 +1,91 @@
+// The apps on one daemon: connects its ports, replicas and controllers to the records and to the other daemons.
+#pragma once
+
+#include <peerd/apps/app_controller.hpp>
+#include <peerd/apps/app_gateway.hpp>
+#include <peerd/apps/app_host.hpp>
+#include <peerd/apps/replica_host.hpp>
+#include <peerd/jobs/job_files.hpp>
+
+#include <covey/task/async_mutex.hpp>
+
+namespace peerd {
+
+/// Thread-safe.
+class app_service {
+public:
+    using time = std::chrono::milliseconds;
+
+    struct setup {
+        std::string machine;
+        std::string bound_host;  ///< these two are IP addresses of the daemon
+        std::string advertised_host;
+        std::string addresses_file;
+        covey::event& changed;          ///< `update` should be called
+        covey::event& records_changed;  ///< `synchronize` should be called
+        covey::event& jobs_changed;     ///< the scheduler should plan
+    };
+
+    app_service(job_files& files, job_runner& runner, covey::scope& tasks, setup how);
+
+    /// Does all that needs no leader. Call it several times a second.
+    void update();
+    /// Reads the records if that is due or `is_forced`, and writes what the controllers have decided. Call it several times a second.
+    covey::task<void> synchronize(bool is_forced);
+    void hear(apps_report report);
+
+    /// A launch step for all jobs.
+    covey::task<void> add_variables(const job_spec& spec, job_order& order, launch_options& launch);
+    replica_host& replicas() noexcept { return m_replicas; }
+
+    std::string reserve_port(const std::string& name, const std::string& listen);
+    /// Returns what this daemon has heard, which is complete if it is a gateway of the app.
+    app_details details(const std::string& name) const;
+
+    /// Has the scheduled replicas replaced on other daemons.
+    void begin_leaving();
+    /// Closes the ports, and blocks until all requests have ended or `limit` is over. Returns the number of apps that still had some.
+    std::size_t close(time limit);
+
+private:
+    struct app {
+        app_gateway gateway;
+        std::optional<app_controller> local{};
+        std::optional<app_controller> scheduled{};
+        std::uint64_t starts = 0;
+        std::string failure{};  // of the current version, until a replica is ready
+        time refuses_until{};
+    };
+
+    app& app_named(const std::string& name);
+    const app_entry& entry_of(const std::string& name) const;
+    bool take(apps_report report, time now);
+    void note_change(const std::string& name, daemon_id daemon, const replica_report& replica, const replica_report* before, time now);
+    void control_local(const std::string& name, app& each, time now);
+    std::set<daemon_id> recipients_of(const apps_report& own) const;
+    bool is_read_due(const store_status& status) const;
+    void adopt(const record_map& records);
+    void adopt_own_copy();
+    std::vector<record_write> control_scheduled(const record_map& records, const store_status& status);
+    app_catalog conclusions() const;
+    std::set<std::string> busy_apps(bool waits_for_successors);
+
+    record_store& m_records;
+    const setup m_setup;
+    app_relay m_relay;
+    replica_host m_replicas;
+    report_sender m_sender;
+    covey::async_mutex m_synchronizing;
+    std::optional<std::string> m_addresses;  // as written; guarded by that
+    mutable std::mutex m_mutex;              // guards the rest
+    app_catalog m_catalog;
+    std::optional<time> m_read_at;  // changes under both mutexes
+    heard_reports m_reports;
+    std::map<std::string, app> m_apps;
+    std::uint64_t m_term = 0;  // in which this daemon leads
+    time m_leads_since{};
+    bool m_is_leaving = false;
+    bool m_is_closing = false;
+};
+
+}  // namespace peerd

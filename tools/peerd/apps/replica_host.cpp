@@ -1,0 +1,295 @@
+#include <peerd/apps/replica_host.hpp>
+
+#include <peerd/apps/secrets.hpp>
+#include <peerd/remote/workspace.hpp>
+
+#include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
+
+#include <algorithm>
+#include <cerrno>
+#include <system_error>
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Keys of a replica's job_spec::extras. @{
+constexpr const char* build_extra = "app/build";
+constexpr const char* rollout_extra = "app/rollout";
+constexpr const char* local_extra = "app/local";
+constexpr const char* ready_limit_extra = "app/ready_limit";
+constexpr const char* health_extra = "app/health";
+constexpr const char* health_timeout_extra = "app/health_timeout";
+/// @}
+
+/// Checked without --health. A program that does not have it shows that it is alive by saying so.
+constexpr const char* implicit_health_path = "/v2/health/ready";
+constexpr std::chrono::milliseconds health_period = 1s;
+constexpr std::chrono::milliseconds max_check_time = 5s;
+constexpr auto replica_drain_limit = 60s;
+constexpr auto failure_report_time = 10s;
+
+/// Sockets with SO_REUSEADDR share a port as long as only one of them listens.
+std::uint16_t reserve_loopback_port(descriptor& reservation) {
+    reservation = descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    socklen_t size = sizeof address;
+    const int yes = 1;
+    if (bind(reservation.get(), reinterpret_cast<sockaddr*>(&address), size) != 0 ||
+        setsockopt(reservation.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) != 0 ||
+        getsockname(reservation.get(), reinterpret_cast<sockaddr*>(&address), &size) != 0)
+        throw std::system_error(errno, std::generic_category(), "cannot reserve a port");
+    return ntohs(address.sin_port);
+}
+
+/// `prefix`: "NAME=".
+std::string last_value_of(const std::vector<std::string>& environment, std::string_view prefix) {
+    const auto found = std::find_if(environment.rbegin(), environment.rend(), [&](const auto& each) { return each.starts_with(prefix); });
+    return found != environment.rend() ? found->substr(prefix.size()) : "";
+}
+
+std::uint64_t token_of_order(const job_order& order) { return std::stoull(last_value_of(order.environment, "COVEY_JOB_TOKEN=")); }
+
+/// A local replica has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
+std::vector<std::string> local_environment(const std::vector<std::string>& of_job, const std::vector<std::string>& given) {
+    std::vector<std::string> changes = without_own_variables();
+    changes.insert(changes.end(), given.begin(), given.end());
+    for (const char* const kept : {"COVEY_KEY_FILE=", "COVEY_NAME=", "COVEY_JOB_STORAGE=", "COVEY_APPS_FILE="}) {
+        if (last_value_of(given, kept).empty()) changes.push_back(kept + last_value_of(of_job, kept));
+    }
+    return changes;
+}
+
+std::string with_last_errors(const std::string& cause, std::string errors) {
+    errors.erase(errors.find_last_not_of('\n') + 1);
+    return errors.empty() || cause.find(errors) != std::string::npos ? cause : cause + ": " + errors;
+}
+
+}  // namespace
+
+job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t rollout) {
+    const auto& [build, options] = app.versions.front();
+    job_spec spec;
+    spec.id = std::move(id);
+    spec.program = build.program;
+    spec.blobs = build.blobs;
+    spec.argv = build.argv;
+    spec.environment = build.environment;
+    spec.environment.push_back("COVEY_APP=" + std::string(app_of_replica(spec.id)));
+    if (rollout != 0) spec.environment.emplace_back("COVEY_APP_TRIAL=1");
+    spec.by = build.by;
+    spec.peers = options.peers;
+    spec.needs = {options.cpus, options.gpus, options.memory_mib, options.resources};
+    spec.where = options.where;
+    spec.max_requeues = 0;
+    spec.extras = options.extras;
+    name_secrets(spec, build.secrets);
+    spec.extras[app_version_extra] = std::to_string(app.version_id);
+    spec.extras[build_extra] = std::to_string(build.number);
+    spec.extras[rollout_extra] = std::to_string(rollout);
+    spec.extras[ready_limit_extra] = std::to_string(build.ready_limit_s);
+    spec.extras[health_timeout_extra] = std::to_string(options.health_timeout_s);
+    if (app.is_local()) spec.extras[local_extra] = "1";
+    if (app.is_local() || !options.health.empty()) spec.extras[health_extra] = options.health == no_health_check ? "" : options.health;
+    return spec;
+}
+
+std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec& spec, std::uint64_t token, bool has_main) {
+    std::shared_ptr<replica>& each = m_replicas[{spec.id, token}];
+    if (each != nullptr && each->report.state != replica_state::ended) return each;
+    each = std::make_shared<replica>();
+    each->report.id = spec.id;
+    each->report.token = token;
+    each->report.version = number_extra(spec, app_version_extra);
+    each->report.build = number_extra(spec, build_extra);
+    each->report.rollout = number_extra(spec, rollout_extra);
+    each->report.has_main = has_main;
+    each->report.is_local = spec.extras.contains(local_extra);
+    each->lacks_mesh = spec.peers > 1;
+    each->ready_limit = std::chrono::seconds(number_extra(spec, ready_limit_extra));
+    each->health_timeout = std::chrono::seconds(number_extra(spec, health_timeout_extra));
+    each->is_check_implicit = !spec.extras.contains(health_extra);
+    each->check.path = each->is_check_implicit ? implicit_health_path : spec.extras.at(health_extra);
+    each->check.timeout = std::min(max_check_time, each->health_timeout);
+    return each;
+}
+
+void replica_host::add_port(const job_spec& spec, job_order& order, launch_options& launch) {
+    constexpr std::string_view placeholder = "{port}";
+    const std::lock_guard lock(m_mutex);
+    replica& each = *replica_for(spec, token_of_order(order), launch.has_main);
+    each.check.port = reserve_loopback_port(each.reservation);
+    const std::string port = std::to_string(each.check.port);
+    for (std::string& word : order.argv) {
+        for (std::size_t at = word.find(placeholder); at != std::string::npos; at = word.find(placeholder))
+            word.replace(at, placeholder.size(), port);
+    }
+    if (each.report.is_local) {
+        order.job = spec.id.substr(0, spec.id.rfind(':'));
+        std::erase(order.environment, "COVEY_CLUSTER=job-" + std::to_string(each.report.token));
+    }
+    launch.adjustments.emplace_back([port, is_local = each.report.is_local, given = spec.environment](program& what, std::uint32_t) {
+        // Replicas reuse their ids, so they have no journal.
+        std::erase_if(what.environment,
+                      [](const auto& set) { return set.starts_with("COVEY_JOB_ID=") || set.starts_with("COVEY_JOB_TOKEN="); });
+        if (is_local) what.environment = local_environment(what.environment, given);
+        what.environment.push_back("PORT=" + port);
+    });
+}
+
+covey::task<void> replica_host::add_files(const job_spec& spec, job_order& order, launch_options& launch) {
+    std::shared_ptr<replica> each;
+    std::shared_ptr<const workspace> folder;
+    const auto open = [&] {
+        std::unique_lock lock(m_mutex);
+        each = replica_for(spec, token_of_order(order), launch.has_main);
+        const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
+        if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) folder = kept->second;
+        lock.unlock();
+        if (folder == nullptr) folder = std::make_shared<const workspace>(m_programs, spec.program);
+        lock.lock();
+        if (each->report.is_local) m_workspaces[key] = folder;
+    };
+    co_await covey::blocking(open);
+    launch.adjustments.emplace_back([this, each, folder](program& what, std::uint32_t) {
+        folder->apply(what);
+        const std::lock_guard lock(m_mutex);
+        each->check.token = last_value_of(what.environment, "COVEY_HTTP_TOKEN=");
+    });
+    if (launch.has_main) m_tasks.spawn(keep_checking(each));
+}
+
+void replica_host::keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions) {
+    std::vector<std::shared_ptr<const workspace>> unused;  // their files are removed after the mutex is released
+    const std::lock_guard lock(m_mutex);
+    std::erase_if(m_workspaces, [&](const auto& each) {
+        if (versions.contains(each.first)) return false;
+        unused.push_back(each.second);
+        return true;
+    });
+}
+
+covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
+    for (const time began = steady_ms();;) {
+        health_check check;
+        time pause = health_period;
+        {
+            const std::lock_guard lock(m_mutex);
+            check = each->check;
+            if (!each->report.was_ready) pause = std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
+        }
+        co_await covey::schedule_after(pause);
+        std::string complaint = co_await m_relay.probe(check);
+        if (!note_check(*each, std::move(complaint))) co_return;
+    }
+}
+
+/// Returns false if no further check is needed.
+bool replica_host::note_check(replica& each, std::string complaint) {
+    const std::lock_guard lock(m_mutex);
+    if (each.report.state >= replica_state::stopping) return false;
+    const bool lacks_route = complaint.find(" got status 4") != std::string::npos || complaint.ends_with(" got status 501");
+    // One slow answer may come from a burst, which would withdraw all replicas at once.
+    const bool is_excused = each.complaint.empty() && complaint.find(" got no response") != std::string::npos;
+    each.complaint = each.is_check_implicit && lacks_route ? "" : std::move(complaint);
+    if (each.complaint.empty() && !each.lacks_mesh) {
+        enter(each, replica_state::ready);
+    } else if (each.report.was_ready && !is_excused) {
+        enter(each, replica_state::unhealthy);
+    }
+    return !each.report.was_ready || !each.check.path.empty();
+}
+
+void replica_host::enter(replica& each, replica_state state) {
+    const replica_state before = std::exchange(each.report.state, state);
+    if (before == state) return;
+    if (before == replica_state::ready) m_relay.withdraw(each.report.address());
+    each.deadline = steady_ms();
+    if (state == replica_state::ready) {
+        m_relay.offer(each.report.address(), each.check.port);
+        each.report.was_ready = true;
+        each.deadline = time::max();
+    } else if (state == replica_state::unhealthy) {
+        each.deadline += each.health_timeout;
+    } else if (state == replica_state::stopping) {
+        each.deadline += replica_drain_limit;
+    } else {
+        each.reservation.reset();
+        if (!each.report.failure.empty()) each.deadline += failure_report_time;
+    }
+    m_changed.set();
+}
+
+void replica_host::follow(replica& each, const replica_attempt& attempt, bool is_leaving) {
+    using outcome = attempt_report::outcome;
+    replica_report& report = each.report;
+    const time now = steady_ms();
+    if (std::exchange(report.pid, attempt.main_pid) != attempt.main_pid && report.state == replica_state::starting)
+        each.deadline = now + each.ready_limit;
+    each.lacks_mesh = each.lacks_mesh && attempt.report.main_address.empty();
+    std::string cause;
+    if (report.state < replica_state::stopping) {
+        // The scheduler moves a replica that a daemon has lost or refused.
+        const outcome result = attempt.report.state;
+        if (result == outcome::exited && report.pid != 0) {
+            cause = "the program ended with " + attempt.report.reason;
+        } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
+            cause = attempt.report.reason;
+        } else if (now >= each.deadline && report.was_ready) {
+            cause = "the program failed its health checks for --health-timeout; " + each.complaint;
+        } else if (now >= each.deadline && each.lacks_mesh) {
+            cause = "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
+        } else if (now >= each.deadline && each.complaint.starts_with("GET ")) {
+            cause = "the program did not pass its health check within --ready-limit; " + each.complaint;
+        } else if (now >= each.deadline) {
+            cause = "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
+        }
+        if (each.is_check_implicit && !each.complaint.empty() && cause.ends_with(each.complaint)) cause += " (--health changes this check)";
+        if (!cause.empty()) report.failure = with_last_errors(cause, attempt.last_errors);
+        if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
+    }
+    if (attempt.is_over) return enter(each, replica_state::ended);
+    if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
+    each.is_ending = !cause.empty() || m_relay.users(report.address()) == 0 || (now >= each.deadline && !is_leaving);
+    if (each.is_ending) m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);
+}
+
+std::vector<replica_report> replica_host::update(bool is_leaving) {
+    const std::lock_guard lock(m_mutex);
+    for (const replica_attempt& attempt : m_runner.poll_replicas()) {
+        const job_assignment& job = *attempt.assignment;
+        follow(*replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving);
+    }
+    std::erase_if(m_replicas, [](const auto& each) {
+        return each.second->report.state == replica_state::ended && steady_ms() >= each.second->deadline;
+    });
+    std::vector<replica_report> all;
+    all.reserve(m_replicas.size());
+    for (const auto& each : m_replicas) all.push_back(each.second->report);
+    return all;
+}
+
+void replica_host::start_local(job_spec spec) {
+    std::unique_lock lock(m_mutex);
+    const std::uint64_t token = m_last_token = std::max(m_last_token + 1, static_cast<std::uint64_t>(wall_clock_ms()));
+    lock.unlock();
+    m_runner.start_local_replica(std::move(spec), token);
+    m_changed.set();
+}
+
+void replica_host::retire(const std::function<bool(const replica_report&)>& is_chosen) {
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [key, each] : m_replicas) {
+        if (each->report.state < replica_state::stopping && is_chosen(each->report)) enter(*each, replica_state::stopping);
+    }
+}
+
+}  // namespace peerd

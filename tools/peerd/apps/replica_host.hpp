@@ -1,0 +1,67 @@
+// The replicas on this daemon. The job runner supervises their processes; this adds their ports, health checks and draining.
+#pragma once
+
+#include <peerd/apps/app_reports.hpp>
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/jobs/job_runner.hpp>
+
+namespace peerd {
+
+class workspace;
+
+/// Returns the job that runs a replica of the app's first version. `rollout`: the one that tries that version, or 0.
+job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t rollout);
+
+/// Thread-safe.
+class replica_host {
+public:
+    /// `changed` is set when `update` should be called.
+    replica_host(job_runner& runner, program_store& programs, app_relay& relay, covey::scope& tasks, covey::event& changed)
+        : m_runner(runner), m_programs(programs), m_relay(relay), m_tasks(tasks), m_changed(changed) {}
+
+    /// The launch steps of a replica. The second comes after all that set variables. @{
+    void add_port(const job_spec& spec, job_order& order, launch_options& launch);
+    covey::task<void> add_files(const job_spec& spec, job_order& order, launch_options& launch);
+    /// @}
+
+    /// Follows the runner, and ends the replicas that have failed or drained. `is_leaving`: requests have no time limit of their own.
+    std::vector<replica_report> update(bool is_leaving);
+    void start_local(job_spec spec);
+    /// The chosen replicas get no more requests, and end after their last one.
+    void retire(const std::function<bool(const replica_report&)>& is_chosen);
+    /// The workspace of a local version outlasts its processes, so that a start after idleness costs only the exec.
+    void keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions);
+
+private:
+    using time = std::chrono::milliseconds;
+    struct replica {
+        replica_report report;
+        descriptor reservation;  // keeps the port from being given to anybody else
+        health_check check;
+        bool is_check_implicit = false;
+        std::string complaint;  // of the last check
+        time ready_limit{};
+        time health_timeout{};
+        time deadline = time::max();  // of its state
+        bool lacks_mesh = false;      // its workers have nothing to join yet
+        bool is_ending = false;
+    };
+
+    std::shared_ptr<replica> replica_for(const job_spec& spec, std::uint64_t token, bool has_main);
+    void follow(replica& each, const replica_attempt& attempt, bool is_leaving);
+    void enter(replica& each, replica_state state);
+    covey::task<void> keep_checking(std::shared_ptr<replica> each);
+    bool note_check(replica& each, std::string complaint);
+
+    job_runner& m_runner;
+    program_store& m_programs;
+    app_relay& m_relay;
+    covey::scope& m_tasks;
+    covey::event& m_changed;
+    std::mutex m_mutex;                                                                              // guards the rest, and the replicas
+    std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<replica>> m_replicas;            // by id and token
+    std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<const workspace>> m_workspaces;  // by app and version
+    std::uint64_t m_last_token = 0;
+};
+
+}  // namespace peerd
