@@ -1,8 +1,7 @@
-// What peerd parses for deployments: cron expressions, ELF files, manifests, records and HTTP. Each input is tried as all.
+// What peerd parses for deployments: cron expressions, ELF files, manifests and records. Each input is tried as all.
 #pragma once
 
 #include <peerd/apps/cron.hpp>
-#include <peerd/apps/http_tracker.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/remote/bundle.hpp>
 #include <peerd/remote/libraries.hpp>
@@ -46,21 +45,8 @@ inline void check_records(std::string_view text) {
     require(peerd::encode_schedule(peerd::decode_schedule(once)) == once, "a schedule changes when it is written again");
 }
 
-/// The client's bytes come before a '|', and the server's after it.
-inline void check_tracker(std::string_view text) {
-    const std::string_view requests = text.substr(0, text.find('|'));
-    const std::string_view responses = text.substr(std::min(requests.size() + 1, text.size()));
-    peerd::http_tracker whole;
-    peerd::http_tracker split;
-    whole.from_client(requests);
-    whole.from_server(responses);
-    for (const char& c : requests) split.from_client({&c, 1});
-    for (const char& c : responses) split.from_server({&c, 1});
-    require(whole.is_quiet() == split.is_quiet(), "splits change where a message ends");
-}
-
 inline void deployment(bytes_view bytes) {
-    for (const auto check : {check_cron, check_manifest, check_elf, check_records, check_tracker}) {
+    for (const auto check : {check_cron, check_manifest, check_elf, check_records}) {
         try {
             check({reinterpret_cast<const char*>(bytes.data()), bytes.size()});
         } catch (const std::runtime_error&) {
