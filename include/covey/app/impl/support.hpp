@@ -5,8 +5,9 @@
 #include <covey/sched/pool.hpp>
 #include <covey/task/on.hpp>
 
-#include <openssl/rand.h>
+#include <openssl/crypto.h>
 #include <openssl/sha.h>
+#include <unistd.h>
 
 #include <array>
 #include <cstdlib>
@@ -34,13 +35,13 @@ inline std::string digest_of(std::string_view text) {
     std::array<unsigned char, SHA256_DIGEST_LENGTH> hash{};
     if (SHA256(reinterpret_cast<const unsigned char*>(text.data()), text.size(), hash.data()) == nullptr)
         throw basic_error<>("cannot name a call: OpenSSL does not provide SHA-256");
+    OPENSSL_thread_stop();  // this thread may outlive OpenSSL's cleanup at exit
     return util::to_hex(std::as_bytes(std::span(hash).first(16)));
 }
 
 inline std::string random_key() {
     std::array<unsigned char, 16> bits{};
-    if (RAND_bytes(bits.data(), static_cast<int>(bits.size())) != 1)
-        throw basic_error<>("cannot name a call: OpenSSL has no random numbers");
+    if (::getentropy(bits.data(), bits.size()) != 0) throw basic_error<>("cannot name a call: the system has no random numbers");
     return util::to_hex(std::as_bytes(std::span(bits)));
 }
 
