@@ -76,6 +76,13 @@ def types():
         refused("^" + text, "get", client("spawn", "fail", how))
     assert "internal detail" in replica.process.output()
     refused("another type", "get-int", client("spawn", "echo", "1"))
+    swapped = {b"side::buying": b"side::giving", b"side::giving": b"side::buying"}  # as in a build with the other order
+    Path("other").write_bytes(re.sub(b"|".join(swapped), lambda found: swapped[found[0]], Path(PROGRAM).read_bytes()))
+    Path("other").chmod(0o700)
+    trade = client("order", "trade")
+    assert client("get-order", trade) == "same"
+    refused("another type", "get-order", trade, program="./other")
+    refused("other types", "order", "trade", program="./other")
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(f"http://{replica.address}/covey/demo/call", b'{"function":"scale","arguments":[5,2]}') as response:
         assert json.load(response)["value"] == 10

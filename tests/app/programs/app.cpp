@@ -16,6 +16,11 @@ using covey::sync_wait;
 using std::chrono::milliseconds;
 using words = std::vector<std::string>;
 
+enum class side : unsigned char { buying, giving };
+struct order {
+    side direction = side::buying;
+};
+
 void note_start(const std::string& path) { std::ofstream(path + ".runs", std::ios::app) << ::getpid() << std::endl; }
 
 /// Waits until the file exists.
@@ -54,6 +59,7 @@ covey::task<void> serve(covey::peer& self) {
     app::functions functions(options);
     functions.add("echo", [](std::string text) { return text; });
     functions.add("scale", [](milliseconds time, int factor) { return time * factor; });
+    functions.add("trade", [](order given) { return given; });
     functions.add("nothing", [] {});
     functions.add("gate", gate);
     functions.add("block", blocking_gate);
@@ -72,6 +78,9 @@ std::string run(const words& args) {
     if (command == "get-int") return std::to_string(sync_wait(app::spawned_call<int>(name, options).get()));
     if (command == "done") return sync_wait(app::spawned_call<void>(name, options).is_done()) ? "yes" : "no";
     if (command == "cancel") return sync_wait(app::spawned_call<void>(name, options).cancel()), "";
+    if (command == "order") return sync_wait(app::function<order(order)>("demo", name, options).spawn({side::giving})).id();
+    if (command == "get-order")
+        return sync_wait(app::spawned_call<order>(name, options).get()).direction == side::giving ? "same" : "other";
     if (command == "void") return sync_wait(app::function<void()>("demo", name, options).call()), "";
     if (command == "milliseconds")
         return std::to_string(sync_wait(app::function<milliseconds(milliseconds, int)>("demo", name, options).call(2s, 3)).count());
