@@ -64,6 +64,28 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
     CHECK(jobs["a"].requeues == 0);
 }
 
+TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and leave no record") {
+    hosts[0].labels[replicas_label] = "yes";
+    for (const char* const id : {"app:web:0", "app:web:1"}) {
+        submit(id, 1, 0);
+        CHECK(jobs[id].shares.at(0).daemon == 1);
+    }
+    now_ms += 60'000;
+    plan();
+    CHECK_FALSE(jobs["app:web:1"].spec.extras.contains(crowded_extra));
+
+    hosts[1].labels[replicas_label] = "yes";
+    submit("app:web:2", 1, 0);
+    CHECK(jobs["app:web:2"].shares.at(0).daemon == 2);
+    exit("app:web:2", 0);
+    CHECK(active.size() == 2);
+    CHECK_FALSE(jobs["app:web:2"].has_ended());
+    plan();
+    plan();
+    CHECK_FALSE(jobs["app:web:0"].spec.extras.contains(crowded_extra));
+    CHECK(jobs["app:web:1"].spec.extras.contains(crowded_extra));
+}
+
 TEST_CASE_METHOD(scene, "a stopped job that a closing daemon has not started is not started elsewhere") {
     submit("a", 1, 0);
     jobs["a"].stopped_by = "ann";

@@ -46,7 +46,7 @@ replica_policy::replica app_controller::replica_of(const job_record& job, const 
             if (is_recent && !is_leaving && each.state < replica_state::stopping) ++intact_shares;
         }
     }
-    seen.is_degraded = seen.state == replica_state::ready && intact_shares < job.shares.size();
+    seen.is_degraded = seen.state == replica_state::ready && (intact_shares < job.shares.size() || job.spec.extras.contains(crowded_extra));
     return seen;
 }
 

@@ -36,7 +36,7 @@ public:
         replica_state state = replica_state::queued;
         daemon_id daemon = 0;
         bool is_leaving = false;   ///< its daemon drains
-        bool is_degraded = false;  ///< it has lost workers
+        bool is_degraded = false;  ///< it has lost workers, or would be safer on another daemon
         bool holds_resources = false;
         obstacle waits_for = obstacle::capacity;
         std::string reason{};  ///< why it is queued

@@ -169,6 +169,41 @@ const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacit
     return ahead;
 }
 
+/// Marks a replica that shares its daemon with another while a fixed daemon has none. An app that is changing, or whose starts have
+/// failed on some daemon, stays as it is.
+void mark_crowded_replicas(std::vector<job_record>& jobs, const std::vector<host_capacity>& hosts, std::int64_t wall_ms) {
+    constexpr std::int64_t settling_ms = 10'000;
+    std::map<std::string_view, std::vector<job_record*>> apps;
+    for (job_record& job : jobs) {
+        if (is_replica_id(job.spec.id)) apps[app_of_replica(job.spec.id)].push_back(&job);
+    }
+    for (const auto& app : apps) {
+        const auto is_settled = [&](const job_record* job) {
+            const std::map<std::string, std::string>& extras = job->spec.extras;
+            return job->phase == job_phase::running && job->stopped_by.empty() && wall_ms - job->started_ms >= settling_ms &&
+                   number_extra(job->spec, app_version_extra) == number_extra(app.second[0]->spec, app_version_extra) &&
+                   !extras.contains(crowded_extra) && !extras.contains(avoided_daemon_extra) && !extras.contains(refusals_extra);
+        };
+        if (!std::all_of(app.second.begin(), app.second.end(), is_settled)) continue;
+        std::set<daemon_id> used;
+        job_record* crowded = nullptr;
+        for (job_record* const job : app.second) crowded = used.insert(job->shares[0].daemon).second ? crowded : job;
+        if (crowded == nullptr) continue;
+        std::vector<host_capacity> open;
+        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [crowded](const host_capacity& each) {
+            return each.fits(crowded->spec) && job_ahead_on(each, crowded->spec) == nullptr;
+        });
+        const auto is_better = [&used](const host_capacity& each) { return !each.is_autoscaled && !used.contains(each.host->daemon); };
+        if (std::none_of(open.begin(), open.end(), is_better)) continue;
+        job_record successor;
+        successor.spec = crowded->spec;
+        successor.spec.extras.erase(storage_extra);
+        note_crowding(open, successor.spec, jobs);
+        const std::vector<job_share> shares = place_job(open, successor);
+        if (!shares.empty() && !used.contains(shares[0].daemon)) crowded->spec.extras[crowded_extra] = "1";
+    }
+}
+
 std::string describe_needs(const job_spec& spec) {
     std::string text = std::to_string(spec.peers) + (spec.peers == 1 ? " peer" : " peers");
     const char* separator = " with ";
@@ -416,6 +451,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         if (job.phase == job_phase::queued && !backs_off) queue.push_back(&job);
     }
     std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
+    const auto runs_no_replicas = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; };
     for (job_record* const job : queue) {
         std::vector<host_capacity> open;
         const bool was_refused = expire_refusals(job->spec, wall_ms);
@@ -424,7 +460,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
         });
         if (is_replica_id(job->spec.id)) {
-            std::erase_if(open, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });
+            std::erase_if(open, runs_no_replicas);
             note_crowding(open, job->spec, jobs);
         }
         std::vector<job_share> shares = place_job(open, *job);
@@ -457,6 +493,8 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             reserve_shares(hosts, *job);
         }
     }
+    std::erase_if(hosts, runs_no_replicas);
+    mark_crowded_replicas(jobs, hosts, wall_ms);
 }
 
 job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {

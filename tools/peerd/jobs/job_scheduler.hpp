@@ -41,6 +41,9 @@ inline constexpr const char* waits_for_node_reason = "waits for a node of type "
 inline constexpr const char* cannot_run_reason = "the daemons cannot run ";
 /// @}
 
+/// Key of a replica's extras, set by the scheduler: a successor would run on a daemon that has none of its app.
+inline constexpr const char* crowded_extra = "app/crowded";
+
 struct host_report {
     daemon_id daemon = 0;
     std::uint64_t boot = 0;
