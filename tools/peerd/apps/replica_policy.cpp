@@ -39,9 +39,17 @@ class replica_policy::round {
 public:
     round(replica_policy& policy, const observation& seen, time now)
         : m_policy(policy), m_seen(seen), m_now(now), m_wanted(seen.next ? *seen.next : *seen.current) {
+        const std::string displaced = std::exchange(policy.m_displaced, {});
         for (std::size_t i = 0; i < seen.replicas.size(); ++i) {
             m_has_stopping = m_has_stopping || (at(i).state == replica_state::stopping && at(i).holds_resources);
-            if (at(i).state < replica_state::stopping) (is_intact(i, m_wanted) ? m_fresh : m_stale).push_back(i);
+            if (at(i).state >= replica_state::stopping) continue;
+            if (at(i).id == displaced) {
+                policy.m_displaced = displaced;
+                m_decided.stops.push_back(i);
+                m_has_stopping = true;
+            } else {
+                (is_intact(i, m_wanted) ? m_fresh : m_stale).push_back(i);
+            }
         }
         m_ready = count(m_fresh, replica_state::ready);
     }
@@ -61,12 +69,14 @@ public:
         }
         if (keeps_current) {
             const std::size_t needed = m_policy.demand(*m_seen.current, m_now);
-            resize(current, *m_seen.current, m_seen.load != 0 ? needed : m_seen.current->min, needed);
+            while (!m_stale.empty() && m_stale.size() + count(current, replica_state::ready) > needed) stop_one(m_stale);
+            const std::size_t wanted = m_seen.load != 0 ? needed : m_seen.current->min;
+            resize(current, *m_seen.current, wanted - std::min(wanted, m_stale.size()), needed);  // stale ones serve too
             m_stale.insert(m_stale.end(), current.begin(), current.end());
         }
         while (!is_on_trial && !m_stale.empty() && m_ready + m_stale.size() > target) stop_one(m_stale);
         const std::size_t surge = (target + 3) / 4;
-        resize(m_fresh, m_wanted, is_on_trial ? 1 : std::min(target, target + surge - m_stale.size()), target);
+        resize(m_fresh, m_wanted, is_on_trial ? 1 : std::min(target, target + surge - m_stale.size()), is_on_trial ? surge : target);
 
         m_decided.commits = m_seen.next && m_stale.empty() && m_ready >= std::max<std::size_t>(m_wanted.min, 1);
         if (!m_decided.commits) unblock();
@@ -129,6 +139,7 @@ private:
         });
         if (!m_stale.empty()) {
             stop_one(m_stale);
+            m_policy.m_displaced = at(m_decided.stops.back()).id;
             m_policy.m_has_made_room = true;
             m_policy.m_unblocked = m_now;
         } else if (m_seen.next && cause != obstacle::new_node && blocked >= min_blocked_timeout &&
@@ -197,6 +208,7 @@ replica_policy::decision replica_policy::step(const observation& seen, time now)
         m_max_ready = 0;
         m_progressed = m_unblocked = now;
         m_has_made_room = false;
+        m_displaced.clear();
     }
     std::erase_if(m_causes, [&](const auto& each) { return each.first != seen.rollout; });
     std::erase_if(m_failures, [&](const auto& each) { return !seen.current || each.first != seen.current->version; });

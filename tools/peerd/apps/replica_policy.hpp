@@ -83,6 +83,7 @@ private:
     time m_progressed{};
     time m_unblocked{};
     bool m_has_made_room = false;
+    std::string m_displaced;  // the replica that is to make it, until it is seen to stop
 };
 
 }  // namespace peerd
