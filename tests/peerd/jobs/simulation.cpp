@@ -34,7 +34,9 @@ struct job_daemon {
 
 class cluster : public simulated_store<job_daemon> {
 public:
-    using simulated_store::simulated_store;
+    cluster(std::uint64_t seed, defect flaw, coverage& seen) : simulated_store(seed, flaw, seen) {
+        if (m_machines.size() > 1 && seed % 2 == 1) m_workers.insert(m_machines.back().id);
+    }
 
 protected:
     void inject_fault() override {
@@ -42,6 +44,8 @@ protected:
         if (!m_random.chance(0.1) || !m.up || m.up->leaves_at) return simulated_store::inject_fault();
         m.up->leaves_at = m_now + up_to(2000);
         ++m_seen.closed_daemons;
+        m.is_removed = m_workers.contains(m.id);  // scale-down
+        m_seen.removed_workers += m.is_removed ? 1 : 0;
     }
     void advance_daemon(machine& m) override {
         run_processes(m);
@@ -214,10 +218,14 @@ protected:
 /// The only fault is the link between the leader and one daemon.
 class one_broken_link final : public cluster {
 public:
-    one_broken_link(std::uint64_t seed, defect flaw, coverage& seen) : cluster(seed, flaw, seen) { m_loss = 0; }
+    one_broken_link(std::uint64_t seed, defect flaw, coverage& seen) : cluster(seed, flaw, seen) {
+        m_loss = 0;
+        m_workers.clear();
+    }
 
 private:
     void inject_fault() override {}
+    void inject_restore() override {}
     void check() override {
         cluster::check();
         for (machine& m : m_machines) {
@@ -249,7 +257,10 @@ TEST_CASE("simulated faults lose no acknowledged job, and never run one twice at
                 seen.jobs, seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.requeues);
     std::printf("%u restores, %u refused starts, %u reused ids, %u closed daemons\n", seen.restores, seen.refusals, seen.reused_ids,
                 seen.closed_daemons);
+    std::printf("%u restores with two voters, %u broken links, %u clock jumps, %u removed workers\n", seen.two_voter_restores,
+                seen.broken_links, seen.clock_jumps, seen.removed_workers);
     if (seeds < 40) return;
+    CHECK(std::min({seen.two_voter_restores, seen.broken_links, seen.clock_jumps, seen.removed_workers}) > 0);
     CHECK(std::min({seen.restores, seen.refusals, seen.reused_ids, seen.closed_daemons}) > 0);
     CHECK(std::min({seen.jobs, seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.requeues}) > 0);
 }

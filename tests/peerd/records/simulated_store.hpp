@@ -19,6 +19,7 @@ enum class defect { none, ignores_sync, acknowledges_early, creates_second_store
 struct coverage {
     unsigned jobs = 0, increments = 0, torn_writes = 0, failed_writes = 0, replaced_voters = 0, requeues = 0;
     unsigned restores = 0, refusals = 0, reused_ids = 0, closed_daemons = 0;
+    unsigned two_voter_restores = 0, broken_links = 0, clock_jumps = 0, removed_workers = 0;
 };
 
 constexpr replica_time faults_end = 30s;
@@ -40,6 +41,7 @@ public:
         for (; m_now < run_end && m_violation.empty() && !m_is_verified; m_now += 50ms) {
             while (!m_events.empty() && m_events.begin()->first <= m_now) m_events.extract(m_events.begin()).mapped()();
             if (m_now < faults_end && m_random.chance(0.04)) inject_fault();
+            if (m_now < faults_end && is_changing_voters() && m_random.chance(0.02)) inject_restore();
             if (m_now == faults_end) heal();
             for (machine& m : m_machines) advance(m);
             check();
@@ -66,6 +68,7 @@ protected:
         std::uint64_t deaf_to = 0;  // a bit for each daemon
         std::int64_t clock_offset_ms = 0;
         bool is_restored = false;
+        bool is_removed = false;  // it never boots again
         std::size_t voters = 0;
     };
 
@@ -86,22 +89,34 @@ protected:
         a.deaf_to |= std::uint64_t{1} << b.id;
         b.deaf_to |= std::uint64_t{1} << a.id;
     }
-    /// One machine in a run goes back to a backup. Fewer than three voters need --recover for that.
+    /// One machine in a run goes back to a backup.
     void restore(machine& m) {
-        const auto knows_two_voters = [](const machine& each) { return each.voters == 2; };
-        if (m_has_restored || !m.files.has_backup() || std::any_of(m_machines.begin(), m_machines.end(), knows_two_voters)) return;
+        if (m_has_restored || !m.files.has_backup()) return;
+        m_seen.two_voter_restores += is_changing_voters() ? 1 : 0;
         m_has_restored = true;
         ++m_seen.restores;
         crash(m);
         m.files.restore_backup();
         m.is_restored = m_flaw != defect::trusts_restored_files;
     }
+    bool is_changing_voters() const {
+        const auto knows_two_voters = [](const machine& each) { return each.voters == 2; };
+        return std::any_of(m_machines.begin(), m_machines.end(), knows_two_voters);
+    }
+    /// A change of the voters is too short for other faults to hit it often.
+    virtual void inject_restore() { restore(any_machine()); }
     virtual void inject_fault() {
         machine& m = any_machine();
         const std::uint64_t side = m_random.next();
         switch (m_random.below(13)) {
-            case 6: break_link(m, any_machine()); break;
-            case 7: m.clock_offset_ms = side % 2 == 0 ? 0 : up_to(5'000'000'000).count() - 2'500'000'000; break;
+            case 6:
+                break_link(m, any_machine());
+                ++m_seen.broken_links;
+                break;
+            case 7:
+                m.clock_offset_ms = side % 2 == 0 ? 0 : up_to(5'000'000'000).count() - 2'500'000'000;
+                ++m_seen.clock_jumps;
+                break;
             case 8: restore(m); break;
             case 0:
                 for (machine& each : m_machines) each.deaf_to = (side >> each.id & 1) != 0 ? ~side : side;
@@ -140,6 +155,7 @@ protected:
             record_database& database = m.up->database.emplace("state.db", m.id, m.files.name(), static_cast<std::uint64_t>(m_now.count()));
             m.up->replica.emplace(m.id, database.load_header(), database.load_records(), database, replica_timing{100ms, 400ms, 3s},
                                   m_random.next(), m_now);
+            m.up->replica->set_non_voters(m_workers);
             if (m.is_restored) m.up->replica->set_restored();
         } catch (const std::runtime_error& e) {
             if (m.files.has_power() && !m.files.is_full) fail(e.what());
@@ -188,7 +204,7 @@ protected:
     // ---- daemons
 
     void advance(machine& m) {
-        if (!m.up && m_now >= m.boots_at) boot(m);
+        if (!m.up && !m.is_removed && m_now >= m.boots_at) boot(m);
         if (!m.up) return;
         record_replica& replica = *m.up->replica;
         const bool may_create = m.id == 1 || (m_flaw == defect::creates_second_store && m.id == 2);
@@ -202,7 +218,8 @@ protected:
         m_seen.replaced_voters += replica.header().voters.size() < voters ? 1 : 0;
         m.is_restored = replica.is_restored();
         m.voters = replica.header().voters.size();
-        if (voters == 3 && !m.files.has_backup() && m.files.has_power() && m_random.chance(0.02)) m.files.back_up();
+        const bool is_alone = m.id == 1 && m.voters < 2;  // such a copy cannot know that others have more
+        if (!is_alone && !m.files.has_backup() && m.files.has_power() && m_random.chance(0.02)) m.files.back_up();
         advance_daemon(m);
         if (m_now < faults_end && m_random.chance(0.04)) increment(m);
         if (m_now > faults_end + 5s && m_now % 1s == 0ms) verify(m);
@@ -240,6 +257,7 @@ protected:
     const defect m_flaw;
     coverage& m_seen;
     std::deque<machine> m_machines;
+    std::set<daemon_id> m_workers;
     std::multimap<replica_time, std::function<void()>> m_events;
     replica_time m_now{};
     double m_loss = 0;

@@ -33,6 +33,7 @@ public:
 
 private:
     void inject_fault() override {}
+    void inject_restore() override {}
     void check() override {
         const auto leads = [](const machine& m) { return m.up && m.up->replica->is_leader(); };
         if (m_now == 10s) {
@@ -57,6 +58,49 @@ TEST_CASE("a restored voter forms no majority with one that is behind") {
         CHECK(restored_majority(seed, defect::none, seen).run().empty());
     }
     CHECK_FALSE(restored_majority(4, defect::trusts_restored_files, seen).run().empty());
+}
+
+/// The first daemon goes back to a copy from when there were fewer voters.
+class early_copy final : public counter_store {
+public:
+    /// With two voters in the copy, the second never hears that the third was added, and the third is away at the restore.
+    early_copy(std::uint64_t seed, std::size_t voters, coverage& seen) : counter_store(seed, defect::none, seen), m_voters(voters) {
+        m_loss = 0;
+    }
+
+private:
+    void inject_fault() override {}
+    void inject_restore() override {}
+    void check() override {
+        machine& first = m_machines[0];
+        if (m_now < 10s && first.voters == m_voters) first.files.back_up();
+        if (m_voters == 2 && m_second == nullptr && first.voters == 3) {
+            m_second = &m_machines[first.up->replica->header().voters[1] - 1];
+            m_second->deaf_to = ~std::uint64_t{0};
+        }
+        if (m_now != 10s) return;
+        if (m_second != nullptr) {
+            machine& third = m_machines[first.up->replica->header().voters[2] - 1];
+            crash(third);
+            third.boots_at = faults_end;
+            m_second->deaf_to = 0;
+        }
+        restore(first);
+    }
+
+    const std::size_t m_voters;
+    machine* m_second = nullptr;
+};
+
+TEST_CASE("a copy from before other voters joined loses none of their writes") {
+    const std::size_t voters = GENERATE(1U, 2U);
+    coverage seen;
+    for (std::uint64_t seed = 4; seed < 25; seed += 5) {
+        CAPTURE(voters, seed);
+        CHECK_THAT(early_copy(seed, voters, seen).run(), Catch::Matchers::Equals(""));
+    }
+    CHECK(seen.restores == 5);
+    CHECK(seen.two_voter_restores == (voters == 2 ? 5U : 0U));
 }
 
 }  // namespace covey_test_records_simulation

@@ -3,6 +3,7 @@
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
+#include <cstdlib>
 
 namespace peerd {
 
@@ -12,6 +13,7 @@ using message_type = replica_message::type;
 
 constexpr std::size_t replica_history_max = 64;
 constexpr std::size_t replica_pending_max = 4096;
+constexpr const char* next_voter_key = "voters/next";
 
 bool is_oversized(const record_write& write) {
     return write.key.size() > record_request::key_bytes_max || (write.value && write.value->size() > record_request::value_bytes_max);
@@ -30,6 +32,17 @@ record_replica::record_replica(daemon_id self, replica_header header, record_map
 }
 
 bool record_replica::is_voter(daemon_id id) const { return std::count(m_header.voters.begin(), m_header.voters.end(), id) != 0; }
+
+std::optional<daemon_id> record_replica::next_voter() const {
+    const auto found = m_records.find(next_voter_key);
+    if (m_header.voters.size() != 2 || found == m_records.end()) return std::nullopt;
+    return std::strtoull(found->second.value.c_str(), nullptr, 10);
+}
+
+void record_replica::set_restored() noexcept {
+    m_is_restored = true;
+    if (m_header.voters.size() == 1) m_election_at = m_now + 3 * m_timing.election;  // for later voters to find it
+}
 
 bool record_replica::save(replica_header header, const std::vector<record_change>& changes, bool replaces_all) {
     COVEY_ASSERT(header.term >= m_header.term && header.last >= m_header.last);
@@ -103,15 +116,18 @@ void record_replica::tick(replica_time now, const std::vector<daemon_id>& daemon
     if (is_leader()) {
         tick_as_leader(daemons);
     } else if (now >= m_election_at && is_voter(m_self)) {
-        campaign(role::pre_candidate);
+        if (!m_is_restored || m_header.voters.size() > 1) return campaign(role::pre_candidate);
+        // Voters may have joined since the copy. Under a new id, its old records can never mix with theirs.
+        if (!m_has_heard_voter) create_store(m_random.next() | 1, now);
     }
 }
 
 void record_replica::receive(const replica_message& message, replica_time now) {
     m_now = now;
     const bool is_from_leader = message.kind == message_type::announce || message.kind == message_type::append;
-    const bool may_adopt = m_header.store == 0 && is_from_leader;
+    const bool may_adopt = m_header.store == 0 && (is_from_leader || m_is_restored);
     if (message.to != m_self || message.store == 0 || (message.store != m_header.store && !may_adopt)) return;
+    m_has_heard_voter = true;
     if (message.kind == message_type::announce) {
         if (!is_leader()) note_leader(message);
         return;
@@ -156,7 +172,9 @@ void record_replica::campaign(role stage) {
     m_votes.clear();
     m_support = {};
     ++m_round;
-    for (const daemon_id voter : m_header.voters) {
+    std::vector<daemon_id> asked = m_header.voters;
+    if (const daemon_id next = next_voter().value_or(0); next != 0 && !is_voter(next)) asked.push_back(next);
+    for (const daemon_id voter : asked) {
         if (voter == m_self) continue;
         replica_message request = message_to(voter, stage == role::candidate ? message_type::vote : message_type::pre_vote);
         request.round = m_round;
@@ -166,11 +184,13 @@ void record_replica::campaign(role stage) {
 }
 
 void record_replica::count_vote(daemon_id from, bool is_restored) {
-    if (!is_voter(from) || std::count(m_votes.begin(), m_votes.end(), from) != 0) return;
+    const auto has_voted = [this](daemon_id id) { return std::count(m_votes.begin(), m_votes.end(), id) != 0; };
+    if (has_voted(from)) return;
     m_votes.push_back(from);
-    m_support.add(is_restored);
-    // Of two voters, a restored one may have led and added a third, which the other has never heard of.
-    const bool may_miss_voter = m_header.voters.size() == 2 && m_support.intact != 2;
+    if (is_voter(from)) m_support.add(is_restored);
+    // Of two voters, a restored one may have led and added a third, with writes that the other lacks. That third would refuse.
+    const std::optional<daemon_id> next = next_voter();
+    const bool may_miss_voter = m_header.voters.size() == 2 && m_support.intact != 2 && (!next || (*next != 0 && !has_voted(*next)));
     if (may_miss_voter || !m_support.is_reached(m_header.voters.size())) return;
     if (m_role == role::pre_candidate) {
         campaign(role::candidate);
@@ -180,7 +200,9 @@ void record_replica::count_vote(daemon_id from, bool is_restored) {
 }
 
 void record_replica::on_vote_request(const replica_message& message) {
-    bool is_granted = message.last >= m_header.last && message.term >= m_header.term;
+    // A learner that never became a voter may be ahead, but no write was acknowledged on its word.
+    const bool is_learner = !is_voter(m_self) && message.voters == m_header.voters;
+    bool is_granted = (message.last >= m_header.last || is_learner) && message.term >= m_header.term;
     if (message.kind == message_type::pre_vote) {
         is_granted = is_granted && !is_leader() && m_now >= m_loyal_until;
     } else if (is_granted) {
@@ -192,6 +214,7 @@ void record_replica::on_vote_request(const replica_message& message) {
     replica_message reply =
         message_to(message.from, message.kind == message_type::vote ? message_type::vote_reply : message_type::pre_vote_reply);
     reply.round = message.round;
+    reply.store = message.store;  // a restored replica may have none yet
     reply.is_granted = is_granted;
     reply.is_snapshot = m_is_restored;
     m_output.messages.push_back(std::move(reply));
@@ -229,7 +252,7 @@ void record_replica::on_append(const replica_message& message) {
 // ---- leading
 
 void record_replica::lead() {
-    COVEY_ASSERT(m_role == role::candidate && m_header.voted_for == m_self && 2 * m_votes.size() > m_header.voters.size());
+    COVEY_ASSERT(m_role == role::candidate && m_header.voted_for == m_self && 2 * m_support.all > m_header.voters.size());
     m_role = role::leader;
     m_is_restored = false;  // its voters have all acknowledged writes, and it has at least as much
     for (const daemon_id voter : m_header.voters) {
@@ -369,6 +392,13 @@ void record_replica::tick_as_leader(const std::vector<daemon_id>& daemons) {
     }
 }
 
+bool record_replica::append_voters(std::vector<daemon_id> voters, daemon_id next) {
+    std::vector<record_change> changes{{next_voter_key, voters.size() == 2 ? m_header.last.index + 1 : 0, std::to_string(next)}};
+    if (!append(std::move(changes), std::move(voters))) return false;
+    m_voters_index = m_header.last.index;
+    return true;
+}
+
 /// Adds or removes one voter at a time. A silent voter is removed only when its replacement has caught up.
 void record_replica::change_voters(const std::vector<daemon_id>& daemons) {
     const auto silent = std::find_if(m_followers.begin(), m_followers.end(), [this](const auto& each) {
@@ -391,11 +421,12 @@ void record_replica::change_voters(const std::vector<daemon_id>& daemons) {
     const daemon_id removed = is_complete ? silent->first : 0;
     std::vector<daemon_id> voters = m_header.voters;
     std::erase(voters, removed);
-    if (!is_complete) voters.push_back(m_learner);
-    if (!append({}, std::move(voters))) return;
-    m_voters_index = m_header.last.index;
+    // Both of two voters learn who the third will be before it counts.
+    const bool adds = !is_complete && (voters.size() == 1 || next_voter() == m_learner);
+    if (adds) voters.push_back(m_learner);
+    if (!append_voters(std::move(voters), adds ? 0 : m_learner)) return;
     m_followers.erase(removed);
-    if (!is_complete) m_learner = 0;
+    if (adds) m_learner = 0;
     send_to_idle_followers();
 }
 

@@ -89,8 +89,10 @@ public:
     /// These daemons are offered no vacancy.
     void set_non_voters(std::set<daemon_id> daemons) { m_non_voters = std::move(daemons); }
     /// Call it first if the disk may be an older copy. The replica is then part of no majority until a leader has confirmed it.
-    void set_restored() noexcept { m_is_restored = true; }
+    void set_restored() noexcept;
     bool is_restored() const noexcept { return m_is_restored; }
+    /// Returns false for one of two voters whose leader, of an earlier version, has not named the next voter.
+    bool can_catch_up() const { return m_header.voters.size() != 2 || !is_voter(m_self) || next_voter().has_value(); }
     void receive(const replica_message& message, replica_time now);
     /// Exactly one result with this ticket follows.
     void execute(std::uint64_t ticket, const record_request& request, replica_time now);
@@ -143,6 +145,8 @@ private:
     };
 
     bool is_voter(daemon_id id) const;
+    /// While there are two voters: the only daemon that may become the third, or 0 for none.
+    std::optional<daemon_id> next_voter() const;
     bool save(replica_header header, const std::vector<record_change>& changes = {}, bool replaces_all = false);
     replica_message message_to(daemon_id to, replica_message::type kind) const;
     void restart_election_timer();
@@ -162,6 +166,7 @@ private:
     bool has_majority(std::uint64_t index, std::uint64_t round) const;
     void release_results();
     void tick_as_leader(const std::vector<daemon_id>& daemons);
+    bool append_voters(std::vector<daemon_id> voters, daemon_id next);
     void change_voters(const std::vector<daemon_id>& daemons);
 
     const daemon_id m_self;
@@ -175,6 +180,7 @@ private:
 
     std::set<daemon_id> m_non_voters;
     bool m_is_restored = false;
+    bool m_has_heard_voter = false;  // another one
     role m_role = role::follower;
     leader_hint m_leader;
     replica_time m_loyal_until{};  // it has a leader, and supports no other

@@ -290,8 +290,8 @@ record_store::record_store(const state_options& options, covey::peer_config& con
     const replica_header& header = s.replica.header();
     if (!options.recovers && header.last.index != 0 && header.voters.empty())
         throw std::runtime_error(options.directory + " is a backup; to restore a cluster from it, start this daemon once with --recover");
-    if (header.store != 0 && is_copied_state(options.directory)) {
-        if (!options.recovers && header.voters.size() == 2 && std::count(header.voters.begin(), header.voters.end(), id()) != 0)
+    if (is_copied_state(options.directory)) {
+        if (!options.recovers && !s.replica.can_catch_up())
             throw std::runtime_error(options.directory +
                                      " is a copy from one of two voters, which cannot tell what it lacks; empty it, and if the others then "
                                      "have no majority, start the daemon with the latest records once with --recover");
