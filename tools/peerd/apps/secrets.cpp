@@ -7,6 +7,7 @@
 #include <covey/call/expose.hpp>
 
 #include <algorithm>
+#include <filesystem>
 #include <sstream>
 
 namespace peerd {
@@ -27,6 +28,7 @@ std::string secret_key_of(const std::string& name) {
 secret_store::secret_store(record_store& records, const std::string& key_file) : m_records(records) {
     try {
         if (!key_file.empty()) m_keys = covey::net::cluster_key::load_all(key_file);
+        if (!key_file.empty()) m_key_file = std::filesystem::absolute(key_file);
     } catch (const covey::error& e) {
         throw std::runtime_error("--secrets-key: " + covey::detail::without_code(e.code(), e.what()));
     }
@@ -95,6 +97,8 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
     co_return users;
 }
 
+covey::task<std::string> tell_secrets_key_path(covey::context& ctx) { co_return for_deployer<secret_store>(ctx).key_file(); }
+
 covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     auto& records = for_deployer<record_store>(ctx);
     record_changes changes;
@@ -120,3 +124,4 @@ template struct covey::expose<peerd::list_secrets>;
 template struct covey::expose<peerd::list_secret_users>;
 template struct covey::expose<peerd::set_secret>;
 template struct covey::expose<peerd::remove_secret>;
+template struct covey::expose<peerd::tell_secrets_key_path>;

@@ -19,6 +19,8 @@ public:
     secret_store(record_store& records, const std::string& key_file);
 
     const std::vector<covey::net::cluster_key>& keys() const;
+    /// Returns an absolute path, or an empty text.
+    const std::string& key_file() const noexcept { return m_key_file; }
     /// Returns "NAME=value" for each name.
     covey::task<std::vector<std::string>> reveal(std::vector<std::string> names) const;
     /// A launch step that gives a job its secrets.
@@ -27,6 +29,7 @@ public:
 private:
     record_store& m_records;
     std::vector<covey::net::cluster_key> m_keys;
+    std::string m_key_file;
 };
 
 // ---- Remote functions. They need the deploy role, and none returns a secret's value.
@@ -35,6 +38,7 @@ covey::task<std::vector<std::string>> list_secrets(covey::context& ctx);
 covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value);
 /// Returns texts such as "app NAME".
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name);
+covey::task<std::string> tell_secrets_key_path(covey::context& ctx);
 covey::task<bool> remove_secret(covey::context& ctx, std::string name);
 
 }  // namespace peerd

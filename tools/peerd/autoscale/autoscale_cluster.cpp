@@ -1,5 +1,6 @@
 #include <peerd/autoscale/autoscale_cluster.hpp>
 
+#include <peerd/apps/secrets.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/remote/demand.hpp>
@@ -8,6 +9,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <fstream>
 
 namespace peerd {
 
@@ -49,6 +51,7 @@ public:
 
     std::optional<cluster_load> load(const std::vector<covey::node_type>& types, const std::vector<covey::node_type>& promised) override {
         std::optional<cluster_load> load = ask(tell_cluster_load, types, true);
+        m_has_asked_for_key = false;
         if (!load) return load;
         for (const auto& [job, launcher] : launcher_demands(promised)) add_launcher_need(*load, launcher);
         return load;
@@ -57,6 +60,12 @@ public:
     cluster_entrance entrance() override {
         cluster_entrance way{m_addresses, m_mesh.cluster, "", ""};
         if (!m_mesh.key_file.empty()) way.key_file = std::filesystem::absolute(m_mesh.key_file);
+        try {
+            if (!std::exchange(m_has_asked_for_key, true)) m_secrets_key_file = ask(tell_secrets_key_path);
+        } catch (const std::runtime_error&) {
+            // A daemon of an earlier version does not tell.
+        }
+        if (std::ifstream(m_secrets_key_file)) way.secrets_key_file = m_secrets_key_file;
         return way;
     }
 
@@ -120,6 +129,8 @@ private:
     std::size_t m_attempt = 0;
     covey::peer_id m_daemon;
     bool m_has_failed = false;
+    bool m_has_asked_for_key = false;  // since the last load
+    std::string m_secrets_key_file;    // on a daemon's machine
     std::chrono::milliseconds m_answered = steady_ms();
 };
 

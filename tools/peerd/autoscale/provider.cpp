@@ -3,6 +3,7 @@
 #include <peerd/autoscale/autoscale_names.hpp>
 #include <peerd/launch/tool.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <filesystem>
 
@@ -41,6 +42,11 @@ std::vector<std::string> node_command(const provider_config& config, const node_
     add("--cluster", order.entrance.cluster);
     for (const std::string& seed : order.entrance.seeds) add("--join", seed);
     add("--key-file", config.key_file.empty() && shares_files ? order.entrance.key_file : config.key_file);
+    const auto names_secrets_key = [](const std::string& word) { return word.starts_with("--secrets-key"); };
+    // A Slurm node with its own key_file may not see this machine's files.
+    const bool sees_keys = shares_files && (config.kind == provider_kind::local || config.key_file.empty());
+    if (sees_keys && std::none_of(config.arguments.begin(), config.arguments.end(), names_secrets_key))
+        add("--secrets-key", order.entrance.secrets_key_file);
     add("--storage", order.entrance.storage);
     add("--cpus", std::to_string(type.cpus));
     if (type.gpus != 0) add("--gpus", std::to_string(type.gpus));

@@ -14,6 +14,7 @@ struct cluster_entrance {
     std::string cluster;
     std::string key_file;  ///< absolute, on the autoscaler's machine; may be empty
     std::string storage;
+    std::string secrets_key_file{};  ///< as `key_file`
 };
 
 struct node_order {
