@@ -178,6 +178,18 @@ TEST_CASE("a cluster undoes edits of its children, and drops removed groups and 
     CHECK(value_of(cluster.container("StatefulSet", "app"), "A").empty());
 }
 
+TEST_CASE("voters can leave the jobs to workers", "[operator]") {
+    model cluster(covey_clusters, R"({"replicas": 1})");
+    const auto refuses_jobs = [&](const char* kind, const char* name) {
+        cluster.settle();
+        return cluster.container(kind, name)["command"].dump().find("--no-jobs") != std::string::npos;
+    };
+    CHECK_FALSE(refuses_jobs("StatefulSet", "app"));
+    cluster.spec()["voters"]["runJobs"] = false;
+    CHECK(refuses_jobs("StatefulSet", "app"));
+    CHECK_FALSE(refuses_jobs("Deployment", "app-workers"));
+}
+
 TEST_CASE("templates and variables of the user extend the pod", "[operator]") {
     model job(covey_jobs, R"({"gpus": 1, "env": [{"name": "COVEY_LABELS", "value": "a=b"}], "main": {"gpus": 0}, "template": {
         "metadata": {"labels": {"covey.io/group": "other", "team": "a"}},

@@ -28,6 +28,7 @@ json daemon_pod(const pod_group& group, bool is_voter) {
     if (is_voter) command = json::array({"sh", "-c", first_voter_creates_store, "sh"});
     append(command, json::array({"peerd", "up", "--name", "$(POD_NAME)", "--join", seed_of(*group.owner), "--state-dir", state_directory}));
     if (!is_voter) command.push_back("--worker");
+    if (field(group.settings, "runJobs") == false) command.push_back("--no-jobs");
     if (const std::int64_t cpus = group.cpus()) append(command, json::array({"--cpus", std::to_string(cpus)}));
     if (const std::int64_t mib = group.memory_mib()) append(command, json::array({"--memory-mib", std::to_string(mib)}));
     if (spec.contains("storage")) append(command, json::array({"--storage", spec["storage"]}));

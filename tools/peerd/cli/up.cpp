@@ -140,6 +140,9 @@ void add_up(command_line& line) {
     add_deploy_options(command, up.deploying);
     add_state_options(command, up.state);
     add_scaling_options(command, up.scaling);
+    command.add_flag("--no-jobs", up.refuses_jobs, "Keep the records, but leave submitted jobs to other daemons")
+        ->needs("--state-dir")
+        ->excludes("--worker");
     command.add_option("--secrets-key", up.secrets_key_file, "Key that encrypts secrets, from peerd keygen; the same on all daemons")
         ->type_name("FILE");
     command.add_option("--drain-timeout", up.drain_timeout_s, "Time that workers have to move their work after SIGTERM (default 25s)")

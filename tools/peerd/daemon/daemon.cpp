@@ -101,6 +101,7 @@ host_report identity_of(const up_options& options, const record_store& records, 
     report.daemon = records.id();
     report.boot = records.boot();
     report.name = own.name();
+    report.is_closing = options.refuses_jobs;  // which leaders of all versions understand
     if (!options.state.storage.empty()) report.storage = storage_of(options.state);
     report.lease_ms = options.state.lease_s * 1000;
     report.capacity.cpus = options.state.cpus != 0 ? options.state.cpus : self.threads();

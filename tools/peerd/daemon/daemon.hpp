@@ -32,6 +32,7 @@ struct up_options {
     std::string node_types;  ///< of an external autoscaler
     unsigned drain_timeout_s = default_drain_timeout_s;
     std::string advertise;  ///< empty: the bound address
+    bool refuses_jobs = false;
 };
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not

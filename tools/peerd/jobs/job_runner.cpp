@@ -55,7 +55,7 @@ std::string crash_line(const std::string& encoded) {
 host_report job_runner::report() const {
     host_report report = m_setup.identity;
     const std::lock_guard lock(m_mutex);
-    report.is_closing = m_is_closing || m_is_draining;
+    report.is_closing = report.is_closing || m_is_closing || m_is_draining;
     if (!m_fault.empty()) report.labels[fault_label] = "yes";
     for (const auto& each : m_attempts) {
         report.attempts.push_back(each->report);

@@ -185,7 +185,7 @@ job_host::job_host(std::string directory, std::uint64_t bytes_max, bool wants_ce
       m_wants_certificate(wants_certificate),
       m_bound_host(std::move(bound_host)),
       m_cgroups(cgroup_tree::create()),
-      m_memory(memory_watch::create(cgroup_of(getpid()))),
+      m_memory(memory_watch::create(cgroup_of(getpid()))),  // none once the daemon has moved to a leaf
       m_wake(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
     if (!m_wake) throw std::system_error(errno, std::generic_category(), "eventfd");
     m_thread = std::thread([this] { run(); });

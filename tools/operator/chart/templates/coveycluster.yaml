@@ -39,6 +39,7 @@
                       enum: [1, 3]
                       default: 3
                       x-kubernetes-validations: [{rule: self >= oldSelf, message: the number of voters cannot be reduced}]
+                    runJobs: {type: boolean, description: False leaves submitted jobs to the workers.}
                     volume:
                       type: object
                       default: {}
