@@ -43,8 +43,11 @@ std::vector<std::string> node_command(const provider_config& config, const node_
     for (const std::string& seed : order.entrance.seeds) add("--join", seed);
     add("--key-file", config.key_file.empty() && shares_files ? order.entrance.key_file : config.key_file);
     const auto names_secrets_key = [](const std::string& word) { return word.starts_with("--secrets-key"); };
-    // A Slurm node with its own key_file may not see this machine's files.
-    const bool sees_keys = shares_files && (config.kind == provider_kind::local || config.key_file.empty());
+    // A node does not start without the file, and only the folder of the cluster key is known to be on a Slurm node.
+    const auto folder_of = [](const std::string& file) { return std::filesystem::path(file).parent_path(); };
+    const bool is_in_key_folder =
+        config.key_file.empty() && folder_of(order.entrance.secrets_key_file) == folder_of(order.entrance.key_file);
+    const bool sees_keys = shares_files && (config.kind == provider_kind::local || is_in_key_folder);
     if (sees_keys && std::none_of(config.arguments.begin(), config.arguments.end(), names_secrets_key))
         add("--secrets-key", order.entrance.secrets_key_file);
     add("--storage", order.entrance.storage);
