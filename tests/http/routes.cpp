@@ -1,4 +1,5 @@
 // Typed routes, OpenAPI, the Open Inference Protocol, and servers on every peer.
+#include <covey/actor/pool.hpp>
 #include <covey/core/random.hpp>
 
 #include <cluster/process.hpp>
@@ -153,6 +154,18 @@ TEST_CASE("a method's exceptions and streams look the same from any peer", "[htt
     int readiness = 200;  // a busy peer may report the end too late for one probe
     for (int i = 0; i < 300 && readiness == 200; ++i) readiness = site.connect().call("GET /v2/health/ready").status;
     CHECK(readiness == 503);
+}
+
+TEST_CASE("a pool is ready until it stops, and a probe starts no instance", "[http]") {
+    http_site site;
+    const std::uint32_t instances = GENERATE(0U, 1U);
+    const auto pool = site.peers[0].run(covey::spawn_pool<backend>({.min_instances = instances}));
+    http::add_model<&backend::infer>(site.routes, {"pooled", {}, {}}, pool);
+    http_client client = site.start();
+    CHECK(client.call("GET /v2/health/ready").status == 200);
+    CHECK(pool.statistics().starting + pool.statistics().ready == instances);
+    site.peers[0].run(pool.stop());
+    CHECK(client.call("GET /v2/health/ready").status == 503);
 }
 
 TEST_CASE("input that no parameter takes is refused", "[http]") {

@@ -132,6 +132,8 @@ public:
     }
     /// Changes the limits. Instances above the new maximum finish their requests first. Throws errc::bad_argument.
     void resize(std::uint32_t min_instances, std::uint32_t max_instances) const { checked()->resize(min_instances, max_instances); }
+    /// Returns whether an instance accepts requests or, in a pool that scales to zero, a request would start one.
+    bool is_ready() const { return checked()->can_answer(); }
     /// Returns the current numbers of instances and requests.
     actor_pool_statistics statistics() const { return checked()->statistics(); }
     /// Rejects queued and later requests, waits for those in flight, and stops every instance.

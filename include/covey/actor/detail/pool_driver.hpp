@@ -68,6 +68,7 @@ public:
     static task<std::shared_ptr<pool_driver>> start(std::shared_ptr<pool_driver> self);
     static task<void> stop(std::shared_ptr<pool_driver> self);
     void resize(std::uint32_t min_instances, std::uint32_t max_instances);
+    bool can_answer() const;
     actor_pool_statistics statistics() const;
     std::vector<std::shared_ptr<const pooled_actor>> ready_instances() const;
 

@@ -62,6 +62,7 @@ public:
     bool has_min_instances() const noexcept { return count(state::ready) >= m_min; }
     /// Returns true between attempts to start an instance, once several in a row have failed.
     bool is_failing() const noexcept { return m_failures >= max_start_failures && m_retry_at && count(state::starting) == 0; }
+    bool can_answer() const noexcept { return !is_closed() && (count(state::ready) != 0 || (m_min == 0 && !is_failing())); }
     actor_pool_statistics statistics() const noexcept;
 
 private:

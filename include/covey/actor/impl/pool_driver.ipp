@@ -106,6 +106,11 @@ COVEY_INLINE void pool_driver::resize(std::uint32_t min_instances, std::uint32_t
     m_changed.set();
 }
 
+COVEY_INLINE bool pool_driver::can_answer() const {
+    const std::lock_guard lock(m_mutex);
+    return m_policy.can_answer();
+}
+
 COVEY_INLINE actor_pool_statistics pool_driver::statistics() const {
     const std::lock_guard lock(m_mutex);
     return m_policy.statistics();
