@@ -64,6 +64,9 @@ private:
 /// Returns the highest fencing token that has opened the journal, or 0. Changes nothing, and skips what is damaged.
 task<std::uint64_t> highest_token(std::shared_ptr<journal_io> io);
 
+/// Returns the contents without replacing the writer. Throws as journal::open.
+task<table> read_journal(std::shared_ptr<journal_io> io);
+
 /// Writes a record unless the slot is taken, and returns whether the slot now holds that record.
 task<bool> write_slot(journal_io* io, std::uint64_t slot, bytes_view record, unsigned retries);
 

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace covey::durable::detail {
@@ -38,5 +39,15 @@ constexpr bool needs_id(operation what) noexcept {
 
 /// `now` is in nanoseconds since 1970.
 reply apply(table& contents, const request& asked, std::uint64_t now);
+
+struct queued_item {
+    std::uint64_t id = 0;
+    std::string_view value;
+    std::uint64_t deliveries = 0;
+    std::uint64_t hidden_until = 0;  ///< nanoseconds since 1970
+};
+
+/// Returns views of a queue's unacknowledged items, oldest first.
+std::vector<queued_item> items_in(const table& contents);
 
 }  // namespace covey::durable::detail

@@ -2,6 +2,7 @@
 #include <covey/call/service_host.hpp>
 #include <covey/durable/detail/journal.hpp>
 #include <covey/durable/detail/names.hpp>
+#include <covey/durable/detail/step_records.hpp>
 #include <covey/durable/detail/steps.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
@@ -17,11 +18,6 @@
 
 namespace covey::durable::detail {
 namespace {
-
-// A fingerprint is a kind, 8 bytes for the function and 16 for the arguments. An outcome is a mark and a result or a message.
-constexpr char step_kind = 's', map_kind = 'm', sleep_kind = 't';
-constexpr char succeeded = '+', failed = '-';
-constexpr std::size_t function_end = 9, fingerprint_end = 25;
 
 /// Results of a map that may wait for a commit while further calls run.
 constexpr std::size_t commit_window = 2048;

@@ -1,8 +1,6 @@
 #include <covey/call/exception.hpp>
-#include <covey/durable/detail/codec.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
-#include <covey/object/object.hpp>
 #include <covey/storage/error.hpp>
 
 #include <openssl/rand.h>
@@ -19,23 +17,8 @@ namespace {
 
 constexpr std::uint32_t format_version = 1;
 constexpr std::size_t key_digits = 20;
-constexpr std::size_t value_bytes_max = std::size_t{64} << 20;
 
 }  // namespace
-
-std::string encode_checked(function_ref<void(byte_buffer&)> write) {
-    byte_buffer out;
-    const covey::detail::writing_handles handles;
-    write(out);
-    if (!handles.written().empty()) {
-        throw error(errc::bad_argument, "a handle of an object or an unnamed actor does not survive a restart: store the value instead");
-    }
-    if (out.size() > value_bytes_max) {
-        throw error(errc::bad_argument,
-                    "a durable value is limited to 64 MiB, but this one has " + std::to_string(out.size()) + " bytes: put it in a volume");
-    }
-    return std::string(as_text(out));
-}
 
 std::string sha256(bytes_view data) {
     std::string digest(SHA256_DIGEST_LENGTH, '\0');

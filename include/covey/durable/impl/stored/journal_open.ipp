@@ -18,20 +18,26 @@ class opener {
 public:
     opener(journal_io& io, const journal_options& options) : m_io(io), m_options(options) {}
 
-    /// Returns false if the attempt must be repeated.
-    task<bool> run() {
+    /// Returns false if the attempt must be repeated. Unless it `claims`, it only reads.
+    task<bool> run(bool claims) {
         co_await survey();
         std::exception_ptr damage;
-        bool is_claimed = false;
+        bool is_done = false;
         try {
             const bool is_loaded = co_await load_snapshot();
-            if (is_loaded) is_claimed = co_await claim();
+            if (is_loaded && claims) {
+                is_done = co_await claim();
+            } else if (is_loaded) {
+                co_await read_to_end(m_listed_last);
+                check_may_claim();
+                is_done = true;
+            }
         } catch (const storage::corrupt&) {
             damage = std::current_exception();
         }
         const bool is_outdated = co_await has_new_snapshot();
         if (damage && !is_outdated) std::rethrow_exception(damage);
-        co_return is_claimed && !is_outdated;
+        co_return is_done && !is_outdated;
     }
 
     task<std::uint64_t> peek_token() {
@@ -86,8 +92,8 @@ private:
         co_return true;
     }
 
-    task<void> read_to_end() {
-        for (;;) {
+    task<void> read_to_end(std::uint64_t max_slot = UINT64_MAX) {
+        while (m_history.last < max_slot) {
             const std::string key = numbered_key(log_prefix, m_history.last + 1);
             std::optional<storage::bytes> stored;
             try {
@@ -161,10 +167,20 @@ task<std::uint64_t> highest_token(std::shared_ptr<journal_io> io) {
     co_return co_await reader.peek_token();
 }
 
+task<table> read_journal(std::shared_ptr<journal_io> io) {
+    const journal_options options;
+    for (int attempt = 0; attempt < open_attempts; ++attempt) {
+        opener reader(*io, options);
+        const bool is_read = co_await reader.run(false);
+        if (is_read) co_return reader.take().contents;
+    }
+    throw storage::storage_error("cannot read " + io->location() + ": it changes too fast; try again");
+}
+
 task<std::shared_ptr<journal>> journal::open(std::shared_ptr<journal_io> io, journal_options options) {
     for (int attempt = 0; attempt < open_attempts; ++attempt) {
         opener next(*io, options);
-        const bool is_open = co_await next.run();
+        const bool is_open = co_await next.run(true);
         if (is_open) co_return std::make_shared<journal>(io, options, next.take());
     }
     throw fenced("cannot open " + io->location() + ": other processes keep taking it over");

@@ -173,4 +173,17 @@ reply apply(table& contents, const request& asked, std::uint64_t now) {
     return given;
 }
 
+std::vector<queued_item> items_in(const table& contents) {
+    std::vector<queued_item> all;
+    for (const table::entry* at = contents.first(item_prefix); at != nullptr; at = contents.first(item_prefix, at->first)) {
+        queued_item item{sortable_at(at->first, 1), at->second};
+        if (const std::string* const delivery = contents.find(delivery_prefix + sortable(item.id))) {
+            item.deliveries = sortable_at(*delivery);
+            item.hidden_until = sortable_at(*delivery, 8);
+        }
+        all.push_back(item);
+    }
+    return all;
+}
+
 }  // namespace covey::durable::detail
