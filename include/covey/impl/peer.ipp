@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/detail/failed_calls.hpp>
 #include <covey/call/detail/node_types.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/tell.hpp>
@@ -198,6 +199,13 @@ inline task<metrics::snapshot> tell_metrics() {
 
 COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) {
     return remote(on(id, {.deadline = std::chrono::seconds(5)}), control_fn<detail::tell_metrics>());
+}
+
+COVEY_INLINE std::vector<detail::failed_call> detail::tell_failed_calls(context& ctx) {
+    static_cast<void>(&expose<tell_failed_calls>::registration);  // only peerd calls it
+    static_cast<void>(control_fn<tell_failed_calls>());
+    if (ctx.caller_role() == net::link_role::call) return {};
+    return failed_calls::read();
 }
 
 COVEY_INLINE span_list peer::spans() const { return m_state->calls->spans(); }

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/context.hpp>
+#include <covey/call/detail/failed_calls.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/local_call.hpp>
 #include <covey/call/detail/records.hpp>
@@ -61,10 +62,13 @@ COVEY_INLINE std::exception_ptr local_call::failed() noexcept {
             m_how = call_counts::stopped;
             throw;
         } catch (const refusal& e) {
+            failed_calls::note(m_function, e.what());
             throw error(e);
         } catch (const carried_exception& e) {
+            failed_calls::note(m_function, message_of_record(e.record()));
             throw_remote(e.type(), e.record(), self);
         } catch (...) {
+            failed_calls::note(m_function, current_exception_text());
             throw_remote(current_exception_type(), current_exception_record(), self);
         }
     });

@@ -2,6 +2,7 @@
 
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/channel.hpp>
+#include <covey/call/detail/failed_calls.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/served.hpp>
@@ -335,6 +336,8 @@ COVEY_INLINE void served_call::fail() noexcept {
         m_how = kind == failure_kind::stopped     ? call_counts::stopped
                 : kind == failure_kind::exception ? call_counts::exception
                                                   : static_cast<std::size_t>(code);
+        if (kind == failure_kind::exception || kind == failure_kind::library)
+            detail::failed_calls::note(m_function, detail::message_of_record(text));
         if (m_is_told) {
             if (kind != failure_kind::stopped) m_channel->told_failed(m_function.readable_name(), type, detail::message_of_record(text));
             return acknowledge(wire::frame_kind::failure);
