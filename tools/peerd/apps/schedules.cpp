@@ -6,6 +6,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/util/hex.hpp>
 
 #include <cstdio>
 #include <cstdlib>
@@ -33,14 +34,28 @@ std::string schedule_key(const std::string& name) {
     return std::string(schedules_prefix) + name;
 }
 
+/// The id of a manual run is the schedule's name, this text and random digits.
+constexpr const char* manual_infix = "-now-";
+constexpr std::size_t manual_digits = 8;
+
+/// Returns the id of a queued or running job of the latest firing or a manual run, or an empty text.
+covey::task<std::string> unfinished_run(record_store& records, std::string name, std::int64_t firing) {
+    const std::string prefix = active_jobs_prefix + name + "-";
+    const record_map active = co_await records.list(prefix);
+    for (const auto& each : active) {
+        std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
+        if (id.starts_with(scheduled_job_id(name, firing)) || is_manual_run(id, name)) co_return id;
+    }
+    co_return std::string();
+}
+
 /// A deposed leader may run this too: its writes fail, and what it submits was stored as pending.
 covey::task<void> advance_schedule(job_service& service, std::string name) {
     const std::string key = schedule_key(name);
     const record stored = co_await service.records().get(key);
     if (stored.version == 0) co_return;
     schedule_record schedule = decode_schedule(stored.value);
-    const std::string previous_keys = active_jobs_prefix + scheduled_job_id(name, schedule.progress.started);
-    const record_map previous = co_await service.records().list(previous_keys);
+    const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
     const std::int64_t now = wall_clock_ms() / 1000;
     const schedule_step step = step_schedule(schedule.rule, schedule.progress, now, !previous.empty());
     if (step.next == schedule.progress) co_return;
@@ -64,6 +79,11 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
 }
 
 }  // namespace
+
+bool is_manual_run(std::string_view job, const std::string& schedule) {
+    const std::string prefix = schedule + manual_infix;
+    return job.starts_with(prefix) && job.size() == prefix.size() + manual_digits;
+}
 
 covey::task<void> run_schedules(job_service& service) {
     const std::string prefix(schedules_prefix);
@@ -118,6 +138,22 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     co_return next_firing_of(schedule);
 }
 
+covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std::string by, bool is_forced) {
+    job_service& service = for_deployer<job_service>(ctx);
+    const std::string key = schedule_key(name);
+    const record stored = co_await service.records().get(key);
+    if (stored.version == 0) throw std::runtime_error("there is no schedule " + name + "; `peerd schedule list` lists them");
+    const schedule_record schedule = decode_schedule(stored.value);
+    const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
+    if (!previous.empty() && !is_forced && schedule.rule.overlap != overlap_policy::allow)
+        throw std::runtime_error("job " + previous + " of this schedule has not ended; wait for it, or add --force");
+    job_spec spec = decode_job(schedule.job).spec;
+    spec.id = name + manual_infix + covey::util::to_hex(random_id(), manual_digits);
+    spec.by = std::move(by);
+    co_await service.submit(spec);
+    co_return spec.id;
+}
+
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name) {
     auto& records = for_deployer<record_store>(ctx);
     record_changes changes;
@@ -143,5 +179,6 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
 }  // namespace peerd
 
 template struct covey::expose<peerd::add_schedule>;
+template struct covey::expose<peerd::run_schedule>;
 template struct covey::expose<peerd::remove_schedule>;
 template struct covey::expose<peerd::list_schedules>;

@@ -15,6 +15,9 @@ struct schedule_summary {
     std::int64_t next = 0;
 };
 
+/// Returns whether the job was submitted by `peerd schedule run`.
+bool is_manual_run(std::string_view job, const std::string& schedule);
+
 /// Runs on every daemon until it is asked to stop.
 covey::task<void> run_schedules(job_service& service);
 
@@ -22,6 +25,8 @@ covey::task<void> run_schedules(job_service& service);
 
 /// Returns the next firing. A schedule that is replaced keeps its progress, so that no firing runs twice or overlaps unnoticed.
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec);
+/// Submits its job now, and returns the id. Throws if that would overlap against the schedule's policy, unless `is_forced`.
+covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std::string by, bool is_forced);
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name);
 covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx);
 

@@ -82,6 +82,7 @@ std::function<std::string(const std::string&)> check_by(F f) {
 using command_adder = void(command_line& line);
 command_adder add_run, add_submit, add_ps, add_jobs;
 command_adder add_apps, add_schedules, add_secrets;
+command_adder add_volumes, add_journals;
 command_adder add_up, add_autoscale, add_drain, add_members, add_state;
 command_adder add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace;
 command_adder add_keys, add_certs;

@@ -96,6 +96,7 @@ int run(int argc, char** argv) {
     using namespace peerd;
     add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs});
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
+    add_group(line, "Storage", {add_volumes, add_journals});
     add_group(line, "Cluster", {add_up, add_autoscale, add_drain, add_members, add_state});
     add_group(line, "Monitoring", {add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace});
     add_group(line, "Security", {add_keys, add_certs});

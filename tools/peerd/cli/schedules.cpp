@@ -2,6 +2,7 @@
 #include <peerd/apps/schedules.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/records/record_changes.hpp>
 
@@ -24,6 +25,8 @@ struct schedule_options {
     schedule_rule rule;
     std::string missed = "once";
     std::string overlap = "skip";
+    bool is_forced = false;
+    bool detaches = false;
 };
 
 std::string firing_text(std::time_t firing) {
@@ -84,6 +87,18 @@ int run_schedule_list(const mesh_options& options) {
     return worked;
 }
 
+int run_schedule_now(const schedule_options& options) {
+    const mesh_options& mesh = options.job.mesh;
+    observer looking(mesh, "peerd-schedule", following_members());
+    const std::string id = looking.call(covey::on(find_state_daemon(looking)), run_schedule, options.name, own_name(), options.is_forced);
+    if (options.detaches) {
+        std::puts(id.c_str());
+        return worked;
+    }
+    std::fprintf(stderr, "peerd: submitted job %s; it outlives this command\n", id.c_str());
+    return report_job_end(wait_for_job(looking, mesh, id, log_options()), false);
+}
+
 int run_schedule_remove(const schedule_options& options) {
     observer looking(options.job.mesh, "peerd-schedule");
     if (looking.call(covey::on(find_state_daemon(looking)), remove_schedule, options.name)) return worked;
@@ -116,6 +131,12 @@ void add_schedules(command_line& line) {
 
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the schedules", run_schedule_list);
     add_mesh_options(list, listed, "a JSON array");
+
+    auto [run, started] = line.add<schedule_options>(group, "run", "Submit a schedule's job now, and print its output", run_schedule_now);
+    run.add_option("name", started.name, "Name of the schedule")->required()->check(check_by(check_record_name));
+    run.add_flag("-d,--detach", started.detaches, "Print the job's id and return once it is recorded");
+    run.add_flag("--force", started.is_forced, "Run it even if its previous job has not ended");
+    add_mesh_options(run, started.job.mesh);
 
     auto [remove, removed] = line.add<schedule_options>(group, "remove", "Remove a schedule; its running jobs go on", run_schedule_remove);
     remove.add_option("name", removed.name, "Name of the schedule")->required()->check(check_by(check_record_name));

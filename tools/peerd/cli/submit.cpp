@@ -26,16 +26,6 @@ void print_job_state(const job_record& job) {
     print_json({{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}}, -1);
 }
 
-int report_job_end(const job_record& job, bool json) {
-    if (json) {
-        print_job_state(job);
-    } else if (job.phase != job_phase::succeeded) {
-        const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
-        std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
-    }
-    return job.exit_code;
-}
-
 struct submit_command {
     submit_options job;
     bool detaches = false;
@@ -103,6 +93,16 @@ int run_wait(const wait_command& options) {
 
 }  // namespace
 
+int report_job_end(const job_record& job, bool json) {
+    if (json) {
+        print_job_state(job);
+    } else if (job.phase != job_phase::succeeded) {
+        const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
+        std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
+    }
+    return job.exit_code;
+}
+
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command) {
     std::vector<std::string> argv = command.remaining();
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
@@ -127,6 +127,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
     name_secrets(spec, options.secrets);
     const bundle files = collect_bundle(path_of(argv[0]), options.bundle);
+    prepare_volumes(looking, spec.extras);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
@@ -196,6 +197,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     add_list("--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated", "NAME=VALUE")
         ->check(check_by(check_job_variable));
     add_secret_option(command, options.secrets);
+    add_volume_options(command, spec.extras);
     add_bundle_options(command, options.bundle);
     add_mesh_options(command, options.mesh);
 }

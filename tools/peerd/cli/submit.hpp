@@ -28,10 +28,16 @@ void add_submit_options(CLI::App& command, submit_options& options);
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Adds --secret.
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
+/// Adds --volume and --commit-every, which go into a job's extras.
+void add_volume_options(CLI::App& command, std::map<std::string, std::string>& extras);
+/// Says which of the volumes are new. Throws if one is out of reach, or a daemon is too old for them.
+void prepare_volumes(observer& looking, const std::map<std::string, std::string>& extras);
 /// Returns nothing, after printing the reason, if the command line names no program.
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command);
 
 /// Sends the program to the daemon unless it is cached there. Throws start_failure for a program that cannot be run.
 job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+/// Prints how a job has ended, and returns its exit code.
+int report_job_end(const job_record& job, bool json);
 
 }  // namespace peerd

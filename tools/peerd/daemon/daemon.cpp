@@ -15,6 +15,7 @@
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/demand.hpp>
+#include <peerd/storage/job_volumes.hpp>
 
 #include <covey/call/detail/node_types.hpp>
 #include <covey/sched/machine.hpp>
@@ -127,10 +128,13 @@ public:
           m_files(m_records, host.programs()),
           m_secrets(m_records, options.secrets_key_file),
           m_leader(m_records, given_storage(options.state), [this](job_scheduler& scheduler) { show_autoscaler(scheduler, m_records); }),
-          m_jobs(options.state, m_files, [this] {
-              m_report_now.set();  // a report makes the leader schedule
-              m_files_changed.set();
-          }) {}
+          m_jobs(options.state, m_files,
+                 [this] {
+                     m_report_now.set();  // a report makes the leader schedule
+                     m_files_changed.set();
+                 }),
+          m_storage(options.state, options.scaling.is_worker),
+          m_volumes(m_jobs, host, m_storage) {}
 
     void start(covey::peer& self) {
         const std::string address = to_string(self.address());
@@ -158,7 +162,7 @@ public:
             app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
                                std::filesystem::absolute(m_options.state.directory) / "apps", m_apps_changed, m_app_records_changed,
                                m_leader.has_news()});
-        provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, agent, *m_apps);
+        provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
         tasks.spawn(repeat([&agent] { return agent.report(); }, m_report_now, std::min<covey::duration>(1s, lease / 10)));
@@ -166,6 +170,7 @@ public:
         tasks.spawn(repeat([&runner] { return runner.check_disks(); }, m_never, 1s));
         tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
+        tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
         tasks.spawn(repeat([this] { return update_apps(*m_apps); }, m_apps_changed, 250ms));
@@ -200,14 +205,21 @@ private:
             [this](const job_spec& spec, job_order&, launch_options&) { return m_files.fetch_for_launch(files_of(spec)); },
             [this](const job_spec& spec, job_order& order, launch_options& launch) { return m_apps->add_variables(spec, order, launch); },
             [this](const job_spec& spec, job_order&, launch_options& launch) { return m_secrets.add_to_job(spec, launch); },
-            [this](const job_spec& spec, job_order& order, launch_options& launch) {
-                if (is_replica_id(spec.id)) return m_apps->replicas().add_files(spec, order, launch);
-                return add_workspace(m_files.store(), spec.program, launch);
-            },
+            [this](const job_spec& spec, job_order& order, launch_options& launch) { return add_files(spec, order, launch); },
             [this](const job_spec& spec, job_order& order, launch_options&) { return prepare_growing_job(m_records.self(), spec, order); }};
     }
 
+    covey::task<void> add_files(const job_spec& spec, job_order& order, launch_options& launch) {
+        co_await m_volumes.mount(spec, order, launch, *m_tasks);
+        if (is_replica_id(spec.id)) {
+            co_await m_apps->replicas().add_files(spec, order, launch);
+        } else if (!launch.companion) {
+            co_await add_workspace(m_files.store(), spec.program, launch);
+        }
+    }
+
     covey::task<void> shut_down() {
+        co_await m_volumes.close();
         co_await m_agent->hand_back();
         co_await m_leader.close();
         m_tasks->request_stop();
@@ -233,6 +245,8 @@ private:
     secret_store m_secrets;
     job_leader m_leader;
     job_service m_jobs;
+    own_storage m_storage;
+    job_volumes m_volumes;
     std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;

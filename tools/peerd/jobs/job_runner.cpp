@@ -11,6 +11,8 @@
 #include <algorithm>
 #include <cstdio>
 
+#include <sys/wait.h>
+
 namespace peerd {
 
 namespace {
@@ -378,7 +380,10 @@ covey::task<void> job_runner::launch(attempt& each) {
     std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
                  order.peers, covey::net::printable(spec.argv[0], 200).c_str());
     if (const auto limit = seconds_in_extra(spec, time_limit_extra); limit && each.has_main()) each.time_limit_end = steady_ms() + *limit;
+    std::shared_ptr<job_companion> companion = std::move(options.companion);
     each.processes = m_host.start(std::move(order), std::move(*file), std::move(options));
+    if (companion) companion->start(each.processes);
+    each.companion = std::move(companion);
 }
 
 void job_runner::note(attempt& each, const happening& what) {
@@ -402,9 +407,16 @@ covey::task<void> job_runner::follow(attempt& each) {
         // Only this task changes is_saving_log.
         for (std::optional<happening> next; !each.is_saving_log && (next = processes.next());) {
             m_host.has_read();
+            if (each.companion && next->kind == happening::what::ended && next->peer == 0) {
+                const std::lock_guard lock(m_mutex);
+                each.time_limit_end = std::chrono::milliseconds::max();
+                each.main_end = std::move(next);
+                continue;
+            }
             write_to_log(each, *next);
             note(each, *next);
         }
+        if (each.companion) log_for_companion(each);
     };
     for (;;) {
         co_await covey::blocking(drain);
@@ -415,6 +427,35 @@ covey::task<void> job_runner::follow(attempt& each) {
         if (processes.has_ended()) co_return;
         co_await processes.changed().wait();
     }
+}
+
+/// Blocks.
+void job_runner::log_for_companion(attempt& each) const {
+    for (const std::string& line : each.companion->take_log_lines()) {
+        log_of(each).end_lines(each.assignment.share.first, wall_clock_ms());
+        log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
+    }
+}
+
+covey::task<void> job_runner::finish_companion(attempt& each) {
+    m_host.end(*each.processes, true, true);  // they have ended, unless following them has failed
+    const std::string failure = co_await each.companion->finish();
+    std::optional<happening>& ended = each.main_end;
+    if (ended && !failure.empty()) {
+        ended->text = ended->status == 0 ? failure : ended->text + "; " + failure;
+        if (ended->status == 0) ended->status = W_EXITCODE(1, 0);
+    }
+    const auto write = [&] {
+        log_for_companion(each);
+        if (ended) write_to_log(each, *ended);
+    };
+    try {
+        co_await covey::blocking(write);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+    if (ended) note(each, *ended);
+    each.companion.reset();
 }
 
 covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
@@ -433,6 +474,7 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
     } catch (const std::exception& e) {
         failure = e.what();
     }
+    if (each->companion) co_await finish_companion(*each);
     if (!failure.empty() && !is_lost) {
         std::string line = "cannot start: " + failure;
         co_await add_to_log(*each, std::move(line));

@@ -72,8 +72,10 @@ private:
         job_assignment assignment;  // does not change
         attempt_report report;
         std::shared_ptr<hosted_job> processes;
-        bool is_over = false;     // it has no processes, and will start none
-        bool is_dropped = false;  // it is forgotten once it is over
+        std::shared_ptr<job_companion> companion;  // only `run` uses it
+        std::optional<happening> main_end;         // likewise; held back until the companion has finished
+        bool is_over = false;                      // it has no processes, and will start none
+        bool is_dropped = false;                   // it is forgotten once it is over
         bool is_stopping = false;
         bool has_timed_out = false;
         bool is_saving_log = false;  // its outcome is reported afterwards
@@ -99,6 +101,8 @@ private:
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
     covey::task<void> follow(attempt& each);
+    covey::task<void> finish_companion(attempt& each);
+    void log_for_companion(attempt& each) const;
     job_log_writer& log_of(attempt& each) const;
     void write_to_log(attempt& each, happening& what) const;
     covey::task<void> add_to_log(attempt& each, std::string line);

@@ -147,7 +147,7 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
         job.spec.environment.clear();
         const bool has_grown = job.has_ended() && may_grow(job.spec);
         std::erase_if(job.spec.extras, [has_grown](const auto& extra) {
-            return extra.first != usage_extra && !(has_grown && tells_of_growth(extra.first));
+            return extra.first != usage_extra && extra.first != instance_extra && !(has_grown && tells_of_growth(extra.first));
         });
         job.spec.blobs.clear();
         if (job.reason.starts_with("cannot start on "))

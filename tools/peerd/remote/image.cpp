@@ -200,12 +200,13 @@ unpacked_image::unpacked_image(program_store& store, const std::vector<std::stri
     futimens(m_lock.get(), nullptr);
 }
 
-std::vector<std::string> unpacked_image::command(const std::string& workspace) const {
-    // bubblewrap must outlive a request to end, or its command would be killed before it has drained.
-    std::vector<std::string> argv = {"/bin/sh", "-c", R"(trap '' TERM; exec bwrap "$@")", "bwrap", "--die-with-parent"};
-    argv.insert(argv.end(), {"--ro-bind", m_root, "/", "--bind", workspace, mount_point, "--tmpfs", "/tmp"});
+std::vector<std::string> unpacked_image::command(const std::string& workspace, const folder_mounts& mounts) const {
+    std::vector<std::string> argv = bubblewrap();
+    bind_root(argv, m_root, mounts);
+    argv.insert(argv.end(), {"--bind", workspace, mount_point, "--tmpfs", "/tmp"});
     argv.insert(argv.end(), {"--dev-bind", "/dev", "/dev", "--bind", "/proc", "/proc", "--ro-bind-try", "/sys", "/sys"});
     for (const char* const each : host_files_in_image) argv.insert(argv.end(), {"--ro-bind-try", each, each});
+    bind_folders(argv, mounts);
     return argv;
 }
 

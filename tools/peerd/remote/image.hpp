@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/launch/process.hpp>
+#include <peerd/remote/mounts.hpp>
 #include <peerd/remote/program_store.hpp>
 
 #include <string>
@@ -29,7 +30,7 @@ public:
     unpacked_image(program_store& store, const std::vector<std::string>& layers);
 
     /// Returns the start of a command line that runs the rest in the image. More options of bubblewrap may follow.
-    std::vector<std::string> command(const std::string& workspace) const;
+    std::vector<std::string> command(const std::string& workspace, const folder_mounts& mounts) const;
 
 private:
     std::string m_root;

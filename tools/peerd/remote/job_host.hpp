@@ -31,6 +31,20 @@ class memory_watch;
 /// Part of the text of `happening::what::ended` if the process was killed for memory.
 inline constexpr const char* out_of_memory_text = "out of memory";
 
+class hosted_job;
+
+/// Work that goes on beside the processes of a submitted job on this machine, and on which its success depends. Thread-safe.
+class job_companion {
+public:
+    virtual ~job_companion() = default;
+    /// Must not block.
+    virtual void start(const std::shared_ptr<hosted_job>& processes) = 0;
+    /// It sets hosted_job::changed when it has more.
+    virtual std::vector<std::string> take_log_lines() = 0;
+    /// After the processes have ended: returns why the job has failed, or an empty text.
+    virtual covey::task<std::string> finish() = 0;
+};
+
 /// How a daemon starts peers, beyond what the job_order says.
 struct launch_options {
     /// Peer 0 is the main peer. The others start when it listens, and end with it.
@@ -41,6 +55,8 @@ struct launch_options {
     std::chrono::milliseconds stop_grace = grace;
     /// Of each process with its descendants. They are enforced where the daemon has a delegated cgroup.
     resource_limits limits;
+    /// For the job_runner; may be null.
+    std::shared_ptr<job_companion> companion;
 };
 
 /// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.

@@ -65,6 +65,8 @@ workspace::workspace(program_store& store, const std::string& hash) : m_file(req
     m_folder.emplace(store.workspaces());
     fill(store, *manifest);
     if (!manifest->layers.empty()) m_image = std::make_unique<unpacked_image>(store, manifest->layers);
+    if (m_image) m_wrapper = m_image->command(m_folder->path(), m_mounts);
+    m_is_bundle = true;
     m_image_environment = manifest->environment;
 }
 
@@ -98,21 +100,39 @@ void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     m_has_files = !manifest.files.empty();
 }
 
-void workspace::apply(program& what) const {
-    if (!m_folder) {
-        what.file = m_file;
-        return;
+std::string workspace::add_folder(program_store& store, const std::string& path) {
+    if (!m_folder) m_folder.emplace(store.workspaces());
+    const bool is_absolute = path.starts_with('/');
+    std::string folder = m_folder->path() + (is_absolute ? "/mounts/" + std::to_string(m_mounts.size()) : "/work/" + path);
+    if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
+        throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
+    fs::create_directories(folder);
+    if (is_absolute) {
+        m_mounts[path] = folder;
+        m_wrapper = m_image ? m_image->command(m_folder->path(), m_mounts) : host_command(m_mounts);
+    } else {
+        m_has_files = true;
     }
-    const std::string root = m_image ? unpacked_image::mount_point : m_folder->path();
-    if (!m_image) {
-        what.file = root + m_file;
-        if (m_has_files) what.directory = root + "/work";
+    return folder;
+}
+
+void workspace::apply_on_host(program& what) const {
+    what.file = m_is_bundle ? m_folder->path() + m_file : m_file;
+    if (m_has_files) what.directory = m_folder->path() + "/work";
+    if (m_is_bundle) {
         const std::string further = further_library_path(what.environment, std::getenv("LD_LIBRARY_PATH"));
-        what.environment.push_back("LD_LIBRARY_PATH=" + root + "/lib" + further);
-        return;
+        what.environment.push_back("LD_LIBRARY_PATH=" + m_folder->path() + "/lib" + further);
     }
+    if (m_wrapper.empty()) return;
+    what.argv[0] = std::exchange(what.file, {});
+    what.argv.insert(what.argv.begin(), m_wrapper.begin(), m_wrapper.end());
+}
+
+void workspace::apply(program& what) const {
+    if (!m_image) return apply_on_host(what);
+    const std::string root = unpacked_image::mount_point;
     // The image's variables are for the program, not for bubblewrap. The job's own take precedence.
-    std::vector<std::string> argv = m_image->command(m_folder->path());
+    std::vector<std::string> argv = m_wrapper;
     for (const std::string& each : m_image_environment) {
         const std::size_t end = each.find('=');
         const auto sets_it = [&](const std::string& change) { return change.starts_with(each.substr(0, end + 1)); };

@@ -1,0 +1,54 @@
+// What `peerd volume`, `journal` and `queue` share.
+#pragma once
+
+#include <peerd/cli/command_line.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/storage/storage_access.hpp>
+#include <peerd/storage/volume_catalog.hpp>
+
+#include <nlohmann/json_fwd.hpp>
+
+namespace peerd {
+
+struct storage_options {
+    mesh_options mesh;
+    std::string daemon;  ///< a name or id; empty: any
+    std::string name;    ///< of a volume or a job
+    std::string item;    ///< a path, step or queue in it
+    std::string local;   ///< a file or folder on this machine
+    bool overwrites = false;
+    bool forgets = false;
+};
+
+class storage_client {
+public:
+    explicit storage_client(const storage_options& options);
+
+    observer& looking() noexcept { return m_looking; }
+    covey::peer& self() noexcept { return m_looking.self(); }
+    template <class... Args>
+    auto ask(Args&&... args) {
+        return ask_daemon(m_looking, m_daemon, std::chrono::minutes(5), std::forward<Args>(args)...);
+    }
+
+    /// Returns a daemon for each storage, or the one of --daemon. Warns of those that do not answer.
+    std::vector<storage_site> sites();
+    std::shared_ptr<remote_storage> backend(const storage_site& site);
+    covey::storage::store open(const storage_site& site, const std::string& folder);
+
+private:
+    const std::string m_chosen;
+    observer m_looking;
+    const covey::peer_id m_daemon;
+};
+
+/// Returns --storage, or the name of the daemon that has a default storage.
+inline const std::string& storage_text(const storage_site& site) { return site.location.empty() ? site.name : site.location; }
+
+/// Adds a command with the options of the mesh and --daemon, and with --json if it `lists`.
+command_line::command<storage_options> add_storage_command(command_line& line, CLI::App& group, const char* name, const char* help,
+                                                           void (*run)(storage_client&, const storage_options&), bool lists);
+/// Prints an array of objects as JSON, or those of their fields as a table.
+void print_listing(const nlohmann::json& all, std::initializer_list<const char*> columns, bool as_json);
+
+}  // namespace peerd

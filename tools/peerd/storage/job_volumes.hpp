@@ -1,0 +1,52 @@
+// --volume on a daemon: copies volumes into a job's workspace, and commits what its processes write there.
+#pragma once
+
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/remote/job_host.hpp>
+#include <peerd/storage/chunk_cache.hpp>
+#include <peerd/storage/storage_access.hpp>
+
+#include <covey/task/scope.hpp>
+
+#include <list>
+
+namespace peerd {
+
+/// Thread-safe.
+class job_volumes {
+public:
+    job_volumes(job_service& jobs, job_host& host, own_storage& storage)
+        : m_jobs(jobs), m_host(host), m_storage(storage), m_cache(jobs.options().directory + "/volume-cache") {}
+
+    /// A launch step: if the job has volumes, makes its workspace with them, and sets its companion.
+    covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
+    /// Returns the jobs whose processes here have the volume.
+    std::vector<std::string> users_of(const std::string& volume) const;
+    /// Ends the workers of that start, and returns why their files were not committed, or an empty text.
+    covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
+    covey::task<void> trim_cache();
+    /// After the processes have ended: waits for their last commits.
+    covey::task<void> close();
+
+private:
+    class share;
+    /// What outlasts a share.
+    struct result {
+        std::string job;
+        std::uint64_t token = 0;
+        std::vector<std::string> volumes;
+        std::weak_ptr<hosted_job> processes;
+        covey::event is_done;
+        std::string failure;  // valid once it is done
+    };
+    std::list<std::shared_ptr<result>> results() const;
+
+    job_service& m_jobs;
+    job_host& m_host;
+    own_storage& m_storage;
+    chunk_cache m_cache;
+    mutable std::mutex m_mutex;                    // guards the list
+    std::list<std::shared_ptr<result>> m_results;  // of the running shares, and the latest failed ones
+};
+
+}  // namespace peerd

@@ -1,0 +1,238 @@
+#include <peerd/storage/volume_catalog.hpp>
+
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/observer.hpp>
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/records/record_changes.hpp>
+#include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/journals.hpp>
+#include <peerd/storage/volume_mounts.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/durable/detail/support.hpp>
+#include <covey/durable/detail/volume_store.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/when_all.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+namespace {
+
+constexpr std::string_view volume_records = "volume/";
+/// A record is this line, a line with the daemon's id in hex, and the daemon's name.
+constexpr std::string_view volume_record_header = "covey-volume 1\n";
+
+std::string encode_volume_home(const storage_site& site) {
+    return std::string(volume_record_header) + covey::util::to_hex(site.daemon) + "\n" + site.name;
+}
+
+storage_site decode_volume_home(std::string_view value) {
+    constexpr std::size_t digits = 16, name_begin = volume_record_header.size() + digits + 1;
+    storage_site site;
+    if (value.starts_with(volume_record_header) && value.size() >= name_begin)
+        site.daemon = covey::util::from_hex(value.substr(volume_record_header.size(), digits)).value_or(0);
+    if (site.daemon == 0) throw std::runtime_error("the record of a volume is damaged, or needs a newer peerd");
+    site.name = value.substr(name_begin);
+    site.has_storage = site.has_volume = true;
+    return site;
+}
+
+covey::task<storage_site> describe_own_storage(std::string volume) {
+    const auto& records = state_service<record_store>();
+    auto& storage = state_service<own_storage>();
+    storage_site site;
+    site.daemon = records.id();
+    site.name = records.self().members().front().name();
+    site.location = storage.given();
+    site.has_storage = storage.exists();
+    site.users = state_service<job_volumes>().users_of(volume);
+    const auto look = [&] {
+        namespace stored = covey::durable::detail;
+        const std::string folder = volume_folder(volume) + "/";
+        site.has_volume = storage.backend()->exists(folder + stored::numbered_key(stored::version_prefix, 1)) ||
+                          storage.backend()->exists(folder + std::string(stored::deleting_key));
+    };
+    if (site.has_storage && !volume.empty()) co_await covey::blocking(look);
+    co_return site;
+}
+
+}  // namespace
+
+covey::task<storage_site> describe_storage(covey::context& ctx, std::string volume) {
+    for_daemon<own_storage>(ctx);
+    return describe_own_storage(std::move(volume));
+}
+
+namespace {
+
+covey::task<void> ask_for_site(covey::peer_id peer, std::string volume, storage_site& site) {
+    try {
+        site = co_await covey::remote(covey::on(peer, {.deadline = std::chrono::seconds(10)}), describe_storage, volume);
+    } catch (const covey::error& e) {
+        site.is_old = e.code() == covey::errc::unknown_function;
+        site.failure = site.is_old ? "it needs a newer peerd" : e.what();
+    } catch (const std::exception& e) {
+        site.failure = words_of(e);
+    }
+}
+
+covey::task<std::vector<storage_site>> ask_all_sites(std::string volume) {
+    const std::vector<covey::member> daemons = state_service<record_store>().daemons();
+    std::vector<storage_site> sites(1);
+    sites.reserve(daemons.size() + 1);
+    sites[0] = co_await describe_own_storage(volume);
+    std::vector<covey::task<void>> questions;
+    for (const covey::member& m : daemons) {
+        if (daemon_id_of(m) == sites[0].daemon || peer_of_daemon(daemons, daemon_id_of(m)) != m.id()) continue;
+        storage_site& site = sites.emplace_back();
+        site.daemon = daemon_id_of(m);
+        site.name = m.name();
+        site.has_storage = !m.label(worker_label);
+        questions.push_back(ask_for_site(m.id(), volume, site));
+    }
+    co_await covey::when_all(std::move(questions));
+    co_return sites;
+}
+
+/// A new volume goes to a given storage before a default one.
+storage_site choose_site(const std::vector<storage_site>& sites, const std::string& name, bool creates) {
+    storage_site chosen;
+    for (const storage_site& each : distinct_storages(sites)) {
+        if (each.has_volume && chosen.has_volume) {
+            throw std::runtime_error("the daemons " + chosen.name + " and " + each.name + " have different volumes named " + name +
+                                     "; fetch or delete one with `peerd volume` and --daemon, and give all daemons the same --storage");
+        }
+        const bool is_better = chosen.daemon == 0 || (!chosen.has_volume && chosen.location.empty() && !each.location.empty());
+        if (each.has_volume || is_better) chosen = each;
+    }
+    if (chosen.has_volume) return chosen;
+    for (const storage_site& each : sites) {
+        if (each.has_storage && !each.failure.empty() && !each.is_old && chosen.location.empty())
+            throw covey::error(covey::errc::unreachable,
+                               "cannot tell whether daemon " + each.name + " has the volume " + name + ": " + each.failure);
+    }
+    if (chosen.daemon == 0) throw std::runtime_error("no daemon has storage for volumes; start them with --storage");
+    return creates ? chosen : storage_site();
+}
+
+bool names_volume(const std::map<std::string, std::string>& extras, const std::string& name) {
+    const std::vector<volume_mount> mounts = volume_mounts(extras);
+    return std::any_of(mounts.begin(), mounts.end(), [&](const volume_mount& each) { return each.name == name; });
+}
+
+[[noreturn]] void refuse_deletion(const std::string& name, const std::string& user) {
+    throw std::runtime_error("the volume " + name + " is used by " + user + "; stop or remove that first");
+}
+
+void check_recorded_users(const record_map& records, const std::string& name, const std::vector<std::string>& mounted_by) {
+    for (const auto& [key, stored] : records) {
+        if (key.starts_with(apps_prefix)) {
+            if (names_volume(decode_app_definition(stored.value).versions.at(0).options.extras, name))
+                refuse_deletion(name, "app " + key.substr(apps_prefix.size()));
+            continue;
+        }
+        if (key.starts_with(schedules_prefix)) {
+            if (names_volume(decode_job(decode_schedule(stored.value).job).spec.extras, name))
+                refuse_deletion(name, "schedule " + key.substr(schedules_prefix.size()));
+            continue;
+        }
+        const job_spec spec = decode_job(stored.value).spec;
+        if (names_volume(spec.extras, name) || std::count(mounted_by.begin(), mounted_by.end(), journal_name(spec)) != 0)
+            refuse_deletion(name, "job " + spec.id);
+    }
+}
+
+}  // namespace
+
+std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sites) {
+    std::vector<storage_site> distinct;
+    for (const storage_site& each : sites) {
+        // A directory that should be shared may not be.
+        const auto is_same = [&](const storage_site& other) {
+            return other.location == each.location && other.has_volume == each.has_volume;
+        };
+        if (each.has_storage && each.failure.empty() && (each.location.empty() || std::none_of(distinct.begin(), distinct.end(), is_same)))
+            distinct.push_back(each);
+    }
+    return distinct;
+}
+
+covey::task<storage_site> locate_volume(std::string name, bool creates) {
+    volume_folder(name);
+    auto& records = state_service<record_store>();
+    storage_site site = co_await describe_own_storage(name);
+    if (site.has_volume && !site.location.empty()) co_return site;
+    const std::string key = std::string(volume_records) + name;
+    for (int attempt = 0; attempt < 10; ++attempt) {
+        const record stored = co_await records.get(key);
+        if (stored.version != 0) {
+            site = decode_volume_home(stored.value);
+            if (peer_of_daemon(records.daemons(), site.daemon)) co_return site;
+            throw covey::error(covey::errc::unreachable,
+                               "the volume " + name + " is in the default storage of daemon " + site.name +
+                                   ", which is not running; if it is lost for good, use `peerd volume delete --forget`");
+        }
+        const std::vector<storage_site> sites = co_await ask_all_sites(name);
+        site = choose_site(sites, name, creates);
+        if (!creates || !site.location.empty()) co_return site;
+        const std::optional<std::string> value = encode_volume_home(site);
+        const bool is_written = co_await records.put(key, 0, value);
+        if (is_written) co_return site;
+    }
+    throw covey::error(covey::errc::unreachable, "the record store did not confirm the volume " + name + "; try again");
+}
+
+covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
+    auto& records = for_deployer<record_store>(ctx);
+    const std::string none, prefix(volume_records);
+    std::vector<storage_site> sites = co_await ask_all_sites(none);
+    const record_map homes = co_await records.list(prefix);
+    for (const auto& each : homes) {
+        storage_site home = decode_volume_home(each.second.value);
+        home.failure = "it is not running, and has the volume " + each.first.substr(prefix.size());
+        if (std::none_of(sites.begin(), sites.end(), [&](const storage_site& site) { return site.daemon == home.daemon; }))
+            sites.push_back(home);
+    }
+    co_return sites;
+}
+
+covey::task<storage_site> find_volume(covey::context& ctx, std::string name, bool creates) {
+    require_deploy_role(ctx);
+    return locate_volume(std::move(name), creates);
+}
+
+covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
+    record_request request;
+    request.prefixes.emplace_back(active_jobs_prefix);
+    request.prefixes.emplace_back(schedules_prefix);
+    request.prefixes.emplace_back(apps_prefix);
+    const record_result result = co_await for_deployer<record_store>(ctx).execute(request);
+    if (result.status != record_status::done) throw std::runtime_error("the record store did not say who uses the volume; try again");
+    check_recorded_users(result.records, name, mounted_by);
+    // Processes may outlast their job's record.
+    const std::vector<storage_site> sites = co_await ask_all_sites(name);
+    for (const storage_site& each : sites) {
+        if (!each.users.empty()) refuse_deletion(name, "job " + each.users[0] + " on " + each.name);
+    }
+}
+
+covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon) {
+    auto& records = for_deployer<record_store>(ctx);
+    const std::string key = std::string(volume_records) + name;
+    const record stored = co_await records.get(key);
+    if (stored.version == 0 || (daemon != 0 && decode_volume_home(stored.value).daemon != daemon)) co_return false;
+    record_changes changes;
+    changes[key] = std::nullopt;
+    co_return co_await overwrite_records(records, changes);
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::describe_storage>;
+template struct covey::expose<peerd::survey_storage>;
+template struct covey::expose<peerd::find_volume>;
+template struct covey::expose<peerd::require_unused_volume>;
+template struct covey::expose<peerd::forget_volume>;

@@ -1,0 +1,44 @@
+// Which daemon's storage has a volume, and who uses it. A volume in a default storage has a record that names its daemon, so that it is
+// never taken for a new one while that daemon is away.
+#pragma once
+
+#include <peerd/records/records.hpp>
+
+#include <covey/call/context.hpp>
+#include <covey/task/task.hpp>
+
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+/// What one daemon says of its storage, and of one volume in it. Sent in calls.
+struct storage_site {
+    daemon_id daemon = 0;
+    std::string name;
+    std::string location;  ///< its --storage; empty: the default
+    std::string failure;   ///< why the rest is unknown
+    bool is_old = false;   ///< its version knows no volumes
+    bool has_storage = false;
+    bool has_volume = false;
+    std::vector<std::string> users;  ///< the jobs that have the volume there through --volume
+};
+
+/// Returns the first daemon that has answered for each storage.
+std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sites);
+
+/// On a daemon: returns where the volume is. If it is nowhere, `creates` chooses a storage; otherwise the result's daemon is 0. Throws
+/// covey::errc::unreachable if it may be on a daemon that is away, and std::runtime_error if several storages have one of that name.
+covey::task<storage_site> locate_volume(std::string name, bool creates);
+
+// ---- Remote functions. They need the deploy role.
+
+/// Asks all daemons, the called one first. Also returns those that are away and are known to have volumes.
+covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx);
+covey::task<storage_site> find_volume(covey::context& ctx, std::string name, bool creates);
+/// Throws std::runtime_error if a job, schedule or app uses the volume. `mounted_by`: the jobs that its storage names.
+covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by);
+/// Removes the record of a volume if it names that daemon; with 0, any daemon. Returns whether it did.
+covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon);
+
+}  // namespace peerd
