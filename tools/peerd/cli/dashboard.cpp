@@ -156,7 +156,8 @@ int run_dashboard(const dashboard_options& options) {
 
     httplib::Server server;
     const bool shows_logs = at.is_loopback() || options.publishes_logs;
-    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows logs only with --publish-logs");
+    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows logs only with --publish-logs",
+               shows_logs);
     set_up(server, mesh, at.is_loopback());
     const std::string host = host_of(to_string(at));
     errno = 0;

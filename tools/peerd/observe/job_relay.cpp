@@ -158,8 +158,17 @@ covey::task<covey::span_list> spans_of_job(covey::context&, std::string job, cov
     co_return co_await covey::blocking(read);
 }
 
+covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job) {
+    if (!relay_here().offers().may_deploy(ctx)) co_return std::vector<failed_call>();
+    const auto read = [&job, &relay = relay_here()] {
+        return relay.inspect(job, [](mesh_reader& reader) { return reader.failed_calls(); });
+    };
+    co_return co_await covey::blocking(read);
+}
+
 }  // namespace peerd
 
+template struct covey::expose<peerd::failed_calls_of_job>;
 template struct covey::expose<peerd::describe_host>;
 template struct covey::expose<peerd::inspect_job>;
 template struct covey::expose<peerd::spans_of_job>;

@@ -36,5 +36,7 @@ covey::task<daemon_report> describe_host(covey::context& ctx);
 /// Both make the daemon join the job's mesh as an observer, until nobody has asked for some seconds.
 covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job);
 covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job, covey::peer_id member);
+/// Returns none to a caller that may not read logs.
+covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job);
 
 }  // namespace peerd

@@ -159,6 +159,14 @@ covey::span_list job_reader::spans_of(observer* client, covey::peer_id member) {
     return client->call(covey::on(m_relay, {.deadline = 15s}), spans_of_job, m_id, member);
 }
 
+std::vector<failed_call> job_reader::failed_calls(observer* client, const mesh_sample& sample) try {
+    if (std::none_of(sample.news.begin(), sample.news.end(), call_failures::count_in)) return {};
+    if (m_local) return m_local->failed_calls();
+    return client->call(covey::on(m_relay, {.deadline = 5s}), failed_calls_of_job, m_id);
+} catch (const std::exception&) {
+    return {};  // the job has ended, or its daemon is too old
+}
+
 void job_reader::stop() {
     if (m_local) m_local->stop();
 }

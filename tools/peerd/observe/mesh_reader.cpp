@@ -216,6 +216,11 @@ const mesh_sample& mesh_reader::sample() {
     return m_sample;
 }
 
+std::vector<failed_call> mesh_reader::failed_calls() {
+    if (m_client != nullptr) m_failures.ask(m_client->self(), m_sample.news);
+    return m_failures.latest();
+}
+
 covey::span_list mesh_reader::spans_of(covey::peer_id id) {
     if (m_client == nullptr) view();
     m_client->wait_for(id);

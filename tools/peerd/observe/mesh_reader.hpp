@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/common/observer.hpp>
+#include <peerd/observe/call_failures.hpp>
 #include <peerd/observe/picture.hpp>
 
 #include <chrono>
@@ -49,6 +50,8 @@ public:
     std::optional<covey::member_state> end_of(covey::peer_id id) const;
     /// All of the above. A recent sample is returned again, so that more readers do not add load.
     const mesh_sample& sample();
+    /// Of the members in the last sample.
+    std::vector<failed_call> failed_calls();
     covey::span_list spans_of(covey::peer_id id);
 
     /// Null while it is not connected.
@@ -68,6 +71,7 @@ private:
     unsigned m_rounds_with_unknown = 0;          // in a row, with a member that the observer has not heard of
     std::chrono::steady_clock::time_point m_next_asking{}, m_next_sample{};
     mesh_sample m_sample;
+    call_failures m_failures;
     std::vector<covey::peer_id> m_missing;  // from the view, latest last
 
     std::mutex m_mutex;  // guards m_is_stopped and changes of m_client

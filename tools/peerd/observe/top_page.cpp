@@ -174,6 +174,7 @@ part jobs_of(const by_job& jobs) {
         const json& mesh = job->at("mesh");
         const bool is_reached = mesh.at("reached").get<bool>();
         std::string how = text_of(job->at("state"));
+        if (how == "ended" && job->contains("outcome") && job->at("outcome").is_string()) how = text_of(job->at("outcome"));
         const bool is_running = how == "running";
         if (is_running || how == "queued") how += is_reached ? " for " + ago(job->at("age_ms")) : ": " + text_of(mesh.at("why_not"));
         all.add({id, text_of(job->at("program")), is_reached ? std::to_string(live_members(mesh)) : "-", cpu_text(job->at("cpu_cores")),

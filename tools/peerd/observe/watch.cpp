@@ -1,6 +1,7 @@
 #include <peerd/observe/watch.hpp>
 
 #include <peerd/observe/local_jobs.hpp>
+#include <peerd/records/record_store.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -21,9 +22,10 @@ constexpr auto missing_job_shown_for = 1min;
 
 }  // namespace
 
-watch::watch(const view_options& options, std::string log_refusal)
+watch::watch(const view_options& options, std::string log_refusal, bool with_details)
     : m_options(options),
       m_log_refusal(std::move(log_refusal)),
+      m_has_details(with_details),
       m_picture(options.mesh.cluster, options.mesh.address, clock::now()),
       m_reader(options.mesh) {
     publish();
@@ -81,7 +83,9 @@ covey::mesh::view watch::look_at_mesh() {
         m_has_mesh = m_was_reached = true;
         m_picture.see(seen, [this](covey::peer_id id) { return m_reader.end_of(id); }, clock::now());
         publish();  // what follows takes longer if a member does not answer
-        for (const member_news& each : m_reader.ask_all(seen)) m_picture.hear(each);
+        const std::vector<member_news> news = m_reader.ask_all(seen);
+        for (const member_news& each : news) m_picture.hear(each);
+        if (m_has_details && m_reader.client()) m_failures.ask(m_reader.client()->self(), news);
         return seen;
     } catch (const std::exception& e) {
         m_picture.see_nothing(e.what(), clock::now());
@@ -92,8 +96,27 @@ covey::mesh::view watch::look_at_mesh() {
 void watch::look_at_jobs(const covey::mesh::view& seen) {
     job_census census = find_jobs(m_options, m_reader.client().get(), seen);
     measure_daemons(census);
+    std::vector<covey::member> daemons = seen.members;
+    std::erase_if(daemons, [&census](const covey::member& m) { return !m.label(state_label) || !census.daemons.contains(m.id()); });
     follow(std::move(census));
+    read_records(std::move(daemons));
     collect_samples();
+}
+
+void watch::read_records(std::vector<covey::member> daemons) {
+    if (!m_pending_records.valid()) {
+        if (daemons.empty()) return;
+        std::set<std::string> shown;
+        for (const auto& each : m_jobs) shown.insert(each.first);
+        m_pending_records = std::async(std::launch::async, [this, client = m_reader.client(), daemons = std::move(daemons), shown] {
+            return m_records_reader.read(*client, daemons, shown);
+        });
+    }
+    try {
+        if (m_pending_records.wait_for(sample_wait / 2) == std::future_status::ready) m_records = m_pending_records.get();
+    } catch (const std::exception&) {
+        // The records have no quorum, so they do not change either.
+    }
 }
 
 void watch::measure_daemons(const job_census& census) {
@@ -133,8 +156,10 @@ void watch::follow(job_census census) {
         if (found.usage) job.shown.see_usage(*found.usage);
         if (found.queued_for) job.shown.see_queued(*found.queued_for, found.queued_peers, now);
         if (!job.shown.is_running() || job.pending.valid()) continue;
-        job.pending = std::async(std::launch::async, [&job, client = m_reader.client(), relays = std::move(found.relays)] {
-            return job.reader.sample(client.get(), relays);
+        job.pending = std::async(std::launch::async, [this, &job, client = m_reader.client(), relays = std::move(found.relays)] {
+            std::pair result(job.reader.sample(client.get(), relays), std::vector<failed_call>());
+            if (m_has_details) result.second = job.reader.failed_calls(client.get(), result.first);
+            return result;
         });
     }
     for (auto& [id, job] : m_jobs) {
@@ -148,12 +173,25 @@ void watch::collect_samples() {
     for (auto& [id, job] : m_jobs) {
         if (!job.pending.valid() || job.pending.wait_until(deadline) != std::future_status::ready) continue;
         try {
-            const mesh_sample sample = job.pending.get();
+            const auto [sample, failures] = job.pending.get();
+            job.failures.add(failures);
             if (job.shown.is_running()) job.shown.see_mesh(sample, clock::now());
         } catch (const std::exception& e) {
             if (job.shown.is_running()) job.shown.see_no_mesh(words_of(e), clock::now());
         }
     }
+}
+
+nlohmann::json watch::state_of(const followed_job& job, time_point now, std::int64_t wall_ms) const {
+    nlohmann::json state = job.shown.state(now, wall_ms, m_log_refusal);
+    state.update({{"outcome", nullptr},
+                  {"exit_code", nullptr},
+                  {"reason", ""},
+                  {"steps", nlohmann::json::array()},
+                  {"step_count", 0},
+                  {"failed_calls", job.failures.to_json()}});
+    if (m_records.contains("jobs") && m_records["jobs"].contains(job.shown.id())) state.update(m_records["jobs"][job.shown.id()]);
+    return state;
 }
 
 void watch::publish() {
@@ -162,12 +200,14 @@ void watch::publish() {
     nlohmann::json all = m_picture.state(now, wall_ms);
     all["has_mesh"] = m_has_mesh;
     all["jobs_left_out"] = m_jobs_left_out;
+    all["failed_calls"] = m_failures.to_json();
+    for (const char* const key : {"ended_jobs", "schedules", "capacity"}) all[key] = m_records.value(key, nlohmann::json::array());
     all["jobs"] = nlohmann::json::array();
     std::vector<const job_picture*> jobs;
     for (const bool running : {true, false}) {
         for (const auto& [id, job] : m_jobs) {
             if (job.shown.is_running() != running) continue;
-            all["jobs"].push_back(job.shown.state(now, wall_ms, m_log_refusal));
+            all["jobs"].push_back(state_of(job, now, wall_ms));
             jobs.push_back(&job.shown);
         }
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/observe/job_sources.hpp>
+#include <peerd/observe/records_reader.hpp>
 
 #include <chrono>
 #include <condition_variable>
@@ -20,7 +21,8 @@ public:
     static constexpr std::size_t max_jobs = 100;
 
     /// Throws nothing for a mesh that is not there. `log_refusal`: see job_picture::state.
-    explicit watch(const view_options& options, std::string log_refusal = {});
+    /// `with_details`: it also reads steps, schedules and the messages of failed calls.
+    explicit watch(const view_options& options, std::string log_refusal = {}, bool with_details = false);
     ~watch();
     watch(const watch&) = delete;
     watch& operator=(const watch&) = delete;
@@ -44,7 +46,9 @@ private:
         job_reader reader;
         bool is_local;
         time_point last_found{};
-        std::future<mesh_sample> pending;  // on its own thread, so that a silent job does not delay the others
+        call_failures failures;
+        // On its own thread, so that a silent job does not delay the others.
+        std::future<std::pair<mesh_sample, std::vector<failed_call>>> pending;
     };
 
     void run();
@@ -53,11 +57,14 @@ private:
     void measure_daemons(const job_census& census);
     void follow(job_census census);
     void collect_samples();
+    void read_records(std::vector<covey::member> daemons);
+    nlohmann::json state_of(const followed_job& job, time_point now, std::int64_t wall_ms) const;
     void publish();
     bool is_ending() const;
 
     const view_options m_options;
     const std::string m_log_refusal;
+    const bool m_has_details;
     picture m_picture;
     mesh_reader m_reader;
     bool m_has_mesh = true;  // false: only local jobs are shown
@@ -65,6 +72,10 @@ private:
     cpu_meters m_meters;
     std::map<std::string, followed_job> m_jobs;
     std::size_t m_jobs_left_out = 0;
+    call_failures m_failures;
+    records_reader m_records_reader{m_has_details};
+    nlohmann::json m_records = nlohmann::json::object();
+    std::future<nlohmann::json> m_pending_records;
 
     mutable std::mutex m_mutex;  // guards what follows
     std::condition_variable m_end;
