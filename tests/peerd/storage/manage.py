@@ -15,6 +15,7 @@ from pathlib import Path
 from chromium import Browser
 from harness import NO_ANSWER, PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
 from views import SCREENSHOT, Dashboard
+from views import fetch as http_get
 
 HERE = Path(__file__).resolve().parent
 JOB = os.environ["COVEY_TEST_JOB"]
@@ -157,6 +158,18 @@ def jobs():
     chunks = os.path.abspath("a/storage/volumes/broken/chunks")
     failure = shell(f"touch '{chunks}'; echo lost > v/f", "--volume", "broken=v", code=1)
     assert "failed: " in failure and "cannot commit the volume broken" in failure and "Not a directory" in failure, failure
+
+
+def apps():
+    start("a")
+    script = f"cd v; touch $COVEY_APP; exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT"
+    for name, options in (("local", []), ("scheduled", ["--min", "2"])):
+        put(name, {"model": b"weights"})
+        peerd("deploy", "--name", name, *options, "--volume", name + "=v", "--commit-every", "0", "/bin/sh", "-ec", script)
+        assert http_get(listing("app", "list")[0]["url"] + "/model") == "weights"
+        assert "app " + name in peerd("volume", "delete", name, code=1)
+        peerd("app", "remove", name)
+        until(lambda name=name: name in fetch(name))
 
 
 def absolute():
@@ -413,7 +426,8 @@ def dashboard():
     browser = cleanup.enter_context(contextlib.closing(Browser(program, os.path.abspath("profile"))))
     browser.open(page.url)
     until(lambda: "first <i>é</i>" in browser.text("#steps"))
-    for selector, text in (("#failed-calls", "no <b>word</b>"), ("#capacity", "2 of 8"), ("#schedules", "0 0 29 2 *"), ("#ended .bad", "failed"),
+    for selector, text in (("#failed-calls", "no <b>word</b>"), ("#calls", "words::spell (step)"),
+                           ("#capacity", "2 of 8"), ("#schedules", "0 0 29 2 *"), ("#ended .bad", "failed"),
                            ("#jobs .good", "succeeded"), ("#jobs .bad", "failed")):
         assert text in browser.text(selector), selector
     assert not browser.errors, browser.errors

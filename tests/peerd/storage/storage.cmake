@@ -4,7 +4,7 @@ add_dependencies(covey_tests test_manage)
 covey_add_peerd_program(durable_job storage/programs/durable_job.cpp test_manage)
 target_link_libraries(durable_job PRIVATE covey::durable)
 
-set(cases files jobs absolute snapshots default_storage records lost_host s3 roles journals schedules dashboard large)
+set(cases files jobs apps absolute snapshots default_storage records lost_host s3 roles journals schedules dashboard large)
 covey_add_peerd_script(manage storage/manage.py test_manage ${cases})
 list(TRANSFORM cases PREPEND manage.)
 set_property(TEST ${cases} APPEND PROPERTY ENVIRONMENT PYTHONPATH=${here}:${here}/observe COVEY_TEST_JOB=$<TARGET_FILE:durable_job>

@@ -154,13 +154,14 @@ covey::task<void> replica_host::add_files(const job_spec& spec, job_order& order
         const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
         if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) folder = kept->second;
         lock.unlock();
+        if (launch.companion) return;  // a replica with volumes has its workspace already
         if (folder == nullptr) folder = std::make_shared<const workspace>(m_programs, spec.program);
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = folder;
     };
     co_await covey::blocking(open);
     launch.adjustments.emplace_back([this, each, folder](program& what, std::uint32_t) {
-        folder->apply(what);
+        if (folder != nullptr) folder->apply(what);
         const std::lock_guard lock(m_mutex);
         each->check.token = last_value_of(what.environment, "COVEY_HTTP_TOKEN=");
     });

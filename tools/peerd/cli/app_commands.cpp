@@ -367,6 +367,7 @@ void add_deploy_command(command_line& line) {
         ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);
     command.get_option("--secret")->check(check_by(check_app_variable));
+    add_volume_options(command, options.job.spec.extras);
     add_bundle_options(command, options.job.bundle);
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }
