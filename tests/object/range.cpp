@@ -1,5 +1,6 @@
 // Spilling on request, and reading parts of objects.
 #include <covey/core/random.hpp>
+#include <covey/object/detail/spill.hpp>
 #include <covey/object/detail/store.hpp>
 #include <covey/object/range.hpp>
 
@@ -44,6 +45,17 @@ TEST_CASE("a range of an object is read from memory or disk, here or elsewhere, 
     CHECK(peers[0].run(has_pattern(data, size, 0)));
     CHECK(detail::store::of_process()->count().used <= (is_spilled ? used - size : used));
     CHECK(covey_test_call::outcome_of(peers[0], read_range(data, size - 1, 2)).code == errc::bad_argument);
+}
+
+TEST_CASE("a spilled range is checked against the checksums of its own sectors", "[object]") {
+    bytes all = pattern(0, 2000);
+    const std::vector<std::uint32_t> sums = detail::sector_checksums(std::as_bytes(std::span(all)));
+    all[1024] ^= 1;
+    const auto checksums = detail::spill_disk::of_process()->write(std::as_bytes(std::span(sums)));
+    const auto damaged = detail::spill_disk::of_process()->write(std::as_bytes(std::span(all)));
+    CHECK(damaged->read_range(3, 1021, *checksums) == pattern(3, 1021));
+    CHECK(damaged->read_range(1536, 464, *checksums) == pattern(1536, 464));
+    CHECK_THROWS_WITH(damaged->read_range(3, 1022, *checksums), Catch::Contains("checksum mismatch"));
 }
 
 TEST_CASE("an object that is being read is not spilled", "[object]") {

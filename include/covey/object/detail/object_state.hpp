@@ -31,6 +31,7 @@ class recipe;
 struct spilled_content {
     std::shared_ptr<const spilled_bytes> bytes;
     inner_objects inner;
+    std::shared_ptr<const spilled_bytes> sector_checksums{};  ///< null unless it was spilled for reading ranges
 };
 
 /// Another process may read an object where it lies; each time it is shown it counts.
@@ -149,7 +150,12 @@ public:
         return is_idle_but_for(1);
     }
     /// Writes them to disk if nobody reads them, and gives how many that were. Blocks. Throws errc::out_of_memory.
-    std::size_t spill();
+    std::size_t spill(bool for_ranges = false);
+    /// Returns null unless its bytes are on disk and not in memory.
+    std::shared_ptr<const spilled_content> only_on_disk() const noexcept {
+        const std::lock_guard lock(m_lock);
+        return m_content == nullptr ? m_spilled : nullptr;
+    }
     /// That peer's process is about to be shown where they lie.
     void map(peer_id by);
     std::vector<mapping> mappings() const;

@@ -11,6 +11,7 @@
 #include <list>
 #include <memory>
 #include <mutex>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -31,6 +32,9 @@ struct spill_extent {
     std::uint64_t bytes = 0;
 };
 
+/// Returns a checksum for every 512 bytes. They are too many to keep in memory, so they are spilled too.
+std::vector<std::uint32_t> sector_checksums(bytes_view bytes);
+
 /// Bytes on disk, in parts that can be read one by one (see object_part), each with a checksum. The destructor does no disk work.
 class spilled_bytes {
 public:
@@ -43,12 +47,15 @@ public:
     std::size_t size() const noexcept { return m_size; }
     /// Blocks. Throws errc::object_lost where the disk does not give back what was written.
     void read(std::size_t part, std::byte* to) const;
+    /// Reads any range, and at most a KiB around it. `checksums` holds the `sector_checksums` of these bytes. Blocks, and throws as `read`.
+    std::vector<std::uint8_t> read_range(std::size_t offset, std::size_t size, const spilled_bytes& checksums) const;
     /// All of it as memory that the system fills and takes back as it likes; `all` keeps the room. Blocks, and throws as `read`.
     static std::shared_ptr<const std::byte> map(std::shared_ptr<const spilled_bytes> all);
 
 private:
     friend class spill_disk;
     void write(bytes_view all);
+    void read_unchecked(std::size_t offset, std::span<std::byte> to) const;
     void check(std::size_t part, bytes_view bytes) const;
 
     const std::shared_ptr<spill_disk> m_disk;

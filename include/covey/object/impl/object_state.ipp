@@ -151,7 +151,7 @@ COVEY_INLINE void object_state::set_inner(const content& bare, inner_objects inn
 
 // ---- to make room
 
-COVEY_INLINE std::size_t object_state::spill() {
+COVEY_INLINE std::size_t object_state::spill(bool for_ranges) {
     std::shared_ptr<const content> all;
     std::shared_ptr<const spilled_content> spilled;
     bool is_distant = false;  // then this is a copy of what a device has
@@ -162,8 +162,14 @@ COVEY_INLINE std::size_t object_state::spill() {
         spilled = m_spilled;
         is_distant = m_distant != nullptr;
     }
-    if (spilled == nullptr && !is_distant)
-        spilled = std::make_shared<const spilled_content>(spilled_content{spill_disk::of_process()->write(all->bytes()), all->inner});
+    if (spilled == nullptr && !is_distant) {
+        spilled_content written{spill_disk::of_process()->write(all->bytes()), all->inner};
+        if (for_ranges) {
+            const std::vector<std::uint32_t> sums = sector_checksums(all->bytes());
+            written.sector_checksums = spill_disk::of_process()->write(std::as_bytes(std::span(sums)));
+        }
+        spilled = std::make_shared<const spilled_content>(std::move(written));
+    }
     const std::lock_guard lock(m_lock);
     m_spilled.swap(spilled);
     if (m_content != all || !is_idle_but_for(2)) return 0;  // somebody has come meanwhile

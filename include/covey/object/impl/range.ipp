@@ -20,6 +20,12 @@ inline task<std::vector<std::uint8_t>> copy_range(object_id id, std::uint64_t of
     const task_context& here = co_await get_context();
     const std::shared_ptr<object_state> object = objects::of(calls_of(here))->find(id);
     if (object == nullptr || offset > object->bytes() || size > object->bytes() - offset) co_return bytes;
+    const std::shared_ptr<const spilled_content> spilled = object->only_on_disk();
+    if (spilled != nullptr && spilled->sector_checksums != nullptr) {
+        auto read = [&] { bytes = spilled->bytes->read_range(offset, size, *spilled->sector_checksums); };
+        co_await blocking(read);
+        co_return bytes;
+    }
     bytes.reserve(size);
     while (bytes.size() < size) {
         if (!bytes.empty()) co_await schedule();  // control work must not hold its thread
@@ -37,7 +43,7 @@ inline task<std::vector<std::uint8_t>> copy_range(object_id id, std::uint64_t of
 
 COVEY_INLINE task<bool> spill(byte_object data) {
     if (!data) co_return false;
-    auto write = [&data] { return data.state()->spill() != 0; };
+    auto write = [&data] { return data.state()->spill(true) != 0; };
     co_return co_await blocking(write);
 }
 

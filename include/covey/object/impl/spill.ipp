@@ -28,13 +28,28 @@ namespace covey::detail {
 inline std::uint64_t checksum_of(bytes_view bytes) noexcept {
     std::array<std::uint64_t, 4> lanes{1, 2, 3, 4}, words{};
     for (std::size_t i = 0; i < bytes.size(); i += sizeof words) {
-        if (bytes.size() - i < sizeof words) words = {};
-        std::memcpy(words.data(), bytes.data() + i, std::min(sizeof words, bytes.size() - i));
+        if (bytes.size() - i >= sizeof words) {
+            std::memcpy(words.data(), bytes.data() + i, sizeof words);  // a constant size needs no call
+        } else {
+            words = {};
+            std::memcpy(words.data(), bytes.data() + i, bytes.size() - i);
+        }
         for (std::size_t k = 0; k < lanes.size(); ++k) lanes[k] = std::rotl((lanes[k] ^ words[k]) * 0x9e3779b97f4a7c15ull, 29);
     }
     std::uint64_t sum = bytes.size();
     for (const std::uint64_t lane : lanes) sum = hash_combine(sum, lane);
     return sum;
+}
+
+inline constexpr std::size_t spill_sector_bytes = 512;
+
+COVEY_INLINE std::vector<std::uint32_t> sector_checksums(bytes_view bytes) {
+    std::vector<std::uint32_t> sums;
+    sums.reserve(bytes.size() / spill_sector_bytes + 1);
+    for (std::size_t at = 0; at < bytes.size(); at += spill_sector_bytes) {
+        sums.push_back(static_cast<std::uint32_t>(checksum_of(bytes.subspan(at, std::min(spill_sector_bytes, bytes.size() - at)))));
+    }
+    return sums;
 }
 
 /// So large are the pages of no system that this runs on: each object can be mapped, and all of its room be given back.
@@ -158,11 +173,29 @@ COVEY_INLINE void spilled_bytes::write(bytes_view all) {
     throw error(errc::object_lost, concat({"an object spilled to ", directory, " cannot be read back: ", why}));
 }
 
+COVEY_INLINE void spilled_bytes::read_unchecked(std::size_t offset, std::span<std::byte> to) const {
+    const std::int64_t n = util::read_all(m_in->data.get(), to, static_cast<off_t>(m_first + offset));
+    if (n != std::ssize(to)) throw_damaged(m_disk->m_directory, n < 0 ? std::strerror(errno) : "the file ends too soon");
+}
+
 COVEY_INLINE void spilled_bytes::read(std::size_t part, std::byte* to) const {
     const object_part where = object_part::at(part, m_size);
-    const std::int64_t n = util::read_all(m_in->data.get(), {to, where.bytes}, static_cast<off_t>(m_first + where.first));
-    if (n < 0) throw_damaged(m_disk->m_directory, std::strerror(errno));
-    check(part, {to, static_cast<std::size_t>(n)});
+    read_unchecked(where.first, {to, where.bytes});
+    check(part, {to, where.bytes});
+}
+
+COVEY_INLINE std::vector<std::uint8_t> spilled_bytes::read_range(std::size_t offset, std::size_t size,
+                                                                 const spilled_bytes& checksums) const {
+    const std::size_t first = offset / spill_sector_bytes;
+    const std::size_t end = (offset + size + spill_sector_bytes - 1) / spill_sector_bytes;
+    std::vector<std::uint8_t> bytes(std::min(end * spill_sector_bytes, m_size) - first * spill_sector_bytes);
+    std::vector<std::uint32_t> expected(end - first);
+    read_unchecked(first * spill_sector_bytes, std::as_writable_bytes(std::span(bytes)));
+    checksums.read_unchecked(first * sizeof(std::uint32_t), std::as_writable_bytes(std::span(expected)));
+    if (sector_checksums(std::as_bytes(std::span(bytes))) != expected) throw_damaged(m_disk->m_directory, "checksum mismatch");
+    bytes.erase(bytes.begin(), bytes.begin() + static_cast<std::ptrdiff_t>(offset % spill_sector_bytes));
+    bytes.resize(size);
+    return bytes;
 }
 
 COVEY_INLINE void spilled_bytes::check(std::size_t part, bytes_view bytes) const {
