@@ -68,6 +68,32 @@ TEST_CASE("expressions have the stated types, or fail with the cause", "[data]")
     CHECK_THAT(outcome(peers, row.drop("nothing")), Contains("no column \"nothing\""));
 }
 
+TEST_CASE("casts round, text keeps its digits, and daylight saving time has no last year", "[data]") {
+    group peers(1);
+    const auto values = [&](const std::string& rows, const data::expression& formula) {
+        return outcome(peers, table({field("x", arrow::utf8())}, rows).with_column("x", formula.cast("string"))).substr(12);
+    };
+    const data::expression x = col("x");
+    CHECK(values(R"([[" 12 "], ["1.5"], ["-2.5"], ["1e3"], ["0x10"], [null]])", x.cast("int32")) == "12; 2; -3; 1000; 16; null");
+    CHECK_THAT(values(R"([["1.5"], ["127.5"]])", x.cast("int8")), Contains("127.5"));
+    CHECK(values(R"([["0"], ["-1e-8"], ["0.0000000005"]])", x.cast("decimal(12,9)")) == "0.000000000; -0.000000010; 0.000000001");
+    CHECK_THAT(values(R"([["340282366920938463463374607431768211457"]])", x.cast("decimal(9,0)")), Contains("does not fit"));
+    CHECK(values(R"([["1e300"], ["-0.125"]])", x.cast("double").round(20).round(2)) == "1e+300; -0.13");
+    CHECK(values(R"([["2024-01-02 23:04:05"]])", x.cast("date")) == "2024-01-02");
+    CHECK(values(R"([["2024-01-02 03:04:05.6"], ["1969-12-31 23:59:59.2"]])", x.cast("timestamp[s]")) ==
+          "2024-01-02 03:04:06; 1969-12-31 23:59:59");
+    CHECK(values(R"([["2015 1:02:03.045 PM +0200"]])", x.parse_time("%Y %I:%M:%S.%f %p %z")) == "2015-01-01 11:02:03.045000Z");
+    CHECK_THAT(values(R"([["3."]])", x.parse_time("%S.%f")), Contains("is not a time"));
+    CHECK_THAT(values(R"([["2015 EST"]])", x.parse_time("%Y %Z")), Contains("use %z"));
+
+    const auto in = [&x](const std::string& zone) { return x.cast("timestamp[s,tz=" + zone + "]"); };
+    const std::string times = R"([["2050-03-13 07:59:59Z"], ["2050-03-13 08:00:00Z"], ["9999-07-01 05:30:00Z"]])";
+    CHECK(values(times, data::call("hour", in("America/Chicago"))) == "1; 3; 0");
+    CHECK(values(times, data::call("hour", in("Australia/Sydney"))) == "18; 19; 15");
+    CHECK(values(times, in("America/Chicago").cast("date")) == "2050-03-13; 2050-03-13; 9999-07-01");
+    CHECK(values(times, data::call("hour", in("America/Chicago").truncate_to("day").cast("timestamp"))) == "6; 6; 5");
+}
+
 struct priced {
     data::decimal<9, 2> price;
     std::vector<double> history;
@@ -139,6 +165,8 @@ TEST_CASE("JSON types come from the whole file", "[data]") {
     CHECK_THAT(outcome(peers, data::read(mixed)), Contains("line 2") && Contains("column_types"));
     CHECK(outcome(peers, data::read(mixed, {.column_types = "v=string"}).with_column("w", col("w").field("v"))) ==
           R"(v: string, w: int64 = 1.50|1; n/a|null; [1, {"v":"}"}]|null)");
+    const std::string escaped = folder.write("escaped.jsonl", "{\"caf\\u00e9\":1}\n{\"caf\\u00e9\":NaN}\n{\"caf\\u00e9\":\"a\"}\n");
+    CHECK(outcome(peers, data::read(escaped, {.column_types = "café=string"})) == "café: string = 1; NaN; a");
 }
 
 TEST_CASE("a limit after a sort and a filter after a join drop rows before the shuffle", "[data]") {
@@ -223,13 +251,26 @@ TEST_CASE("map_groups sees each group once, in the order of its rows", "[data]")
     CHECK(sorted(peers[0].run(lengths.collect(small_blocks))) == numbers{858, 10'857, 20'857, 30'857, 40'857, 50'857, 60'857});
 }
 
-TEST_CASE("a shuffle whose blocks are spilled in pieces keeps its rows", "[data]") {
+TEST_CASE("a shuffle whose blocks are spilled keeps its rows", "[data]") {
     group peers(2);
     data::run_statistics statistics;
     const auto plan = data::range(150'000).with_column("key", col("value") * 7919 % 150'000).repartition(2).sort("key").select("key");
     CHECK((peers[0].run(plan.as<std::int64_t>().collect({.memory_mib = 1, .block_kib = 256, .statistics = &statistics})) ==
            first_numbers(150'000)));
     CHECK(statistics.spilled_bytes > 0);
+}
+
+TEST_CASE("a sort whose tasks run several partitions is stable", "[data]") {
+    group peers(1);
+    // Blocks of more than 1,024 rows, so that the inputs of the partitions overlap.
+    constexpr std::int64_t rows = 200'000;
+    const auto plan = data::range(rows).with_column("key", col("value") % 125).sort("key").select("value");
+    data::run_statistics statistics;
+    const auto stored = peers[0].run(plan.materialize({.block_kib = 20, .statistics = &statistics}));
+    numbers expected = first_numbers(rows);
+    for (std::int64_t& each : expected) each = each % (rows / 125) * 125 + each / (rows / 125);
+    CHECK((peers[0].run(stored.as<std::int64_t>().collect()) == expected));
+    CHECK(operator_named(statistics, "sort by").partitions < 64);
 }
 
 }  // namespace covey_test_data_types

@@ -107,12 +107,38 @@ TEST_CASE("sorting ten times the budget stays within one and a half", "[data][lo
     CHECK(peak <= 240);
 }
 
-TEST_CASE("one key in every row does not break the budget of a group, join, sort or distinct", "[data][busy][timeout=400]") {
+void check_keys_within_budget(const std::string& allocator, std::int64_t allowed_mib) {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
-    const std::int64_t small = figure(output_of(job({"-n", "1"}, {"one-key", "", "48", "1000"})), "peak");
-    const std::int64_t large = figure(output_of(job({"-n", "1"}, {"one-key", "", "48", "1500000"})), "peak");
-    WARN("peak resident memory with a budget of 48 MiB: " << small << " MiB for little input, and " << large << " MiB for 180 MiB");
-    CHECK(large <= small + 96);  // twice the budget, and half of the rows
+    const auto peak = [&allocator](const char* plan, const char* rows) {
+        return figure(output_of(process({"/usr/bin/env", "ARROW_DEFAULT_MEMORY_POOL=" + allocator, "COVEY_THREADS=1", program("data_job"),
+                                         "one-key", plan, "48", rows})),
+                      "peak");
+    };
+    for (const char* plan : {"0", "1", "2", "3", "4", "5", "6"}) {
+        CAPTURE(plan);
+        CHECK(peak(plan, "1000000") <= peak(plan, "1000") + allowed_mib);  // 120 MiB of rows
+    }
+}
+
+TEST_CASE("skewed, null or unique keys do not break the budget of a group, join, sort or distinct", "[data][busy][timeout=400]") {
+    check_keys_within_budget("system", 48);
+}
+
+TEST_CASE("what Arrow's default allocator adds to the budget does not grow with skew", "[data][long][busy][timeout=400]") {
+    check_keys_within_budget("", 48 + 40);
+}
+
+void check_reads(const std::string& megabytes) {
+    if (!std::filesystem::exists("/proc/self/io")) return skip("this kernel does not count what a process reads");
+    const std::string output = output_of(job({"-n", "1"}, {"reads", "", "32", megabytes}));
+    WARN("percent of " << megabytes << " MB that a shuffle reads with a budget of 32 MiB:\n" << output);
+    for (const char* name : {"sort", "random", "hash"}) CHECK(figure(output, name) <= 130);
+}
+
+TEST_CASE("a spilled shuffle reads its data about once", "[data][busy]") { check_reads(COVEY_SANITIZED ? "20" : "200"); }
+
+TEST_CASE("the share that a spilled shuffle reads again does not grow much with its input", "[data][long][busy][timeout=400]") {
+    check_reads("2000");
 }
 
 TEST_CASE("a map pipeline's memory does not grow with its input", "[data][long][busy][timeout=400]") {

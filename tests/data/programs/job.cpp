@@ -52,13 +52,31 @@ covey::task<void> query(std::string name, std::string folder, std::int64_t rows,
     std::cout << "restarted " << statistics.restarted_partitions << "\nresumed " << statistics.resumed_partitions << "\n";
 }
 
-std::int64_t peak_resident_mib() {
-    std::ifstream status("/proc/self/status");
+std::int64_t process_figure(const char* file, std::string_view label) {
+    std::ifstream figures(file);
     std::string word;
-    while (status >> word && word != "VmHWM:") continue;
-    std::int64_t kib = 0;
-    status >> kib;
-    return kib >> 10;
+    while (figures >> word && word != label) continue;
+    std::int64_t value = 0;
+    figures >> value;
+    return value;
+}
+
+std::int64_t peak_resident_mib() { return process_figure("/proc/self/status", "VmHWM:") >> 10; }
+
+/// Prints what a sort, a random shuffle and a hash shuffle read, in percent of their input.
+covey::task<void> measure_reads(std::int64_t megabytes, data::run_options options) {
+    const data::dataset<> all = data::range(megabytes * 1000)
+                                    .with_column("value", data::col("value") * 7919 % 10'007'000)
+                                    .with_column("text", std::string(988, 'x'));
+    const std::vector<std::pair<const char*, data::dataset<>>> plans{
+        {"sort", all.sort("value")}, {"random", all.random_shuffle(1)}, {"hash", all.distinct()}};
+    for (const auto& each : plans) {
+        const data::dataset<> plan = each.second.filter(!data::col("text").is_null());
+        const std::int64_t before = process_figure("/proc/self/io", "rchar:");
+        const std::int64_t rows = co_await plan.count(options);
+        if (rows != megabytes * 1000) throw std::runtime_error("rows are missing");
+        std::cout << each.first << " " << (process_figure("/proc/self/io", "rchar:") - before) / megabytes / 10'000 << "\n";
+    }
 }
 
 struct wide_row {
@@ -66,8 +84,8 @@ struct wide_row {
     std::string payload;
 };
 
-/// All rows have one key, or a null one.
-covey::task<void> run_one_key(std::int64_t rows, data::run_options options) {
+/// All rows have one key, a null one or one of their own, or the wide rows have neighbouring keys.
+covey::task<void> run_one_key(std::size_t number, std::int64_t rows, data::run_options options) {
     const std::string padding(100, 'x');
     const data::dataset<> all =
         data::range(rows).with_column("key", 1).with_column("text", data::concat(padding, data::col("value").cast("string")));
@@ -77,13 +95,16 @@ covey::task<void> run_one_key(std::int64_t rows, data::run_options options) {
         {all.join(all, "key").limit(10), 10},
         {nulls.join(nulls, data::join_kind::full, "key"), 2 * rows},
         {all.sort("key"), rows},
+        {all.group_by("value").aggregate(data::max("text")), rows},
+        {all.with_column("text", data::if_else(data::col("value") % 50 == 0, std::string(5000, 'x'), ""))
+             .with_column("key", data::col("value") % 50)
+             .sort("key"),
+         rows},
         {all.with_column("text", padding).drop("value").distinct(), 1}};
-    for (const auto& each : plans) {
-        auto batches = each.first.batches(0, options);
-        std::int64_t seen = 0;
-        while (const auto some = co_await batches.next()) seen += data::detail::row_count(*some);
-        if (seen != each.second) throw std::runtime_error("the number of rows is wrong");
-    }
+    auto batches = plans.at(number).first.batches(0, options);
+    std::int64_t seen = 0;
+    while (const auto some = co_await batches.next()) seen += data::detail::row_count(*some);
+    if (seen != plans[number].second) throw std::runtime_error("the number of rows is wrong");
     std::cout << "peak " << peak_resident_mib() << "\n";
 }
 
@@ -121,7 +142,10 @@ covey::task<void> job(covey::peer& self) {
         co_await customers(number).write_parquet(args[2] + "/customers");
     } else if (command == "one-key") {
         const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
-        co_await run_one_key(std::stoll(args.at(4)), options);
+        co_await run_one_key(std::stoul(args[2]), std::stoll(args.at(4)), options);
+    } else if (command == "reads") {
+        const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
+        co_await measure_reads(std::stoll(args.at(4)), options);
     } else if (command == "memory") {
         co_await measure_memory(self, args[2] == "sort", static_cast<std::uint32_t>(number), std::stoll(args.at(4)));
     } else {

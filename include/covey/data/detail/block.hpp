@@ -54,7 +54,7 @@ struct slice {
     std::int64_t size = 0;
     std::int64_t skipped_rows = 0;  ///< in the first page
     std::int64_t rows = 0;
-    std::vector<byte_object> pieces{};  ///< those of the block's that have these bytes. The offset is then within the first
+    bool is_ordered = false;
 };
 
 struct block {
@@ -62,8 +62,7 @@ struct block {
     bool is_spilled = false;
     std::vector<page_end> pages{};  ///< at least one
     block_index index{};
-    /// Empty, or the bytes as several objects, of which `data` is the first. Only the last may have another size.
-    std::vector<byte_object> pieces{};
+    bool is_ordered = false;  ///< its pages are small, and end where partitions can
 
     std::int64_t rows() const noexcept { return pages.back().rows; }
     std::int64_t bytes() const noexcept { return pages.back().bytes; }
@@ -84,7 +83,7 @@ struct encoded_block {
     block_index index{};
 };
 
-/// Orders and encodes batches with the same columns and at least one row. `seed` is that of a random order.
+/// Orders and encodes batches with the same columns and at least one row. `seed` is that of a random order. With an order, `page_bytes` is a minimum.
 encoded_block encode_block(std::vector<batch> batches, const ordering& order, std::uint64_t seed, std::int64_t page_bytes);
 
 /// Returns a slice's rows, which refer to its bytes and hold `keeper`.

@@ -121,14 +121,16 @@ struct partition_input {
     std::optional<range_input> range{};
     std::vector<stored_rows> stored{};
     std::optional<step::operation> first_step{};  ///< replaces that of the branch
+    std::vector<sort_round> rounds{};
 };
 
 /// A branch whose input is known.
 struct bound_branch {
     std::size_t partitions = 0;
     mutable unique_function<partition_input(std::size_t)> input_of{};
-    std::string schema{};    ///< saved; of the input, if known
-    std::int64_t bytes = 0;  ///< an estimate of the input's size
+    std::string schema{};        ///< saved; of the input, if known
+    std::int64_t bytes = 0;      ///< an estimate of the input's size
+    std::size_t conditions = 0;  ///< that filter a scan
     std::uint32_t input_id = 0;
     std::vector<segment> segments{};
     std::vector<std::shared_ptr<block_set>> shuffled{};   ///< the inputs that only this branch's stage reads

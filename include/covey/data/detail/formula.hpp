@@ -42,6 +42,8 @@ struct formula {
 formula bind_expression(const expression& given, const arrow::Schema& schema);
 /// The rows have the schema that the formula is bound to.
 array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows);
+/// Returns the rows for which a formula of the type bool is true.
+batch matching_rows(const formula& condition, const batch& rows);
 
 /// Returns a condition for skipping input, which every row meets that passes the filter. It leaves out what the schema cannot decide.
 std::optional<arrow::compute::Expression> pruning_condition(const expression& filter, const arrow::Schema& schema);
@@ -53,11 +55,14 @@ array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector& operands, co
 /// Returns -1, 0 or 1 for each row. Both operands are exact numbers, or both are times.
 array_ptr compare_exactly(const arrow::ArrayVector& operands);
 array_ptr float_remainder(const arrow::ArrayVector& operands);
+array_ptr round_doubles(const array_ptr& values, int digits);
 /// Takes dates or timestamps without a zone, and int64 counts. @{
 array_ptr add_days(const arrow::ArrayVector& operands);
 array_ptr add_months(const arrow::ArrayVector& operands);
 /// @}
 array_ptr match_like(const array_ptr& texts, std::string_view pattern);
+/// Compares with each member in turn, which is faster than a hash table for a few. Both have the type utf8.
+array_ptr is_one_of(const array_ptr& texts, const arrow::Array& members);
 array_ptr parse_times(const array_ptr& texts, const std::string& format);
 
 }  // namespace covey::data::detail

@@ -8,6 +8,7 @@
 #include <arrow/buffer.h>
 #include <arrow/compute/api_vector.h>
 #include <arrow/compute/exec.h>
+#include <arrow/stl_allocator.h>
 
 #include <algorithm>
 #include <cstdint>
@@ -28,11 +29,27 @@ inline array_ptr make_indices(std::vector<std::uint32_t> positions) {
     return std::make_shared<arrow::UInt32Array>(length, arrow::Buffer::FromVector(std::move(positions)));
 }
 
-/// The indices are within the batch, or null for a row of nulls.
-inline batch take_rows(const batch& rows, const array_ptr& indices) {
-    if (rows->num_columns() == 0) return arrow::RecordBatch::Make(rows->schema(), indices->length(), arrow::ArrayVector{});
-    return value_of(arrow::compute::Take(rows, indices, arrow::compute::TakeOptions::NoBoundsCheck())).record_batch();
-}
+/// For whole blocks and hash tables. It returns freed memory to the system at once, where Arrow's pool would keep as much as the budget.
+arrow::MemoryPool* block_pool();
+
+template <class T>
+struct block_allocator : arrow::stl::allocator<T> {
+    template <class Other>
+    struct rebind {
+        using other = block_allocator<Other>;
+    };
+
+    block_allocator() : arrow::stl::allocator<T>(block_pool()) {}
+    template <class Other>
+    explicit block_allocator(const block_allocator<Other>&) : block_allocator() {}
+};
+template <class T>
+using pooled_vector = std::vector<T, block_allocator<T>>;
+
+/// The indices are within the input, or null for a row of nulls. @{
+array_ptr take_values(const array_ptr& values, const arrow::Array& indices, arrow::MemoryPool* pool = arrow::default_memory_pool());
+batch take_rows(const batch& rows, const array_ptr& indices, arrow::MemoryPool* pool = arrow::default_memory_pool());
+/// @}
 
 /// Gives equal floating-point values the same bits, by which keys are compared: -0 becomes 0, and every NaN the same one. A UUID
 /// becomes its storage.

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <span>
 
 namespace covey::data::detail {
 
@@ -31,6 +32,16 @@ public:
 
 /// `stop` is read at each `pull`.
 std::unique_ptr<batch_operator> make_operator(const step::operation& what, size_limits sizes, const stop_token* stop);
+
+/// One of several consecutive partitions of a sort that a task runs. Their inputs overlap, and the task reads each row once.
+struct sort_round {
+    std::int64_t first = -1;  ///< as in sort_step
+    std::int64_t last = -1;
+    std::vector<std::uint32_t> kept{};   ///< for each block: how many of its last rows in the round before are needed again
+    std::vector<std::uint32_t> added{};  ///< for each block: the rows that follow those
+};
+/// Its input is a batch without rows, and then the added rows of each round and block. The rounds must outlive it.
+std::unique_ptr<batch_operator> make_merger(std::vector<sort_key> keys, std::span<const sort_round> rounds, size_limits sizes);
 
 /// Returns the columns of a source whose types do not depend on the files' contents.
 schema_ptr known_columns(const source& from, const listing& files);

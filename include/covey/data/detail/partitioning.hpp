@@ -2,7 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/block.hpp>
-#include <covey/data/detail/step.hpp>
+#include <covey/data/detail/operators.hpp>
 
 #include <cstdint>
 #include <vector>
@@ -64,6 +64,8 @@ public:
     std::size_t partitions() const noexcept { return m_cuts.size() + 1; }
     /// Returns what a partition reads, and sets the limits of its step.
     row_ranges rows_of(std::size_t partition, sort_step& step) const;
+    /// The same for the partitions from `begin` up to `end` as the rounds of one task.
+    row_ranges rows_of(std::size_t begin, std::size_t end, std::vector<sort_round>& rounds) const;
 
 private:
     struct cut {

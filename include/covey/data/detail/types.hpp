@@ -64,13 +64,15 @@ public:
           m_is_unsigned(arrow::is_unsigned_integer(column.type_id())),
           m_bytes(column.data()->GetValues<std::uint8_t>(1, column.offset() * m_width)) {}
 
-    int128 operator[](std::int64_t row) const {
+    [[gnu::always_inline]] int128 operator[](std::int64_t row) const { return m_width == 16 ? load<int128>(row) : load_other(row); }
+
+private:
+    int128 load_other(std::int64_t row) const {
         switch (m_width) {
             case 1: return m_is_unsigned ? load<std::uint8_t>(row) : load<std::int8_t>(row);
             case 2: return m_is_unsigned ? load<std::uint16_t>(row) : load<std::int16_t>(row);
             case 4: return m_is_unsigned ? load<std::uint32_t>(row) : load<std::int32_t>(row);
             case 8: return m_is_unsigned ? load<std::uint64_t>(row) : load<std::int64_t>(row);
-            case 16: return load<int128>(row);
             default: break;
         }
         const int128 low = load<int128>(2 * row);
@@ -78,7 +80,6 @@ public:
         return low;
     }
 
-private:
     template <class T>
     int128 load(std::int64_t index) const noexcept {
         T value;
@@ -90,6 +91,25 @@ private:
     bool m_is_unsigned;
     const std::uint8_t* m_bytes;
 };
+
+/// As memcpy, without a call for a few bytes.
+inline void copy_text(void* target, const void* source, std::size_t size) noexcept {
+    auto* const to = static_cast<char*>(target);
+    const auto* const from = static_cast<const char*>(source);
+    if (size > 16) {
+        std::memcpy(to, from, size);
+    } else if (size >= 8) {
+        std::memcpy(to, from, 8);
+        std::memcpy(to + size - 8, from + size - 8, 8);
+    } else if (size >= 4) {
+        std::memcpy(to, from, 4);
+        std::memcpy(to + size - 4, from + size - 4, 4);
+    } else if (size != 0) {
+        to[0] = from[0];
+        to[size / 2] = from[size / 2];
+        to[size - 1] = from[size - 1];
+    }
+}
 
 /// Returns a column of `compute(row)`, which is null where one of the inputs is. `Stored` is how the type stores a value.
 template <class Stored, class Compute>

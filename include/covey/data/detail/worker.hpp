@@ -63,6 +63,7 @@ struct task_spec {
     sink output{};
     size_limits sizes{};
     std::uint64_t partition = 0;
+    std::vector<sort_round> rounds{};  ///< if there are any, the first step is a sort that runs in these
 };
 
 struct task_feed {
@@ -105,9 +106,6 @@ bool is_transient(const error& e) noexcept;
 task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema, bool is_whole);
 /// Stores batches as a block of this peer.
 task<block> store_block(std::vector<batch> batches, ordering order, std::uint64_t seed, std::int64_t page_bytes);
-task<block> store_encoded(encoded_block encoded);
-/// Stores a block on this peer's disk. If it `is_shuffled`, small parts of it can be read cheaply.
-task<block> spill_encoded(encoded_block encoded, bool is_shuffled);
 /// Throws data_error, which shows both, if they differ.
 void check_same_columns(const arrow::Schema& expected, const arrow::Schema& found);
 

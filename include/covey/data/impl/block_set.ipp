@@ -8,11 +8,25 @@
 
 namespace covey::data::detail {
 
+/// Returns enough of a block's page ends to estimate the bytes of some of its rows, whose width may depend on their keys.
+inline std::vector<page_end> outline(const std::vector<page_end>& pages) {
+    constexpr std::int64_t parts = 64;
+    std::vector<page_end> kept;
+    for (std::size_t i = 0; i + 1 < pages.size(); ++i) {
+        const page_end last = kept.empty() ? page_end{} : kept.back();
+        const page_end next = pages[i + 1];
+        if ((next.rows - last.rows) * parts > pages.back().rows || (next.bytes - last.bytes) * parts > pages.back().bytes)
+            kept.push_back(pages[i]);
+    }
+    kept.push_back(pages.back());
+    return kept;
+}
+
 COVEY_INLINE block_set::block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions)
     : m_from(std::move(from)), m_schema(std::move(schema)), m_recomputing(partitions.size()) {
     for (std::vector<block>& blocks : partitions) {
         for (block& each : blocks) {
-            m_layout.push_back({.pages = {each.pages.back()}, .index = std::exchange(each.index, {})});
+            m_layout.push_back({.pages = outline(each.pages), .index = std::exchange(each.index, {})});
             m_current.push_back(std::move(each));
         }
         m_ends.push_back(m_layout.size());
@@ -78,10 +92,7 @@ COVEY_INLINE void block_set::release() {
     std::vector<byte_object> released;
     released.reserve(m_layout.size());
     const std::lock_guard lock(m_mutex);
-    for (block& each : m_current) {
-        released.push_back(std::exchange(each.data, {}));
-        std::ranges::move(std::exchange(each.pieces, {}), std::back_inserter(released));
-    }
+    for (block& each : m_current) released.push_back(std::exchange(each.data, {}));
 }
 
 COVEY_INLINE task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from) {

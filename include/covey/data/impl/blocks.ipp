@@ -1,9 +1,11 @@
 #pragma once
 
 #include <covey/call/crash.hpp>
-#include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/kernels.hpp>
 #include <covey/data/detail/worker.hpp>
 #include <covey/mesh/view.hpp>
+
+#include <arrow/memory_pool.h>
 
 #include <map>
 #include <mutex>
@@ -26,19 +28,33 @@ inline bool is_on_this_host(const task_context& here, peer_id other) {
     return found != nullptr && found->address().address == view->members.front().address().address;
 }
 
-inline task<std::vector<std::uint8_t>> copy_slice(const slice* part) {
-    auto offset = static_cast<std::size_t>(part->offset);
+/// Reads a fraction of a spilled block at a time, because the allocator of each thread that reads the disk keeps its largest buffer.
+inline task<std::shared_ptr<arrow::Buffer>> copy_slice(const slice* part) {
+    const auto offset = static_cast<std::size_t>(part->offset);
     const auto size = static_cast<std::size_t>(part->size);
-    if (part->pieces.empty()) co_return co_await read_range(part->data, offset, size);
-    std::vector<std::uint8_t> bytes;
-    bytes.reserve(size);
-    for (const byte_object& piece : part->pieces) {
-        const std::vector<std::uint8_t> some =
-            co_await read_range(piece, offset, std::min(piece.size_bytes() - offset, size - bytes.size()));
-        bytes.insert(bytes.end(), some.begin(), some.end());
-        offset = 0;
+    const std::size_t step = part->is_spilled ? std::max<std::size_t>(part->data.size_bytes() / 64, 64 << 10) : size;
+    std::shared_ptr<arrow::Buffer> bytes;
+    if (size > step) bytes = value_of(arrow::AllocateBuffer(part->size, block_pool()));
+    for (std::size_t at = 0; at < size; at += step) {
+        std::vector<std::uint8_t> some = co_await read_range(part->data, offset + at, std::min(step, size - at));
+        if (bytes == nullptr) co_return arrow::Buffer::FromVector(std::move(some));
+        std::ranges::copy(some, bytes->mutable_data() + at);
     }
     co_return bytes;
+}
+
+/// Combines the small pages of an ordered block. The batches have the same borders wherever the block was. With `copies_all`, none keeps
+/// the rest of the first and last page alive, which would add up to more than a partition when there are many blocks.
+inline std::vector<batch> combine_pages(const slice& part, std::vector<batch> pages, bool copies_all) {
+    constexpr std::int64_t batch_bytes = 128 << 10;
+    if (!part.is_ordered) return pages;
+    const std::int64_t step = std::max<std::int64_t>(batch_bytes * std::ssize(pages) / part.size, 1);
+    std::vector<batch> combined;
+    for (std::int64_t at = 0; at < std::ssize(pages); at += step) {
+        const std::vector<batch> some(pages.begin() + at, pages.begin() + std::min<std::int64_t>(at + step, std::ssize(pages)));
+        combined.push_back(copies_all ? value_of(arrow::ConcatenateRecordBatches(some, arrow::system_memory_pool())) : concatenate(some));
+    }
+    return combined;
 }
 
 COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema, bool is_whole) {
@@ -48,50 +64,17 @@ COVEY_INLINE task<std::vector<batch>> fetch_slice(slice part, schema_ptr schema,
     if (!part.is_spilled && (is_whole || size == part.data.size_bytes() || is_on_this_host(here, part.data.owner()))) {
         auto fetched = co_await part.data.get();
         const auto view = std::make_shared<const decltype(fetched)>(std::move(fetched));
-        co_return decode_slice(part, schema, (*view)->subspan(offset, size), view);
+        co_return combine_pages(part, decode_slice(part, schema, (*view)->subspan(offset, size), view), false);
     }
-    std::vector<std::uint8_t> copied = co_await copy_slice(&part);
-    const auto bytes = std::make_shared<const std::vector<std::uint8_t>>(std::move(copied));
-    std::vector<batch> batches = decode_slice(part, schema, *bytes, bytes);
-    std::int64_t wanted_bytes = 0;
-    for (const batch& each : batches) wanted_bytes += bytes_of(*each);
-    if (8 * wanted_bytes >= 7 * part.size) co_return batches;
-    // The rest of the first and last page would add up to more than the partition, when there are many blocks.
-    co_return std::vector<batch>(1, value_of(arrow::ConcatenateRecordBatches(batches)));
-}
-
-COVEY_INLINE task<block> store_encoded(encoded_block encoded) {
-    block stored{.pages = std::move(encoded.pages), .index = std::move(encoded.index)};
-    stored.data = co_await put(std::move(encoded.memory));
-    co_return stored;
+    const std::shared_ptr<arrow::Buffer> bytes = co_await copy_slice(&part);
+    const bool is_most_of_block = 8 * size >= 7 * part.data.size_bytes();
+    co_return combine_pages(part, decode_slice(part, schema, {bytes->data(), size}, bytes), !is_most_of_block);
 }
 
 COVEY_INLINE task<block> store_block(std::vector<batch> batches, ordering order, std::uint64_t seed, std::int64_t page_bytes) {
-    co_return co_await store_encoded(encode_block(std::move(batches), order, seed, page_bytes));
-}
-
-COVEY_INLINE task<block> spill_encoded(encoded_block encoded, bool is_shuffled) {
-    // The object store reads a spilled object back a MiB at a time, which is far more than one partition needs of a small block.
-    constexpr std::size_t disk_read_bytes = 1 << 20;
-    constexpr std::size_t spilled_bytes_min = 64 << 10;
-    constexpr std::size_t pieces_max = 64;
-    const std::size_t size = encoded.memory.size();
-    const std::size_t piece_bytes = std::max<std::size_t>(size / pieces_max / spilled_bytes_min, 1) * spilled_bytes_min;
-    if (!is_shuffled || piece_bytes >= disk_read_bytes || size < 2 * piece_bytes) {
-        block whole = co_await store_encoded(std::move(encoded));
-        whole.is_spilled = co_await spill(whole.data);
-        co_return whole;
-    }
-    block stored{.is_spilled = true, .pages = std::move(encoded.pages), .index = std::move(encoded.index)};
-    for (std::size_t at = 0; at < size;) {
-        buffer<std::uint8_t> memory = allocate<std::uint8_t>(size - at < 2 * piece_bytes ? size - at : piece_bytes);
-        std::copy_n(encoded.memory.data() + at, memory.size(), memory.data());
-        at += memory.size();
-        byte_object piece = co_await put(std::move(memory));
-        co_await spill(piece);
-        stored.pieces.push_back(std::move(piece));
-    }
-    stored.data = stored.pieces.front();
+    encoded_block encoded = encode_block(std::move(batches), order, seed, page_bytes);
+    block stored{.pages = std::move(encoded.pages), .index = std::move(encoded.index), .is_ordered = order.what != ordering::kind::none};
+    stored.data = co_await put(std::move(encoded.memory));
     co_return stored;
 }
 

@@ -270,7 +270,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
 
     arrow::FieldVector fields;
     for (const int index : shared.columns) fields.push_back(schema->field(index));
-    bound_branch bound{.schema = save_schema(arrow::schema(fields))};
+    bound_branch bound{.schema = save_schema(arrow::schema(fields)), .conditions = filter ? conjuncts_of(*filter).size() : 0};
     constexpr std::int64_t cost_of_opening = 4 << 10;
     std::vector<std::int64_t> sizes;
     sizes.reserve(splits.size());
@@ -348,7 +348,9 @@ inline std::int64_t partition_target(const run_layout& layout, std::int64_t byte
 }
 
 inline bound_branch bind_buckets(const run_layout& layout, const std::shared_ptr<block_set>& set, const step::operation& reducer) {
-    const std::vector<std::size_t> ends = plan_buckets(set->blocks(), partition_target(layout, total_bytes(set->blocks())));
+    std::int64_t target = partition_target(layout, total_bytes(set->blocks()));
+    if (std::holds_alternative<aggregate_step>(reducer)) target = std::min(target, layout.sizes.block);  // it holds its keys several times
+    const std::vector<std::size_t> ends = plan_buckets(set->blocks(), target);
     return {.partitions = ends.size(), .input_of = [set, ends, &reducer](std::size_t i) {
                 partition_input input{.stored = {{set, bucket_rows(set->blocks(), i == 0 ? 0 : ends[i - 1], ends[i])}}};
                 if (const auto* const permute = std::get_if<permute_step>(&reducer))
@@ -357,8 +359,20 @@ inline bound_branch bind_buckets(const run_layout& layout, const std::shared_ptr
             }};
 }
 
-inline bound_branch bind_sort(const run_layout& layout, const std::shared_ptr<block_set>& set, const sort_step& how) {
+/// Each task reads about a thousandth of the input besides its own rows, so a task runs several partitions if there are many. Not for a
+/// stream, in which all tasks but the first would wait after their first round.
+inline bound_branch bind_sort(const run_layout& layout, const std::shared_ptr<block_set>& set, const sort_step& how, bool streams) {
+    constexpr std::int64_t tasks_min = 32;
+    constexpr std::size_t rounds_max = 16;
     const sort_plan cuts(set->blocks(), merge_samples(set->blocks(), how.keys), partition_target(layout, total_bytes(set->blocks())));
+    const std::size_t rounds = std::min(cuts.partitions() / static_cast<std::size_t>(std::max(tasks_min, 8 * layout.workers)), rounds_max);
+    if (rounds > 1 && (!streams || layout.workers == 1)) {
+        return {.partitions = (cuts.partitions() + rounds - 1) / rounds, .input_of = [set, cuts, rounds](std::size_t i) {
+                    partition_input input;
+                    input.stored.push_back({set, cuts.rows_of(i * rounds, std::min((i + 1) * rounds, cuts.partitions()), input.rounds)});
+                    return input;
+                }};
+    }
     return {.partitions = cuts.partitions(), .input_of = [set, cuts, &how](std::size_t i) {
                 sort_step limited = how;
                 partition_input input{.stored = {{set, cuts.rows_of(i, limited)}}};
@@ -388,13 +402,14 @@ inline bound_branch bind_join(const run_layout& layout, const std::shared_ptr<bl
 }
 
 /// For a branch that reads one stage, whose output is `set`.
-inline bound_branch bind_exchange(const execution& run, const branch& what, const std::shared_ptr<block_set>& set) {
+inline bound_branch bind_exchange(const execution& run, const branch& what, const std::shared_ptr<block_set>& set, const sink& output) {
     const auto& from = std::get<exchange>(what.input);
     const sink& stored = run.what.stages[from.stages[0]].output;
     if (from.partitions != 0) return bind_evenly(set, static_cast<std::size_t>(from.partitions));
     if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max);
     const step::operation& reducer = what.segments[0].steps[0].what;
-    if (const auto* const sort = std::get_if<sort_step>(&reducer)) return bind_sort(run.layout, set, *sort);
+    if (const auto* const sort = std::get_if<sort_step>(&reducer))
+        return bind_sort(run.layout, set, *sort, output.what == sink::kind::stream);
     return bind_buckets(run.layout, set, reducer);
 }
 

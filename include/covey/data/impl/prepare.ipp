@@ -20,6 +20,17 @@ inline bool passes_through(const step::operation& what, const std::vector<std::s
     return std::holds_alternative<filter_step>(what);
 }
 
+/// Makes consecutive early filters one step, so that the rows are copied once.
+inline void fuse_early_filters(std::vector<step>& steps) {
+    for (auto i = std::ssize(steps); i-- > 1;) {
+        const auto* const first = std::get_if<filter_step>(&steps.begin()[i - 1].what);
+        auto* const second = std::get_if<filter_step>(&steps.begin()[i].what);
+        if (first == nullptr || second == nullptr || !first->is_early || !second->is_early) continue;
+        second->condition = first->condition && second->condition;
+        steps.erase(steps.begin() + i - 1);
+    }
+}
+
 /// Returns the step that keeps the first rows of a sort, if it gets all rows of the branch's input and their first key.
 inline const top_step* top_of_input(const branch& what) {
     const std::vector<step>& steps = what.segments[0].steps;
@@ -68,6 +79,17 @@ inline std::int64_t input_bytes(const bound_branches& all) noexcept {
     return bytes;
 }
 
+/// Guesses that each condition halves the rows. That counts only between large inputs, because a wrong guess would cost a broadcast.
+inline bool is_right_smaller(const bound_branches& left, const bound_branches& right, size_limits sizes) noexcept {
+    const auto filtered_bytes = [](const bound_branches& all) {
+        std::int64_t bytes = 0;
+        for (const bound_branch& each : all) bytes += each.bytes >> std::min<std::size_t>(each.conditions, 8);
+        return bytes;
+    };
+    if (std::min(input_bytes(left), input_bytes(right)) <= sizes.block / 2) return input_bytes(right) <= input_bytes(left);
+    return filtered_bytes(right) <= filtered_bytes(left);
+}
+
 /// Returns true if it is cheaper to give all of `side` to each task of `probe` than to shuffle that, and those tasks can hold it.
 inline bool suits_broadcast(const block_set& side, const bound_branches& probe, const run_layout& layout) {
     const std::int64_t bytes = total_bytes(side.blocks());
@@ -92,7 +114,7 @@ public:
         bound_branches all;
         const stage_plan& what = m_run->what.stages[number];
         for (const branch& each : what.branches) {
-            bound_branches some = co_await bind_branch(&each, what.output.order.what == ordering::kind::hash);
+            bound_branches some = co_await bind_branch(&each, &what.output);
             std::ranges::move(some, std::back_inserter(all));
         }
         co_return all;
@@ -139,6 +161,7 @@ private:
             if (applies(filter)) continue;
             for (segment& part : all) std::erase_if(part.steps, [&filter](const step& each) { return each.id == filter.step_id; });
         }
+        for (segment& part : all) fuse_early_filters(part.steps);
         return all;
     }
 
@@ -160,9 +183,10 @@ private:
         return bound;
     }
 
-    task<bound_branch> bind_input(const branch* what, bool is_hashed) {
+    task<bound_branch> bind_input(const branch* what, const sink* output) {
         const run_layout& layout = m_run->layout;
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
+            const bool is_hashed = output->order.what == ordering::kind::hash;
             scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what)};
             co_return co_await bind_scan(m_run.get(), scan, &hints);
         }
@@ -178,17 +202,16 @@ private:
         const std::size_t number = std::get<exchange>(what->input).stages[0];
         bound_branches earlier = co_await bind_stage(number);
         const set_ptr set = co_await store(number, &earlier);
-        auto divide = [&] { return reading(bind_exchange(*m_run, *what, set), *set); };
+        auto divide = [&] { return reading(bind_exchange(*m_run, *what, set, *output), *set); };
         bound_branch bound = co_await blocking(divide);
         bound.shuffled.push_back(set);
         co_return bound;
     }
 
-    /// `is_hashed`: its rows go to a join or an aggregate.
-    task<bound_branches> bind_branch(const branch* what, bool is_hashed) {
+    task<bound_branches> bind_branch(const branch* what, const sink* output) {
         const auto* const from = std::get_if<exchange>(&what->input);
         if (from != nullptr && from->stages.size() == 2) co_return co_await bind_sides(what, from->stages[0], from->stages[1]);
-        bound_branch bound = co_await bind_input(what, is_hashed);
+        bound_branch bound = co_await bind_input(what, output);
         bound.input_id = what->input_id;
         bound.segments = segments_of(*what);
         bound_branches one;
@@ -212,7 +235,7 @@ private:
             if (m_columns[left_stage] == nullptr) left_set = co_await store(left_stage, &left);
         }
         bound_branches right = co_await bind_stage(right_stage);
-        if (left_set == nullptr && may_send_right && (!may_send_left || input_bytes(right) <= input_bytes(left))) {
+        if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes))) {
             right_set = co_await store(right_stage, &right);
             how.right_schema = right_set->schema();
             if (suits_broadcast(*right_set, left, m_run->layout)) co_return broadcast(right_set, std::move(left), std::move(segments));

@@ -91,6 +91,7 @@ private:
         if (i == 0) {
             spec.scan = m_input->scan;
             spec.range = m_input->range;
+            spec.rounds = m_input->rounds;
             spec.input_id = m_branch.input_id;
             if (m_input->first_step) spec.steps[0].what = *m_input->first_step;
         }
@@ -100,8 +101,7 @@ private:
         std::vector<byte_object> near;
         for (const slice_group& group : feed->groups) {
             for (const slice& each : group.slices) {
-                if (near.size() < near_max && each.pieces.empty() && 2 * static_cast<std::size_t>(each.size) > each.data.size_bytes())
-                    near.push_back(each.data);
+                if (near.size() < near_max && 2 * static_cast<std::size_t>(each.size) > each.data.size_bytes()) near.push_back(each.data);
             }
         }
         // A retry is a new attempt, with a file of its own.

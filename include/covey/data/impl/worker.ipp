@@ -8,11 +8,17 @@
 #include <covey/task/semaphore.hpp>
 #include <covey/task/when_all.hpp>
 
+#include <arrow/memory_pool.h>
+
 #include <algorithm>
 #include <chrono>
 #include <deque>
 #include <mutex>
 #include <utility>
+
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
 
 namespace covey::data::detail {
 
@@ -42,6 +48,14 @@ private:
     std::deque<std::pair<std::uint64_t, std::int64_t>> m_resident;
 };
 
+/// Allocators keep freed memory, which is faster. A run that spills cannot afford that.
+inline void release_unused_memory() {
+    arrow::default_memory_pool()->ReleaseUnused();
+#ifdef __GLIBC__
+    ::malloc_trim(0);
+#endif
+}
+
 /// Adds the time of its scope to an operator.
 class stopwatch {
 public:
@@ -68,7 +82,7 @@ public:
     explicit task_input(const task_spec* spec) : m_spec(*spec), m_next_number(spec->range ? spec->range->begin : 0) {
         if (m_spec.range) m_ready.push_back(row_writer<std::int64_t>().finish());
         if (!m_spec.scan) return;
-        m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, m_spec.sizes.batch_bytes(), &skipped};
+        m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, scan_batch_bytes(), &skipped};
         m_ready.push_back(value_of(empty_batch(m_request.schema)->SelectColumns(m_request.columns)));
     }
 
@@ -106,14 +120,11 @@ public:
     /// Fetches up to a block's worth of slices at once.
     task<void> fetch() {
         constexpr std::size_t fetches_max = 64;
-        constexpr std::int64_t disk_buffer_bytes = 2 << 20;  // what the owner needs to read a range back
         std::vector<task<std::vector<batch>>> fetches;
         for (std::int64_t bytes = 0; can_fetch() && bytes < m_spec.sizes.block && fetches.size() < fetches_max; m_slices.pop_front()) {
             const std::optional<slice>& next = m_slices.front().second;
-            if (next)
-                bytes += next->size + (!next->pieces.empty() ? std::ssize(next->pieces) * static_cast<std::int64_t>(next->data.size_bytes())
-                                       : next->is_spilled    ? disk_buffer_bytes
-                                                             : 0);
+            if (next) bytes += next->is_spilled ? 2 * next->size : next->size;  // it is read and then copied
+            has_read_disk = has_read_disk || (next && next->is_spilled);
             fetches.push_back(fetch_one(m_slices.front().first, std::move(m_slices.front().second)));
         }
         const std::vector<std::vector<batch>> all = co_await when_all(std::move(fetches));
@@ -133,8 +144,21 @@ public:
     }
 
     std::vector<bad_record> skipped;
+    bool has_read_disk = false;
 
 private:
+    /// Expressions, joins and aggregates are faster on batches that fit the processor's cache. Users' functions and S3 prefer large ones.
+    std::int64_t scan_batch_bytes() const {
+        constexpr std::int64_t column_bytes = 128 << 10;
+        const scan_input& scan = *m_spec.scan;
+        const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
+        const auto is_local = [](const split& each) { return each.file.path.starts_with('/'); };
+        const bool prefers_small = scan.format == file_format::parquet && m_spec.output.order.what == ordering::kind::hash &&
+                                   std::ranges::none_of(m_spec.steps, is_function) && std::ranges::all_of(scan.splits, is_local);
+        return prefers_small ? std::min<std::int64_t>(m_spec.sizes.batch_bytes(), (std::ssize(scan.columns) + 1) * column_bytes)
+                             : m_spec.sizes.batch_bytes();
+    }
+
     batch next_numbers() {
         constexpr std::int64_t rows_max = 64 << 10;
         row_writer<std::int64_t> writer;
@@ -161,7 +185,9 @@ public:
     explicit task_runner(task_spec spec) : m_spec(std::move(spec)), m_input(&m_spec) {
         m_counts.push_back({m_spec.input_id});
         for (const step& each : m_spec.steps) {
-            m_operators.push_back(make_operator(each.what, m_spec.sizes, &m_stop));
+            const bool merges = m_operators.empty() && !m_spec.rounds.empty();
+            m_operators.push_back(merges ? make_merger(std::get<sort_step>(each.what).keys, m_spec.rounds, m_spec.sizes)
+                                         : make_operator(each.what, m_spec.sizes, &m_stop));
             m_counts.push_back({each.id});
         }
         m_counts.push_back({m_spec.output.id});
@@ -300,18 +326,22 @@ private:
         if (m_buffered.empty()) co_return;
         const stopwatch timing(m_counts.back());
         const sink& to = m_spec.output;
-        const std::int64_t shuffle_page_bytes = std::max(std::clamp<std::int64_t>(m_spec.sizes.partition() / 256, 16 << 10, 128 << 10),
-                                                         std::int64_t{m_schema->num_fields()} << 12);
+        // Half of an average bucket, unless the headers of the columns would be more than about a tenth of that.
+        const std::int64_t shuffle_page_bytes =
+            std::max(m_spec.sizes.partition() / std::int64_t{2 * bucket_count}, std::int64_t{m_schema->num_fields()} * 640);
         const std::int64_t page_bytes =
-            std::min(m_spec.sizes.batch_bytes(), to.order.what == ordering::kind::none ? m_buffered_bytes : shuffle_page_bytes);
+            to.order.what == ordering::kind::none ? std::min(m_spec.sizes.batch_bytes(), m_buffered_bytes) : shuffle_page_bytes;
         const std::uint64_t seed = hash_combine(hash_combine(to.order.seed, m_spec.partition), static_cast<std::uint64_t>(m_rows));
         std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
-        encoded_block encoded = encode_block(std::move(batches), to.order, seed, page_bytes);
-        const bool spills = to.what == sink::kind::store && !service->admit(to.set, encoded.pages.back().bytes, to.resident_max);
-        task<block> storing =
-            spills ? spill_encoded(std::move(encoded), to.order.what != ordering::kind::none) : store_encoded(std::move(encoded));
+        if (m_has_spilled || m_input.has_read_disk) release_unused_memory();
+        task<block> storing = store_block(std::move(batches), to.order, seed, page_bytes);
         block stored = co_await std::move(storing);
+        if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
+            m_has_spilled = true;
+            release_unused_memory();
+            stored.is_spilled = co_await spill(stored.data);
+        }
         output->blocks.push_back(std::move(stored));
     }
 
@@ -326,6 +356,7 @@ private:
     std::int64_t m_rows = 0;
     std::vector<batch> m_buffered;
     std::int64_t m_buffered_bytes = 0;
+    bool m_has_spilled = false;
     std::unique_ptr<batch_writer> m_writer;
 };
 

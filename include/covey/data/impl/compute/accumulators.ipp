@@ -4,6 +4,7 @@
 #include <covey/data/detail/kernels.hpp>
 #include <covey/data/detail/types.hpp>
 
+#include <arrow/array/builder_binary.h>
 #include <arrow/compute/api_aggregate.h>
 #include <arrow/compute/function.h>
 #include <arrow/compute/kernel.h>
@@ -21,6 +22,8 @@ public:
     /// `values` is null for a function without input.
     virtual void consume(const array_ptr& values, const arrow::Datum& group_ids) = 0;
     virtual array_ptr finalize() = 0;
+    /// Returns the memory of states that have no fixed size.
+    virtual std::int64_t variable_bytes() const noexcept { return 0; }
 };
 
 /// One of Arrow's grouped aggregate kernels.
@@ -78,9 +81,13 @@ protected:
     void for_each_value(const arrow::Array& values, const arrow::Datum& group_ids, Add add) {
         const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
         const bool has_nulls = values.null_count() != 0;
+        constexpr std::int64_t lookahead = 32;
+        State* const states = m_states.data();
+        std::uint8_t* const has_value = m_has_value.data();
         for (std::int64_t row = 0, length = values.length(); row < length; ++row) {
             if (has_nulls && values.IsNull(row)) continue;
-            add(m_states[groups[row]], row, std::exchange(m_has_value[groups[row]], 1) == 0);
+            if (row + lookahead < length) __builtin_prefetch(states + groups[row + lookahead]);
+            add(states[groups[row]], row, std::exchange(has_value[groups[row]], 1) == 0);
         }
     }
 
@@ -104,7 +111,7 @@ protected:
     }
 
 private:
-    std::vector<State> m_states;
+    pooled_vector<State> m_states;
     std::vector<std::uint8_t> m_has_value;
 };
 
@@ -125,7 +132,7 @@ public:
     void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
         const array_ptr numbers = is_exact_number(*values->type()) ? values : convert(values, arrow::uint8(), lost_digits::refuse);
         const exact_values given(*numbers);
-        for_each_value(*numbers, group_ids, [&](int128& sum, std::int64_t row, bool) {
+        for_each_value(*numbers, group_ids, [this, given](int128& sum, std::int64_t row, bool) {
             if (__builtin_add_overflow(sum, given[row], &sum)) fail(*m_state_type);
         });
     }
@@ -282,6 +289,53 @@ private:
     bool m_is_max;
 };
 
+/// The min or max of text or bytes. Unlike Arrow's, it tells how much memory it holds.
+template <class Builder>
+class text_extreme final : public accumulator {
+public:
+    text_extreme(type_ptr type, bool is_max) noexcept : m_type(std::move(type)), m_is_max(is_max) {}
+
+    void resize(std::int64_t groups) override { m_states.resize(static_cast<std::size_t>(groups)); }
+    std::int64_t variable_bytes() const noexcept override { return std::ssize(m_bytes); }
+
+    void consume(const array_ptr& values, const arrow::Datum& group_ids) override {
+        const auto& texts = static_cast<const typename arrow::TypeTraits<typename Builder::TypeClass>::ArrayType&>(*values);
+        const auto* const groups = group_ids.array()->GetValues<std::uint32_t>(1);
+        for (std::int64_t row = 0; row < texts.length(); ++row) {
+            if (texts.IsNull(row)) continue;
+            const std::string_view text = texts.GetView(row);
+            extent& state = m_states[groups[row]];
+            if (state.capacity != 0 && (m_is_max ? text <= text_of(state) : text >= text_of(state))) continue;
+            if (text.size() >= state.capacity) {
+                state = {m_bytes.size(), std::max(text.size() + 1, 2 * state.capacity)};
+                m_bytes.resize(state.first + state.capacity);
+            }
+            state.size = text.copy(&m_bytes[state.first], text.size());
+        }
+    }
+
+    array_ptr finalize() override {
+        Builder builder(block_pool());
+        check(builder.ReserveData(std::min(variable_bytes(), Builder::memory_limit())));
+        for (const extent& each : m_states) check(each.capacity == 0 ? builder.AppendNull() : builder.Append(text_of(each)));
+        return value_of(value_of(builder.Finish())->View(m_type));
+    }
+
+private:
+    struct extent {
+        std::size_t first = 0;
+        std::size_t capacity = 0;  // 0 without a value
+        std::size_t size = 0;
+    };
+
+    std::string_view text_of(const extent& state) const noexcept { return {&m_bytes[state.first], state.size}; }
+
+    type_ptr m_type;
+    bool m_is_max;
+    pooled_vector<extent> m_states;
+    pooled_vector<char> m_bytes;
+};
+
 /// For the sum or the mean. `input` is the type of the column, or of the partial sums that are merged.
 inline std::unique_ptr<accumulator> make_sum(const type_ptr& input, const aggregation& what, aggregate_step::phase part) {
     const arrow::Type::type id = input->id();
@@ -297,6 +351,8 @@ inline std::unique_ptr<accumulator> make_sum(const type_ptr& input, const aggreg
 inline std::unique_ptr<accumulator> make_extreme(const type_ptr& input, const aggregation& what) {
     const bool is_max = what.function() == aggregation::kind::max;
     if (input->id() == arrow::Type::FLOAT || input->id() == arrow::Type::DOUBLE) return std::make_unique<float_extreme>(input, is_max);
+    if (arrow::is_binary_like(input->id())) return std::make_unique<text_extreme<arrow::BinaryBuilder>>(input, is_max);
+    if (arrow::is_large_binary_like(input->id())) return std::make_unique<text_extreme<arrow::LargeBinaryBuilder>>(input, is_max);
     return std::make_unique<arrow_accumulator>(is_max ? "hash_max" : "hash_min", input, what.name());
 }
 

@@ -76,7 +76,9 @@ public:
         // Distinct values must be counted once. Their shuffle has limited how many a task gets.
         if (m_how.part != phase::partial || !m_table || std::ranges::any_of(m_how.results, counts_distinct)) return;
         constexpr std::int64_t state_bytes = 24;
-        if (m_table->bytes() + m_key_bytes + groups() * state_bytes * std::ssize(m_accumulators) > 2 * m_sizes.partition()) finish();
+        std::int64_t bytes = m_table->bytes() + m_key_bytes;
+        for (const auto& each : m_accumulators) bytes += groups() * state_bytes + 2 * each->variable_bytes();
+        if (bytes > 3 * m_sizes.block) finish();
     }
 
     void finish() override {

@@ -59,8 +59,13 @@ inline const std::map<std::string, rule>& rules() {
         made["concat"] = {0, text_joined};
 
         for (const char* name : {"year", "month", "day"}) {
-            made[name] = {1, [name](operands in) { return arrow_call(name, list_of(as_instant(std::move(in[0]))), false); }};
+            made[name] = {1, [name](operands in) { return calendar_part(name, as_instant(std::move(in[0]))); }};
         }
+        for (const char* name : {"hour", "minute", "quarter", "week", "day_of_week", "day_of_year", "is_leap_year", "iso_calendar",
+                                 "iso_week", "iso_year", "us_week", "us_year", "year_month_day"}) {
+            made[name] = {1, [name](operands in) { return calendar_part(name, std::move(in[0])); }};
+        }
+        made["local_timestamp"] = {1, [](operands in) { return local_time(as_instant(std::move(in[0]))); }};
         made["duration"] = {2, duration_constant};
         made["add_months"] = {2, months_later};
         made["truncate_to"] = {2, [](operands in) { return truncated_time(std::move(in[0]), text_constant(in[1])); }};

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/compute/bind_operands.ipp>
+#include <covey/data/impl/compute/zones.ipp>
 
 #include <map>
 #include <set>
@@ -31,20 +32,18 @@ inline formula member_of(formula whole, const std::string& name) {
 
 /// Returns the time on the clocks of the column's zone.
 inline formula local_time(formula time) {
-    return zone_of(*time.type).empty() ? std::move(time) : arrow_call("local_timestamp", list_of(std::move(time)), true);
+    if (zone_of(*time.type).empty()) return time;
+    return own_call([](const arrow::ArrayVector& in) { return local_times(in[0]); }, list_of(std::move(time)), false);
 }
 
-/// Returns the instant of a local time. One that occurs twice is the later one, and one that the clocks skip moves on by the gap.
 inline formula instant_in(const std::string& zone, formula local) {
     if (zone.empty()) return local;
-    const cp::AssumeTimezoneOptions options(zone, cp::AssumeTimezoneOptions::AMBIGUOUS_LATEST,
-                                            cp::AssumeTimezoneOptions::NONEXISTENT_EARLIEST);
-    const auto resolve = [options](const arrow::ArrayVector& in) {
-        const arrow::Datum before_gap = value_of(cp::AssumeTimezone(in[0], options));
-        const arrow::Datum into_gap = value_of(cp::Subtract(in[0], value_of(cp::LocalTimestamp(before_gap))));
-        return value_of(cp::Add(before_gap, into_gap)).make_array();
-    };
-    return own_call(resolve, list_of(std::move(local)));
+    return own_call([zone](const arrow::ArrayVector& in) { return instants_in(zone, in[0]); }, list_of(std::move(local)));
+}
+
+/// For one of Arrow's functions that return a part of a date or time.
+inline formula calendar_part(const std::string& function, formula time) {
+    return arrow_call(function, list_of(zone_of(*time.type) == "UTC" ? std::move(time) : local_time(std::move(time))), false);
 }
 
 inline formula truncated_time(formula given, const std::string& unit) {
@@ -62,7 +61,7 @@ inline formula truncated_time(formula given, const std::string& unit) {
     }
     // Within an hour that occurs twice, the result stays in the same occurrence.
     const auto go_back = [options](const arrow::ArrayVector& in) {
-        const arrow::Datum local = value_of(cp::LocalTimestamp(in[0]));
+        const arrow::Datum local = local_times(in[0]);
         return value_of(cp::Subtract(in[0], value_of(cp::Subtract(local, value_of(cp::FloorTemporal(local, *options)))))).make_array();
     };
     return own_call(go_back, list_of(std::move(time)));
@@ -116,8 +115,9 @@ inline formula rounded(operands all) {
     if (digits < 0 || digits > decimal_digits_max) throw data_error("round needs from 0 to 38 digits");
     formula number = require(std::move(all[0]), is_number, arrow::float64(), "a number");
     if (arrow::is_floating(number.type->id())) {
-        return arrow_call("round", list_of(std::move(number)), true,
-                          std::make_shared<cp::RoundOptions>(digits, cp::RoundMode::HALF_TOWARDS_INFINITY));
+        const type_ptr type = number.type;
+        const auto round = [digits](const arrow::ArrayVector& in) { return round_doubles(in[0], static_cast<int>(digits)); };
+        return converted(own_call(round, list_of(converted(std::move(number), arrow::float64())), false), type);
     }
     if (digits >= scale_of(*number.type)) return number;
     const type_ptr type = arrow::decimal128(std::min(precision_of(*number.type), decimal_digits_max), static_cast<int>(digits));

@@ -34,7 +34,7 @@ inline bool add_members(const formula& member, const type_ptr& type, arrow::Arra
     const type_ptr common = type_of_both(type, member.type);
     if (arrow::is_floating(common->id()) && !common->Equals(*type)) return false;
     const scalar_ptr same = same_value_as(member.value, type);
-    if (same == nullptr) return is_exact_number(*common);
+    if (same == nullptr) return is_exact_number(*common) || nanoseconds_per_tick(*common) != 0;
     const array_ptr values = as_array(same, 1);
     // A set tells 0 from -0, and finds NaN.
     if (arrow::is_floating(type->id()) && !std::isnormal(first_as_double(values))) return false;
@@ -55,6 +55,11 @@ inline formula membership(operands all) {
     const auto options =
         std::make_shared<cp::SetLookupOptions>(storage_of(value_of(arrow::Concatenate(members))), cp::SetLookupOptions::EMIT_NULL);
     formula found = arrow_call("is_in", list_of(std::move(all[0])), false, options);
+    constexpr std::int64_t compared_members_max = 8;
+    if (const array_ptr set = options->value_set.make_array();
+        set->type_id() == arrow::Type::STRING && set->length() <= compared_members_max) {
+        found.kernel = [set](const arrow::ArrayVector& in) { return is_one_of(in[0], *set); };
+    }
     for (formula& each : others) found = guarded_call("or_kleene", list_of(std::move(found), std::move(each)));
     return found;
 }

@@ -52,7 +52,7 @@ inline std::uint64_t hash_bytes(std::string_view bytes) noexcept {
     std::uint64_t hash = bytes.size();
     for (std::size_t i = 0; i < bytes.size(); i += sizeof hash) {
         std::uint64_t word = 0;
-        std::memcpy(&word, bytes.data() + i, std::min(sizeof word, bytes.size() - i));
+        copy_text(&word, bytes.data() + i, std::min(sizeof word, bytes.size() - i));
         hash = mix64(hash ^ word);
     }
     return hash;
@@ -184,7 +184,8 @@ COVEY_INLINE std::vector<std::uint32_t> merge_samples(const std::vector<const bl
         origins.insert(origins.end(), static_cast<std::size_t>(samples.back()->num_rows()), static_cast<std::uint32_t>(samples.size() - 1));
     }
     if (samples.empty()) return {};
-    const array_ptr order = sort_indices(concatenate(samples), keys);
+    const batch all = concatenate(std::exchange(samples, {}));
+    const array_ptr order = sort_indices(all, keys);
     const auto* const sorted = order->data()->GetValues<std::uint64_t>(1);
     std::vector<std::uint32_t> merged(origins.size());
     for (std::size_t i = 0; i < merged.size(); ++i) merged[i] = origins[sorted[i]];
@@ -218,6 +219,22 @@ inline std::vector<batch> paginate(const std::vector<batch>& batches, std::int64
     return pages;
 }
 
+/// Cuts ordered rows at the borders of buckets or samples, so that a partition reads little besides its own rows.
+inline std::vector<batch> paginate_ordered(const batch& rows, const block_index& index, std::int64_t page_bytes_min) {
+    constexpr std::int64_t page_bytes_max = 128 << 10;
+    const std::int64_t rows_min = rows_in(page_bytes_min, *rows);
+    const std::int64_t rows_max = rows_in(std::max(page_bytes_max, 4 * page_bytes_min), *rows);
+    const auto next_border = [&index](std::int64_t row) -> std::int64_t {
+        if (index.sample_step != 0) return (row + index.sample_step - 1) / index.sample_step * index.sample_step;
+        return *std::lower_bound(index.bucket_ends.begin(), index.bucket_ends.end(), row);
+    };
+    std::vector<batch> pages;
+    for (std::int64_t at = 0; at < rows->num_rows(); at += pages.back()->num_rows()) {
+        pages.push_back(slice_rows(rows, at, std::min(next_border(std::min(at + rows_min, rows->num_rows())) - at, rows_max)));
+    }
+    return pages;
+}
+
 COVEY_INLINE encoded_block encode_block(std::vector<batch> batches, const ordering& order, std::uint64_t seed, std::int64_t page_bytes) {
     initialize_arrow();
     encoded_block encoded;
@@ -226,15 +243,16 @@ COVEY_INLINE encoded_block encode_block(std::vector<batch> batches, const orderi
         batches.clear();
         const bool sorts = order.what == ordering::kind::sort;
         const array_ptr positions = sorts ? order_by_keys(all, order, encoded.index) : order_by_bucket(*all, order, seed, encoded.index);
-        const std::int64_t step = rows_in(8 * page_bytes, *all);
-        for (std::int64_t at = 0; at < all->num_rows(); at += step) batches.push_back(take_rows(all, positions->Slice(at, step)));
+        batches = paginate_ordered(take_rows(all, positions, block_pool()), encoded.index, page_bytes);
+    } else {
+        batches = paginate(batches, page_bytes);
     }
 
     auto options = arrow::ipc::IpcWriteOptions::Defaults();
     options.use_threads = false;
     std::vector<arrow::ipc::IpcPayload> payloads;
     page_end end;
-    for (const batch& page : paginate(batches, page_bytes)) {
+    for (const batch& page : batches) {
         check(arrow::ipc::GetRecordBatchPayload(*page, options, &payloads.emplace_back()));
         end = {end.rows + page->num_rows(), end.bytes + arrow::ipc::GetPayloadSize(payloads.back(), options)};
         encoded.pages.push_back(end);
@@ -252,13 +270,7 @@ COVEY_INLINE slice block::slice_of(std::int64_t begin, std::int64_t end) const {
     const auto first = std::partition_point(pages.begin(), pages.end(), [begin](const page_end& each) { return each.rows <= begin; });
     const auto last = std::partition_point(first, pages.end(), [end](const page_end& each) { return each.rows < end; });
     const page_end before = first == pages.begin() ? page_end{} : *std::prev(first);
-    slice part{data, is_spilled, before.bytes, last->bytes - before.bytes, begin - before.rows, end - begin};
-    if (pieces.empty()) return part;
-    const auto piece_bytes = static_cast<std::int64_t>(pieces.front().size_bytes());
-    const auto piece_at = [&](std::int64_t offset) { return std::min(offset / piece_bytes, std::ssize(pieces) - 1); };
-    part.pieces.assign(pieces.begin() + piece_at(before.bytes), pieces.begin() + piece_at(last->bytes - 1) + 1);
-    part.offset -= piece_at(before.bytes) * piece_bytes;
-    return part;
+    return {data, is_spilled, before.bytes, last->bytes - before.bytes, begin - before.rows, end - begin, is_ordered};
 }
 
 class kept_buffer final : public arrow::Buffer {

@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/arrow.hpp>
 #include <covey/data/detail/columns.hpp>
+#include <covey/data/detail/kernels.hpp>
 
 #include <arrow/array/concatenate.h>
 #include <arrow/array/util.h>
@@ -160,7 +161,7 @@ COVEY_INLINE batch filter_rows(const batch& rows, const std::string& keep) {
 
 COVEY_INLINE batch concatenate(const std::vector<batch>& all) {
     if (all.size() == 1) return all[0];
-    return value_of(arrow::ConcatenateRecordBatches(all), "cannot combine batches");
+    return value_of(arrow::ConcatenateRecordBatches(all, block_pool()), "cannot combine batches");
 }
 
 }  // namespace covey::data::detail

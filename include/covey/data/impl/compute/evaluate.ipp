@@ -10,6 +10,9 @@
 #include <arrow/compute/function.h>
 #include <arrow/compute/registry.h>
 
+#include <iterator>
+#include <numeric>
+
 namespace covey::data::detail {
 
 /// Some rows of a batch.
@@ -85,7 +88,7 @@ inline arrow::Datum compute(const formula& bound, const row_selection& from) {
     if (bound.what == formula::kind::guarded) return compute_guarded(bound, from);
     if (bound.what == formula::kind::column) {
         const array_ptr values = from.rows->column(bound.column);
-        return from.indices == nullptr ? values : value_of(arrow::compute::Take(*values, *from.indices));
+        return from.indices == nullptr ? values : take_values(values, *from.indices);
     }
     std::vector<arrow::Datum> arguments;
     arguments.reserve(bound.arguments.size());
@@ -96,6 +99,45 @@ inline arrow::Datum compute(const formula& bound, const row_selection& from) {
 COVEY_INLINE array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows) {
     if (rows.num_rows() == 0) return empty_array(bound.type);
     return as_array(compute(bound, {&rows, rows.num_rows()}), rows.num_rows());
+}
+
+// ---- filters
+
+/// Keeps those of the ascending positions whose rows meet the condition. Each operand of `&&` sees only the rows that are left.
+inline void keep_matches(const formula& condition, const arrow::RecordBatch& rows, std::vector<std::uint32_t>& kept) {
+    if (kept.empty()) return;
+    if (condition.function == "and_kleene") {
+        for (const formula& each : condition.arguments) keep_matches(each, rows, kept);
+        return;
+    }
+    if (condition.function == "or_kleene" && !condition.can_fail && condition.arguments[1].function == "and_kleene") {
+        std::vector<std::uint32_t> left = kept;
+        std::vector<std::uint32_t> right = std::exchange(kept, {});
+        keep_matches(condition.arguments[0], rows, left);
+        keep_matches(condition.arguments[1], rows, right);
+        std::ranges::set_union(left, right, std::back_inserter(kept));
+        return;
+    }
+    row_selection some{&rows, std::ssize(kept)};
+    if (some.length < rows.num_rows()) some.indices = std::make_shared<arrow::UInt32Array>(some.length, arrow::Buffer::Wrap(kept));
+    const array_ptr results = as_array(compute(condition, some), some.length);
+    const auto* const values = results->data()->GetValues<std::uint8_t>(1, 0);
+    const std::uint8_t* const valid = results->null_count() != 0 ? results->null_bitmap_data() : values;
+    auto bit = static_cast<std::size_t>(results->offset());
+    std::size_t count = 0;
+    for (const std::uint32_t row : kept) {
+        kept[count] = row;
+        count += static_cast<std::size_t>(values[bit / 8] & valid[bit / 8]) >> bit % 8 & 1;
+        ++bit;
+    }
+    kept.resize(count);
+}
+
+COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows) {
+    std::vector<std::uint32_t> kept(static_cast<std::size_t>(rows->num_rows()));
+    std::iota(kept.begin(), kept.end(), 0U);
+    keep_matches(condition, *rows, kept);
+    return std::ssize(kept) == rows->num_rows() ? rows : take_rows(rows, make_indices(std::move(kept)));
 }
 
 // ---- pruning

@@ -84,6 +84,7 @@ public:
         std::vector<std::uint32_t> build_rows;
         probe_rows.reserve(std::min(rows_max, m_groups.size()));
         build_rows.reserve(probe_rows.capacity());
+        if (has_pairs && m_order.empty() && m_is_matched.empty()) pair_unique_keys(probe_rows, build_rows);
         while (m_row < m_groups.size() && probe_rows.size() < rows_max) {
             const std::uint32_t group = m_groups[m_row];
             if (group != none && has_pairs) {
@@ -173,7 +174,6 @@ private:
     }
 
     std::vector<std::uint32_t> look_up(const arrow::RecordBatch& rows) {
-        if (m_table.size() == 0) return std::vector<std::uint32_t>(static_cast<std::size_t>(rows.num_rows()), none);
         const arrow::ArrayVector keys = keys_of(rows, probe_side());
         std::vector<std::uint32_t> groups = m_table.find(keys);
         for (const array_ptr& key : keys) {
@@ -183,6 +183,24 @@ private:
             }
         }
         return groups;
+    }
+
+    /// The common case of `pull`, without a branch for each row.
+    void pair_unique_keys(std::vector<std::uint32_t>& probe_rows, std::vector<std::uint32_t>& build_rows) {
+        const std::size_t keeps_all = m_how.keeps_probe_rows() ? 1 : 0;
+        probe_rows.resize(std::min(static_cast<std::size_t>(m_rows_max), m_groups.size() - m_row));
+        build_rows.resize(probe_rows.size());
+        std::size_t count = 0;
+        std::uint32_t row = m_row;
+        for (; row < m_groups.size() && count < probe_rows.size(); ++row) {
+            const std::uint32_t group = m_groups[row];
+            probe_rows[count] = row;
+            build_rows[count] = group;
+            count += keeps_all | std::size_t{group != none};
+        }
+        m_row = row;
+        probe_rows.resize(count);
+        build_rows.resize(count);
     }
 
     /// Yields at least one batch, so that an empty result has columns.

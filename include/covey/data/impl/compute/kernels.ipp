@@ -19,7 +19,7 @@ COVEY_INLINE array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector&
     const int128 left_factor = factor(0);
     const int128 right_factor = factor(1);
     const int128 limit = power_of_ten(precision_of(*type));
-    return compute_rows<int128>(type, operands, [&](std::int64_t row) {
+    const auto checked = [&](std::int64_t row) {
         int128 a = left[row];
         int128 b = right[row];
         bool overflows = (left_factor != 1 && __builtin_mul_overflow(a, left_factor, &a)) ||
@@ -33,6 +33,16 @@ COVEY_INLINE array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector&
         }
         if (overflows || a >= limit || a <= -limit) throw data_error("overflow of " + type->ToString() + "; cast an operand to double");
         return a;
+    };
+    const auto is_narrow = [](int128 value) { return value == static_cast<std::int64_t>(value); };
+    if (symbol == '%' || !is_narrow(left_factor) || !is_narrow(right_factor)) return compute_rows<int128>(type, operands, checked);
+    const auto product = [](int128 a, int128 b) { return int128{static_cast<std::int64_t>(a)} * static_cast<std::int64_t>(b); };
+    return compute_rows<int128>(type, operands, [=, signed_factor = symbol == '-' ? -right_factor : right_factor](std::int64_t row) {
+        // Values of 64 bits cannot overflow 128.
+        const int128 a = left[row];
+        const int128 b = right[row];
+        const int128 result = symbol == '*' ? product(a, b) : product(a, left_factor) + product(b, signed_factor);
+        return is_narrow(a) && is_narrow(b) && result < limit && result > -limit ? result : checked(row);
     });
 }
 
@@ -64,6 +74,14 @@ COVEY_INLINE array_ptr float_remainder(const arrow::ArrayVector& operands) {
     return compute_rows<double>(arrow::float64(), operands, [&](std::int64_t row) {
         if (right[row] == 0) throw data_error("divide by zero");
         return std::fmod(left[row], right[row]);
+    });
+}
+
+COVEY_INLINE array_ptr round_doubles(const array_ptr& values, int digits) {
+    const double* const given = values->data()->GetValues<double>(1);
+    return compute_rows<double>(arrow::float64(), {values}, [given, factor = std::pow(10.0, digits)](std::int64_t row) {
+        const double scaled = given[row] * factor;
+        return std::abs(scaled) < 0x1p52 ? std::round(scaled) / factor : given[row];  // a larger one has no such digit
     });
 }
 
@@ -111,20 +129,47 @@ inline std::string_view text_at(const arrow::Array& texts, std::int64_t row) {
                                                   : static_cast<const arrow::LargeStringArray&>(texts).GetView(row);
 }
 
+/// Returns where a format has the conversion with this letter, or npos.
+inline std::size_t find_conversion(std::string_view format, char letter) noexcept {
+    std::size_t at = format.find('%');
+    while (at != std::string_view::npos && !format.substr(at + 1).starts_with(letter)) at = format.find('%', at + 2);
+    return at;
+}
+
+/// Removes the fraction of a second that follows what the format matches. Returns nothing if there is none.
+inline std::optional<std::chrono::microseconds> extract_fraction(std::string& text, const std::string& format) {
+    constexpr std::size_t digits_max = 9;
+    std::tm ignored{};
+    const char* const first = ::strptime(text.c_str(), format.c_str(), &ignored);
+    const std::size_t digits = first == nullptr ? 0 : std::strspn(first, "0123456789");
+    if (digits == 0 || digits > digits_max) return std::nullopt;
+    const std::int64_t nanoseconds = std::stoll(std::string(first, digits).append(digits_max - digits, '0'));
+    text.erase(static_cast<std::size_t>(first - text.c_str()), digits);
+    return std::chrono::microseconds((nanoseconds + 500) / 1000);
+}
+
 /// Arrow's strptime turns February 30 into a day of March.
 COVEY_INLINE array_ptr parse_times(const array_ptr& texts, const std::string& format) {
-    return compute_rows<std::int64_t>(arrow::timestamp(arrow::TimeUnit::MICRO), {texts}, [&](std::int64_t row) {
+    constexpr std::size_t none = std::string_view::npos;
+    if (find_conversion(format, 'Z') != none) throw data_error("names of zones (%Z) are ambiguous; replace them with offsets, and use %z");
+    const std::size_t fraction_at = find_conversion(format, 'f');
+    const std::string before_fraction = format.substr(0, fraction_at);
+    const std::string without_fraction = fraction_at == none ? format : before_fraction + format.substr(fraction_at + 2);
+    const type_ptr type = arrow::timestamp(arrow::TimeUnit::MICRO, find_conversion(format, 'z') == none ? "" : "UTC");
+    return compute_rows<std::int64_t>(type, {texts}, [&](std::int64_t row) {
         namespace chrono = std::chrono;
-        const std::string text(text_at(*texts, row));
+        std::string text(text_at(*texts, row));
+        const std::optional<chrono::microseconds> fraction =
+            fraction_at == none ? chrono::microseconds(0) : extract_fraction(text, before_fraction);
         std::tm parts{};
         parts.tm_mday = 1;
-        const char* const end = ::strptime(text.c_str(), format.c_str(), &parts);
+        const char* const end = ::strptime(text.c_str(), without_fraction.c_str(), &parts);
         const chrono::year_month_day day = chrono::year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
-        if (end != text.c_str() + text.size() || !day.ok()) {
-            throw data_error("\"" + text.substr(0, 100) + "\" is not a time in the format \"" + format + "\"");
+        if (!fraction || end != text.c_str() + text.size() || !day.ok()) {
+            throw data_error("\"" + std::string(text_at(*texts, row).substr(0, 100)) + "\" is not a time in the format \"" + format + "\"");
         }
         const chrono::seconds time_of_day(parts.tm_hour * 3600 + parts.tm_min * 60 + parts.tm_sec - parts.tm_gmtoff);
-        return chrono::microseconds(chrono::sys_days(day).time_since_epoch() + time_of_day).count();
+        return (chrono::sys_days(day).time_since_epoch() + time_of_day + *fraction).count();
     });
 }
 
@@ -156,6 +201,16 @@ inline bool is_like(std::string_view text, std::string_view pattern) noexcept {
 
 COVEY_INLINE array_ptr match_like(const array_ptr& texts, std::string_view pattern) {
     const auto matches = [&](std::int64_t row) { return static_cast<std::uint8_t>(is_like(text_at(*texts, row), pattern)); };
+    return convert(compute_rows<std::uint8_t>(arrow::uint8(), {texts}, matches), arrow::boolean(), lost_digits::refuse);
+}
+
+COVEY_INLINE array_ptr is_one_of(const array_ptr& texts, const arrow::Array& members) {
+    std::vector<std::string_view> wanted(static_cast<std::size_t>(members.length()));
+    for (std::size_t i = 0; i < wanted.size(); ++i) wanted[i] = text_at(members, static_cast<std::int64_t>(i));
+    const auto& given = static_cast<const arrow::StringArray&>(*texts);
+    const auto matches = [&](std::int64_t row) {
+        return static_cast<std::uint8_t>(std::ranges::find(wanted, given.GetView(row)) != wanted.end());
+    };
     return convert(compute_rows<std::uint8_t>(arrow::uint8(), {texts}, matches), arrow::boolean(), lost_digits::refuse);
 }
 

@@ -1,14 +1,14 @@
 // The hash table of aggregates and joins.
 #pragma once
 
-#include <covey/data/detail/kernels.hpp>
+#include <covey/data/detail/types.hpp>
+#include <covey/data/impl/compute/word_table.ipp>
 
 #include <arrow/array/array_binary.h>
 #include <arrow/type_traits.h>
 
 #include <array>
 #include <cstring>
-#include <limits>
 #include <span>
 #include <utility>
 
@@ -89,7 +89,7 @@ private:
         if (width > 0) return append_fixed(column, static_cast<std::size_t>(width));
         visit_text(column, [this](std::size_t i, std::string_view text) {
             m_words[m_ends[i]] = text.size();
-            if (!text.empty()) std::memcpy(&m_words[m_ends[i] + 1], text.data(), text.size());
+            copy_text(m_words.data() + m_ends[i] + 1, text.data(), text.size());
             m_ends[i] += 1 + words_in(text.size());
         });
         if (arrow::is_base_binary_like(column.type_id())) return;
@@ -107,11 +107,11 @@ private:
 /// rows will touch, which matters once the table has outgrown the processor's cache.
 class key_table {
 public:
-    static constexpr std::uint32_t absent = std::numeric_limits<std::uint32_t>::max();
+    static constexpr std::uint32_t absent = word_table::absent;
 
-    std::uint32_t size() const noexcept { return m_size; }
+    std::uint32_t size() const noexcept { return m_size + m_words.size(); }
     /// Includes the average unused capacity.
-    std::int64_t bytes() const noexcept { return 12 * std::ssize(m_entries) + 8 * std::ssize(m_slots); }
+    std::int64_t bytes() const noexcept { return 12 * std::ssize(m_entries) + 8 * std::ssize(m_slots) + m_words.bytes(); }
 
     /// Returns the number of each row's key. The columns, of which there is at least one, always have the same types. @{
     std::vector<std::uint32_t> insert(const arrow::ArrayVector& columns) { return number(columns, true); }
@@ -144,6 +144,8 @@ private:
     std::vector<std::uint32_t> number(arrow::ArrayVector columns, bool inserts) {
         constexpr std::size_t step = 256;
         for (array_ptr& each : columns) each = canonical_key(each);
+        if (columns.size() == 1 && word_table::suits(*columns[0]->type()))
+            return inserts ? m_words.insert(*columns[0]) : m_words.find(*columns[0]);
         std::vector<std::uint32_t> numbers(static_cast<std::size_t>(columns.at(0)->length()));
         std::array<std::uint32_t, step> hashes{};
         std::array<std::size_t, step> starts{};
@@ -166,7 +168,7 @@ private:
         return numbers;
     }
 
-    std::uint32_t number(encoded_keys::words key, std::uint32_t hash, std::size_t at, bool inserts) {
+    [[gnu::always_inline]] std::uint32_t number(encoded_keys::words key, std::uint32_t hash, std::size_t at, bool inserts) {
         for (at = candidate(hash, at); m_slots[at].entry != 0; at = candidate(hash, at + 1)) {
             const std::uint64_t* const entry = &m_entries[m_slots[at].entry];
             if (*entry >> 32 != key.size()) continue;
@@ -184,7 +186,7 @@ private:
     }
 
     void grow() {
-        const std::vector<slot> old = std::exchange(m_slots, std::vector<slot>(2 * m_slots.size()));
+        const pooled_vector<slot> old = std::exchange(m_slots, pooled_vector<slot>(2 * m_slots.size()));
         for (const slot& each : old) {
             if (each.entry == 0) continue;
             std::size_t at = candidate(each.hash, each.hash);
@@ -193,10 +195,11 @@ private:
         }
     }
 
-    std::vector<slot> m_slots = std::vector<slot>(1024);                   // a power of two, at most half full
-    std::vector<std::uint64_t> m_entries = std::vector<std::uint64_t>(1);  // each is its length and number, and then its key
+    pooled_vector<slot> m_slots = pooled_vector<slot>(1024);                   // a power of two, at most half full
+    pooled_vector<std::uint64_t> m_entries = pooled_vector<std::uint64_t>(1);  // each is its length and number, and then its key
     std::uint32_t m_size = 0;
     encoded_keys m_keys;
+    word_table m_words;  // has all keys if it suits them
 };
 
 }  // namespace covey::data::detail

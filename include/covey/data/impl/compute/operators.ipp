@@ -19,39 +19,51 @@ public:
     explicit evaluator(expression given) : m_given(std::move(given)) {}
 
     array_ptr operator()(const batch& rows) {
-        try {
-            if (m_schema == nullptr || !m_schema->Equals(*rows->schema())) {
-                m_bound = bind_expression(m_given, *rows->schema());
-                m_schema = rows->schema();
-            }
-            return evaluate(m_bound, *rows);
-        } catch (const data_error& error) {
-            fail(error.what());
-        }
+        return bound_to(rows->schema(), [&] { return evaluate(m_bound, *rows); });
     }
 
-    /// Returns true if it is a condition on columns of exactly its names that no row can make fail.
-    bool is_harmless(const arrow::Schema& schema) const {
-        if (!std::ranges::all_of(m_given.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; }))
-            return false;
-        try {
-            const formula bound = bind_expression(m_given, schema);
-            return !bound.can_fail && bound.type->id() == arrow::Type::BOOL;
-        } catch (const data_error&) {
-            return false;
-        }
-    }
-
-    [[noreturn]] void fail(const std::string& cause) const {
-        constexpr std::size_t length_max = 1000;
-        throw data_error("cannot evaluate " + m_given.text().substr(0, length_max) + ": " + cause);
+    batch filter(const batch& rows) {
+        return bound_to(rows->schema(), [&] {
+            if (m_bound.type->id() == arrow::Type::NA) return rows->Slice(0, 0);
+            if (m_bound.type->id() != arrow::Type::BOOL) throw data_error("a filter must be true or false");
+            return matching_rows(m_bound, rows);
+        });
     }
 
 private:
+    template <class Work>
+    std::invoke_result_t<Work> bound_to(const schema_ptr& schema, Work work) {
+        constexpr std::size_t length_max = 1000;
+        try {
+            if (m_schema == nullptr || !m_schema->Equals(*schema)) {
+                m_bound = bind_expression(m_given, *schema);
+                m_schema = schema;
+            }
+            return work();
+        } catch (const data_error& error) {
+            throw data_error("cannot evaluate " + m_given.text().substr(0, length_max) + ": " + error.what());
+        }
+    }
+
     expression m_given;
     schema_ptr m_schema;
     formula m_bound;
 };
+
+/// Returns the operands of `&&` that are conditions on columns of exactly their names, and that no row can make fail.
+inline std::optional<expression> harmless_part(const expression& condition, const arrow::Schema& schema) {
+    std::optional<expression> found;
+    for (const expression& each : conjuncts_of(condition)) {
+        if (!std::ranges::all_of(each.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; })) continue;
+        try {
+            const formula bound = bind_expression(each, schema);
+            if (!bound.can_fail && bound.type->id() == arrow::Type::BOOL) found = found ? *found && each : each;
+        } catch (const data_error&) {
+            continue;  // if it is a mistake, the later filter reports it
+        }
+    }
+    return found;
+}
 
 COVEY_INLINE schema_ptr known_columns(const source& from, const listing& files) {
     if (!from.row_schema.empty() || !files.schema.empty()) return source_schema(from, files, {});
@@ -119,6 +131,39 @@ inline batch rename_column(const batch& rows, const rename_step& how) {
     return value_of(rows->SetColumn(index, rows->schema()->field(index)->WithName(how.to), rows->column(index)));
 }
 
+/// A new column may be much wider than the input, so it computes as many rows at a time as the last result suggests.
+class column_maker final : public batch_operator {
+public:
+    column_maker(const column_step& how, size_limits sizes)
+        : m_name(how.name), m_value(how.value), m_sizes(sizes), m_step(std::max<std::int64_t>(sizes.batch_bytes() >> 10, 64)) {}
+
+    void push(batch rows) override {
+        m_input = std::move(rows);
+        m_offset = 0;
+    }
+    batch pull() override {
+        if (m_input == nullptr) return nullptr;
+        const batch rows = slice_rows(m_input, m_offset, m_step);
+        m_offset += rows->num_rows();
+        if (m_offset == m_input->num_rows()) m_input = nullptr;
+        const array_ptr values = m_value(rows);
+        const int index = find_column(*rows->schema(), m_name);
+        const auto field = arrow::field(m_name, values->type());
+        batch output =
+            plain_batch(value_of(index < 0 ? rows->AddColumn(rows->num_columns(), field, values) : rows->SetColumn(index, field, values)));
+        if (rows->num_rows() != 0) m_step = std::min(rows_in(2 * m_sizes.batch_bytes(), *output), 2 * m_step);
+        return output;
+    }
+
+private:
+    std::string m_name;
+    evaluator m_value;
+    size_limits m_sizes;
+    std::int64_t m_step;
+    batch m_input;
+    std::int64_t m_offset = 0;
+};
+
 /// Its first batches are small and then grow, so that a limit or a consumer need not wait for many calls of a slow function.
 class function_runner final : public batch_operator {
 public:
@@ -162,27 +207,15 @@ struct operator_factory {
 
     result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
     result operator()(const filter_step& how) const {
-        return transforming(
-            [condition = evaluator(how.condition), is_early = how.is_early, applies = std::optional<bool>()](const batch& rows) mutable {
-                if (!applies) applies = !is_early || condition.is_harmless(*rows->schema());
-                if (!*applies) return rows;
-                const array_ptr keep = condition(rows);
-                if (keep->type_id() == arrow::Type::NA) return rows->Slice(0, 0);
-                if (keep->type_id() != arrow::Type::BOOL) condition.fail("a filter must be true or false");
-                const std::int64_t kept = static_cast<const arrow::BooleanArray&>(*keep).true_count();
-                if (kept == rows->num_rows() || rows->num_columns() == 0) return slice_rows(rows, 0, kept);
-                return value_of(arrow::compute::Filter(rows, keep)).record_batch();
-            });
-    }
-    result operator()(const column_step& how) const {
-        return transforming([name = how.name, compute_column = evaluator(how.value)](const batch& rows) mutable {
-            const array_ptr values = compute_column(rows);
-            const int index = find_column(*rows->schema(), name);
-            const auto field = arrow::field(name, values->type());
-            return plain_batch(
-                value_of(index < 0 ? rows->AddColumn(rows->num_columns(), field, values) : rows->SetColumn(index, field, values)));
+        return transforming([how, condition = std::shared_ptr<evaluator>(), is_first = true](const batch& rows) mutable {
+            if (std::exchange(is_first, false)) {
+                const std::optional<expression> applied = how.is_early ? harmless_part(how.condition, *rows->schema()) : how.condition;
+                if (applied) condition = std::make_shared<evaluator>(*applied);
+            }
+            return condition != nullptr ? condition->filter(rows) : rows;
         });
     }
+    result operator()(const column_step& how) const { return std::make_unique<column_maker>(how, sizes); }
     result operator()(const select_step& how) const {
         return transforming([how](const batch& rows) { return select_columns(rows, how); });
     }

@@ -19,19 +19,24 @@ COVEY_INLINE std::int64_t total_rows(const block_list& blocks) noexcept {
     return rows;
 }
 
-inline std::int64_t estimated_bytes(const block& of, std::int64_t rows) noexcept {
-    return rows * std::max(of.bytes() / of.rows(), row_bytes_min);
+inline std::int64_t estimated_bytes(const block& of, std::int64_t begin, std::int64_t end) noexcept {
+    const auto bytes_before = [&of](std::int64_t row) {
+        const auto after = std::ranges::lower_bound(of.pages, row, {}, &page_end::rows);
+        const page_end before = after == of.pages.begin() ? page_end{} : *std::prev(after);
+        return before.bytes + (after->bytes - before.bytes) * (row - before.rows) / std::max<std::int64_t>(after->rows - before.rows, 1);
+    };
+    return std::max(bytes_before(end) - bytes_before(begin), (end - begin) * row_bytes_min);
 }
 
 COVEY_INLINE std::int64_t total_bytes(const block_list& blocks) noexcept {
     std::int64_t bytes = 0;
-    for (const block* each : blocks) bytes += estimated_bytes(*each, each->rows());
+    for (const block* each : blocks) bytes += each->rows() * std::max(each->bytes() / each->rows(), row_bytes_min);
     return bytes;
 }
 
 inline std::int64_t estimated_bytes(const block_list& blocks, const row_ranges& ranges) noexcept {
     std::int64_t bytes = 0;
-    for (const row_range& each : ranges) bytes += estimated_bytes(*blocks[each.block], each.end - each.begin);
+    for (const row_range& each : ranges) bytes += estimated_bytes(*blocks[each.block], each.begin, each.end);
     return bytes;
 }
 
@@ -158,7 +163,7 @@ COVEY_INLINE sort_plan::sort_plan(const block_list& blocks, const std::vector<st
             taken = 0;
         }
         const sampled_block& from = m_blocks[origin];
-        taken += estimated_bytes(*blocks[origin], std::min(from.step, from.rows - seen[origin] * from.step));
+        taken += estimated_bytes(*blocks[origin], seen[origin] * from.step, std::min((seen[origin] + 1) * from.step, from.rows));
         ++seen[origin];
     }
 }
@@ -183,6 +188,24 @@ COVEY_INLINE row_ranges sort_plan::rows_of(std::size_t partition, sort_step& ste
         if (begin >= end) continue;
         ranges.push_back({i, begin, end});
         before += end - begin;
+    }
+    return ranges;
+}
+
+COVEY_INLINE row_ranges sort_plan::rows_of(std::size_t begin, std::size_t end, std::vector<sort_round>& rounds) const {
+    row_ranges ranges;
+    std::vector<std::int64_t> read_ends(m_blocks.size());
+    const std::vector<std::uint32_t> none(m_blocks.size());
+    for (std::size_t partition = begin; partition < end; ++partition) {
+        sort_step limits;
+        const row_ranges needed = rows_of(partition, limits);
+        sort_round& round = rounds.emplace_back(sort_round{limits.first, limits.last, none, none});
+        for (const row_range& each : needed) {
+            const std::int64_t first_new = std::max(std::exchange(read_ends[each.block], each.end), each.begin);
+            round.kept[each.block] = static_cast<std::uint32_t>(first_new - each.begin);
+            round.added[each.block] = static_cast<std::uint32_t>(each.end - first_new);
+            if (first_new < each.end) ranges.push_back({each.block, first_new, each.end});
+        }
     }
     return ranges;
 }

@@ -72,6 +72,73 @@ COVEY_INLINE std::unique_ptr<batch_operator> make_sorter(const sort_step& how, s
     return std::make_unique<reorderer<decltype(order)>>(std::move(order), sizes);
 }
 
+class merger final : public batch_operator {
+public:
+    merger(std::vector<sort_key> keys, std::span<const sort_round> rounds, size_limits sizes)
+        : m_keys(std::move(keys)), m_rounds(rounds), m_sizes(sizes) {
+        expect_rows();
+    }
+
+    void push(batch rows) override {
+        m_missing_rows -= rows->num_rows();
+        (m_kept == nullptr ? m_kept : m_added.emplace_back()) = std::move(rows);
+    }
+    batch pull() override {
+        for (;; sort_next_round()) {
+            if (batch rows = m_sorter != nullptr ? m_sorter->pull() : nullptr) return rows;
+            if (m_rounds.empty() || m_missing_rows > 0) return nullptr;
+        }
+    }
+
+private:
+    void expect_rows() { m_missing_rows = std::accumulate(m_rounds[0].added.begin(), m_rounds[0].added.end(), std::int64_t{0}); }
+
+    /// Puts the rows in the order of their blocks, which keeps the sort stable.
+    batch gather(const sort_round& round) {
+        const std::vector<batch> added = std::exchange(m_added, {});
+        std::vector<batch> parts;
+        std::size_t next = 0;
+        std::int64_t offset = 0;
+        for (std::size_t i = 0; i < round.kept.size(); offset += round.kept[i++]) {
+            if (round.kept[i] != 0) parts.push_back(m_kept->Slice(offset, round.kept[i]));
+            for (std::int64_t left = round.added[i]; left > 0; left -= parts.back()->num_rows()) parts.push_back(added.at(next++));
+        }
+        return concatenate(parts);
+    }
+
+    void sort_next_round() {
+        const sort_round& round = m_rounds[0];
+        const batch all = gather(round);
+        m_sorter = make_sorter({m_keys, round.first, round.last}, m_sizes);
+        m_sorter->push(all);
+        m_sorter->finish();
+        m_rounds = m_rounds.subspan(1);
+        if (m_rounds.empty()) return;
+        std::vector<std::uint32_t> needed;
+        std::uint32_t end = 0;
+        for (std::size_t i = 0; i < round.kept.size(); ++i) {
+            end += round.kept[i] + round.added[i];
+            for (std::uint32_t row = end - m_rounds[0].kept[i]; row < end; ++row) needed.push_back(row);
+        }
+        m_kept = take_rows(all, make_indices(std::move(needed)));
+        expect_rows();
+    }
+
+    std::vector<sort_key> m_keys;
+    std::span<const sort_round> m_rounds;  // that have not begun
+    size_limits m_sizes;
+    batch m_kept;
+    std::vector<batch> m_added;
+    std::int64_t m_missing_rows = 0;
+    std::unique_ptr<batch_operator> m_sorter;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_merger(std::vector<sort_key> keys, std::span<const sort_round> rounds,
+                                                         size_limits sizes) {
+    initialize_arrow();
+    return std::make_unique<merger>(std::move(keys), rounds, sizes);
+}
+
 class top_keeper final : public batch_operator {
 public:
     top_keeper(top_step how, size_limits sizes) : m_how(std::move(how)), m_sizes(sizes) {}

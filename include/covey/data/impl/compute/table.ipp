@@ -36,6 +36,8 @@ inline std::string printable(std::string_view text, bool is_binary) {
 inline std::string cell_text(const arrow::Array& column, std::int64_t row) {
     constexpr std::int64_t elements_max = 20;
     if (column.IsNull(row)) return "null";
+    if (column.type_id() == arrow::Type::DECIMAL128 || is_uuid(*column.type()))
+        return cell_text(*cast_column(column.Slice(row, 1), arrow::utf8(), {}), 0);
     const std::shared_ptr<arrow::Scalar> value = value_of(column.GetScalar(row));
     const arrow::Type::type id = column.type_id();
     if (arrow::is_base_binary_like(id) || id == arrow::Type::FIXED_SIZE_BINARY) {

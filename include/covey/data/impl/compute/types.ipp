@@ -1,9 +1,11 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/compute/zones.ipp>
 #include <covey/data/uuid.hpp>
 
 #include <arrow/array/builder_binary.h>
+#include <arrow/array/concatenate.h>
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
 #include <arrow/compute/cast.h>
@@ -218,6 +220,68 @@ inline array_ptr double_to_float(const array_ptr& values) {
     });
 }
 
+inline array_ptr round_timestamps(const array_ptr& values, const type_ptr& type) {
+    const std::int64_t factor = nanoseconds_per_tick(*type) / nanoseconds_per_tick(*values->type());
+    const auto* const ticks = values->data()->GetValues<std::int64_t>(1);
+    return compute_rows<std::int64_t>(type, {values},
+                                      [=](std::int64_t row) { return ticks[row] / factor + ticks[row] % factor * 2 / factor; });
+}
+
+/// Arrow writes small values with an exponent, such as 0E-9. The scale is positive.
+inline array_ptr format_decimals(const arrow::Decimal128Array& values) {
+    const auto scale = static_cast<std::size_t>(scale_of(*values.type()));
+    arrow::StringBuilder builder;
+    for (std::int64_t row = 0; row < values.length(); ++row) {
+        if (values.IsNull(row)) {
+            check(builder.AppendNull());
+            continue;
+        }
+        std::string text = arrow::Decimal128(values.GetValue(row)).ToIntegerString();
+        const std::size_t sign = text.starts_with('-') ? 1 : 0;
+        if (text.size() - sign <= scale) text.insert(sign, scale + 1 + sign - text.size(), '0');
+        check(builder.Append(text.insert(text.size() - scale, 1, '.')));
+    }
+    return value_of(builder.Finish());
+}
+
+/// Rounds. The texts have the type utf8.
+inline array_ptr parse_decimals(const array_ptr& texts, const type_ptr& type) {
+    return compute_rows<int128>(type, {texts}, [&](std::int64_t row) {
+        arrow::Decimal128 value;
+        int precision = 0;
+        int scale = 0;
+        check(arrow::Decimal128::FromString(static_cast<const arrow::StringArray&>(*texts).GetView(row), &value, &precision, &scale));
+        int128 units = int128{value.high_bits()} << 64 | value.low_bits();
+        if (precision > decimal_digits_max || !rescaler(scale, *type, lost_digits::round).apply(units)) throw_unfit(*texts, row, *type);
+        return units;
+    });
+}
+
+/// Reads numbers or times, through a finer type if they have more digits than `type`.
+inline array_ptr parse_rounded(const array_ptr& texts, const type_ptr& type) {
+    if (type->id() == arrow::Type::DECIMAL128) return parse_decimals(texts, type);
+    const arrow::Result<array_ptr> exact = arrow::compute::Cast(*texts, type);
+    if (exact.ok()) return *exact;
+    if (arrow::is_integer(type->id())) {
+        try {
+            return convert(parse_decimals(texts, arrow::decimal128(decimal_digits_max, 0)), type, lost_digits::round);
+        } catch (const data_error&) {
+            // The halves show which value it is.
+        }
+    } else if (is_instant(*type)) {
+        const std::string zone = zone_of(*type);
+        for (const arrow::TimeUnit::type unit : {arrow::TimeUnit::MICRO, arrow::TimeUnit::NANO}) {
+            arrow::Result<array_ptr> finer = arrow::compute::Cast(*texts, arrow::timestamp(unit, zone));
+            if (!finer.ok() && zone == "UTC") finer = arrow::compute::Cast(*texts, arrow::timestamp(unit));
+            if (finer.ok()) return convert(*finer, type, lost_digits::round);
+        }
+    }
+    // Whether a value is accepted must not depend on the spelling of its neighbours.
+    const std::int64_t half = texts->length() / 2;
+    if (half == 0) return value_of(exact);
+    return value_of(arrow::Concatenate({parse_rounded(texts->Slice(0, half), type), parse_rounded(texts->Slice(half), type)}));
+}
+
 inline array_ptr parse_uuids(const arrow::StringArray& texts) {
     arrow::FixedSizeBinaryBuilder builder(storage_type(uuid_type()));
     for (std::int64_t row = 0; row < texts.length(); ++row) {
@@ -286,11 +350,23 @@ COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lo
     if (arrow::is_decimal(from) && to == arrow::Type::FLOAT) return decimal_to_float<arrow::FloatType>(values, type);
     if (arrow::is_decimal(from) && to == arrow::Type::DOUBLE) return decimal_to_float<arrow::DoubleType>(values, type);
 
+    if (from == arrow::Type::DECIMAL128 && arrow::is_string(to) && scale_of(*values->type()) > 0) {
+        return convert(format_decimals(static_cast<const arrow::Decimal128Array&>(*values)), type, policy);
+    }
+
     initialize_arrow();
+    if ((arrow::is_date(to) || arrow::is_time(to)) && !zone_of(*values->type()).empty()) return convert(local_times(values), type, policy);
     array_ptr prepared = convert_members(values, *type, policy);
     auto options = arrow::compute::CastOptions::Safe();
     if (policy == lost_digits::round) {
         if (from == arrow::Type::DOUBLE && to == arrow::Type::FLOAT) return double_to_float(values);
+        if (arrow::is_string(from) && (is_number(*type) || is_instant(*type) || arrow::is_time(to))) {
+            const arrow::Datum trimmed =
+                value_of(arrow::compute::CallFunction("ascii_trim_whitespace", {convert(values, arrow::utf8(), policy)}));
+            return parse_rounded(trimmed.make_array(), type);
+        }
+        if (from == arrow::Type::TIMESTAMP && to == from && unit_of(*type) < unit_of(*values->type()))
+            return round_timestamps(values, type);
         if (arrow::is_integer(to) && arrow::is_decimal(from))
             prepared = exact_to_decimal(values, arrow::decimal128(decimal_digits_max, 0), policy);
         if (arrow::is_integer(to) && arrow::is_floating(from)) prepared = value_of(arrow::compute::Round(values)).make_array();

@@ -16,6 +16,8 @@
 #include <arrow/util/byte_size.h>
 #include <arrow/util/string.h>
 
+#include <algorithm>
+
 template struct covey::expose_exception<covey::data::data_error>;
 
 namespace covey::data::detail {
@@ -139,14 +141,56 @@ COVEY_INLINE batch empty_batch(const schema_ptr& schema) {
 }
 
 COVEY_INLINE array_ptr repeat(const arrow::Scalar& value, std::int64_t length) {
+    if (value.is_valid && value.type->id() == arrow::Type::DECIMAL128) {  // Arrow would call memcpy for each row
+        const std::shared_ptr<arrow::Buffer> values = value_of(arrow::AllocateBuffer(length * std::int64_t{sizeof(arrow::Decimal128)}));
+        std::fill_n(values->mutable_data_as<arrow::Decimal128>(), length, static_cast<const arrow::Decimal128Scalar&>(value).value);
+        return std::make_shared<arrow::Decimal128Array>(value.type, length, values);
+    }
     if (!is_uuid(*value.type)) return value_of(arrow::MakeArrayFromScalar(value, length));
     if (!value.is_valid) return value_of(arrow::MakeArrayOfNull(value.type, length));
     return from_storage(repeat(*static_cast<const arrow::ExtensionScalar&>(value).value, length), value.type);
 }
 
+/// As Arrow's ReferencedBufferSize, which takes microseconds for each column. Returns a negative number for rare types.
+inline std::int64_t referenced_bytes(const arrow::ArrayData& values, std::int64_t first, std::int64_t length) {
+    constexpr std::int64_t unknown = -1;
+    const type_ptr type = storage_type(values.type);
+    const arrow::Type::type id = type->id();
+    if (id == arrow::Type::NA || length == 0) return 0;
+    first += values.offset;
+    const std::int64_t bitmap = arrow::bit_util::CoveringBytes(first, length);
+    std::int64_t bytes = values.buffers[0] != nullptr ? bitmap : 0;
+    if (id == arrow::Type::BOOL) return bytes + bitmap;
+    if (arrow::is_primitive(id) || arrow::is_fixed_size_binary(id)) return bytes + length * type->byte_width();
+    const auto follow = [&]<class Offset>(Offset) {
+        const Offset* const offsets = values.GetValues<Offset>(1, first);
+        bytes += length * std::int64_t{sizeof(Offset)};
+        first = offsets[0];
+        length = offsets[length] - first;
+    };
+    if (arrow::is_binary_like(id) || id == arrow::Type::LIST || id == arrow::Type::MAP) {
+        follow(std::int32_t{});
+    } else if (arrow::is_large_binary_like(id)) {
+        follow(std::int64_t{});
+    } else if (id != arrow::Type::STRUCT) {
+        return unknown;
+    }
+    if (arrow::is_base_binary_like(id)) return bytes + length;
+    for (const auto& child : values.child_data) {
+        const std::int64_t more = referenced_bytes(*child, first, length);
+        if (more < 0) return unknown;
+        bytes += more;
+    }
+    return bytes;
+}
+
 COVEY_INLINE std::int64_t bytes_of(const arrow::RecordBatch& rows) {
-    const arrow::Result<std::int64_t> referenced = arrow::util::ReferencedBufferSize(rows);
-    return referenced.ok() ? *referenced : arrow::util::TotalBufferSize(rows);
+    std::int64_t total = 0;
+    for (const auto& column : rows.column_data()) {
+        const std::int64_t bytes = referenced_bytes(*column, 0, column->length);
+        total += bytes >= 0 ? bytes : arrow::util::ReferencedBufferSize(*column).ValueOr(arrow::util::TotalBufferSize(*column));
+    }
+    return total;
 }
 
 COVEY_INLINE std::string save_schema(const schema_ptr& schema) {

@@ -152,6 +152,17 @@ public:
     }
 
 private:
+    /// The name is as the line has it, perhaps with escapes.
+    bool is_text_column(std::string_view name) const {
+        if (name.find('\\') == std::string_view::npos) return find_column(*m_columns, name) >= 0;
+        const nlohmann::json plain = nlohmann::json::parse('"' + std::string(name) + '"', nullptr, false);
+        return plain.is_string() && find_column(*m_columns, plain.get_ref<const std::string&>()) >= 0;
+    }
+
+    static bool is_value(std::string_view text) {
+        return text == "NaN" || text == "Infinity" || text == "-Infinity" || nlohmann::json::accept(text);
+    }
+
     /// Returns an empty string if nothing changes.
     std::string quoted(std::string_view line) const {
         std::string text;
@@ -169,7 +180,7 @@ private:
                 value = std::min(line.find_first_not_of(" \t\r", i + 1), line.size());
             } else if (depth == 1 && (c == ',' || c == '}') && value != 0) {
                 const std::string_view given = line.substr(value, line.find_last_not_of(" \t\r", i - 1) + 1 - value);
-                if (!given.starts_with('"') && given != "null" && find_column(*m_columns, name) >= 0 && nlohmann::json::accept(given)) {
+                if (!given.starts_with('"') && given != "null" && is_text_column(name) && is_value(given)) {
                     text.append(line, copied, value - copied) += nlohmann::json(given).dump();
                     copied = value + given.size();
                 }

@@ -5,6 +5,7 @@
 #include <covey/data/impl/io/bad_input.ipp>
 #include <covey/data/impl/io/column_mapping.ipp>
 #include <covey/data/impl/io/deletion_vector.ipp>
+#include <covey/data/impl/io/parquet_columns.ipp>
 #include <covey/data/impl/io/pruning.ipp>
 
 #include <parquet/arrow/reader.h>
@@ -142,10 +143,11 @@ public:
         wanted.erase(-1);
         arrow::FieldVector read;
         for (const int index : wanted) {
-            add_leaves(m_file->manifest().schema_fields.at(static_cast<std::size_t>(index)));
+            m_columns.push_back(&m_file->manifest().schema_fields.at(static_cast<std::size_t>(index)));
+            add_leaves(*m_columns.back());
             read.push_back(own.field(index));
         }
-        if (!part.details.empty()) m_mapped = arrow::schema(std::move(read));
+        m_schema = arrow::schema(std::move(read));
     }
 
     batch next() override {
@@ -156,10 +158,10 @@ public:
         while (m_next_row < m_run_end || m_next_group < m_part.end) {
             try {
                 if (m_next_row >= m_run_end) start_run();
-                const batch rows = value_of(m_batches->Next());
+                const batch rows = m_flat.empty() ? value_of(m_batches->Next()) : read_flat();
                 if (rows == nullptr) throw data_error("the data ends before the row count in the footer");
                 if (m_has_variable_size) resize_batches(*rows);
-                return advance(m_mapped == nullptr ? rows : mapped(*rows));
+                return advance(m_part.details.empty() ? rows : mapped(*rows));
             } catch (const std::exception& error) {
                 bad_record record = blame_contents(m_part.file, error);
                 if (m_next_row >= m_run_end) throw data_error(std::move(record));
@@ -184,10 +186,23 @@ private:
         for (const parquet::arrow::SchemaField& child : column.children) add_leaves(child);
     }
 
+    batch read_flat() {
+        const std::int64_t rows = std::min(m_batch_rows, m_run_end - m_next_row);
+        arrow::ArrayVector columns;
+        columns.reserve(m_flat.size());
+        for (flat_column& each : m_flat) columns.push_back(each.read(rows));
+        return arrow::RecordBatch::Make(m_schema, rows, std::move(columns));
+    }
+
+    void set_batch_rows(std::int64_t rows) {
+        m_batch_rows = rows;
+        m_file->set_batch_size(rows);
+    }
+
     batch mapped(const arrow::RecordBatch& rows) const {
         arrow::ArrayDataVector columns = rows.column_data();
-        for (std::size_t i = 0; i < columns.size(); ++i) columns[i] = with_names_of(m_mapped->fields().at(i)->type(), columns[i]);
-        return arrow::RecordBatch::Make(m_mapped, rows.num_rows(), std::move(columns));
+        for (std::size_t i = 0; i < columns.size(); ++i) columns[i] = with_names_of(m_schema->fields().at(i)->type(), columns[i]);
+        return arrow::RecordBatch::Make(m_schema, rows.num_rows(), std::move(columns));
     }
 
     /// Returns the rows that are not deleted.
@@ -222,8 +237,15 @@ private:
             const auto chunk = m_footer->RowGroup(groups.front())->ColumnChunk(leaf);
             return chunk->type() == parquet::Type::BYTE_ARRAY && chunk->size_statistics() == nullptr;
         });
-        m_file->set_batch_size(must_measure ? std::min<std::int64_t>(m_estimated_rows, 128) : m_estimated_rows);
-        m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
+        set_batch_rows(must_measure ? std::min<std::int64_t>(m_estimated_rows, 128) : m_estimated_rows);
+        m_flat.clear();
+        constexpr double flat_bytes_max = 1 << 30;  // only Arrow's reader divides a batch whose text exceeds 32-bit offsets
+        const auto is_flat = [this](const auto* column) { return flat_column::suits(*column, *m_footer->schema()); };
+        if (row_bytes * static_cast<double>(m_run_end - m_next_row) < flat_bytes_max && std::ranges::all_of(m_columns, is_flat)) {
+            for (const auto* column : m_columns) m_flat.emplace_back(*m_file->parquet_reader(), *column, groups.front());
+        } else {
+            m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
+        }
     }
 
     std::int64_t rows_that_fit(double row_bytes) const {
@@ -232,7 +254,7 @@ private:
 
     void resize_batches(const arrow::RecordBatch& last) {
         const double row_bytes = static_cast<double>(bytes_of(last) + 1) / static_cast<double>(std::max<std::int64_t>(last.num_rows(), 1));
-        m_file->set_batch_size(std::min(m_estimated_rows, rows_that_fit(row_bytes)));
+        set_batch_rows(std::min(m_estimated_rows, rows_that_fit(row_bytes)));
     }
 
     split m_part;
@@ -241,7 +263,10 @@ private:
     std::shared_ptr<parquet::FileMetaData> m_footer;
     std::unique_ptr<arrow::RecordBatchReader> m_batches;
     std::vector<int> m_leaves;
-    schema_ptr m_mapped;  // the columns that are read, if the table has other names for them
+    std::vector<const parquet::arrow::SchemaField*> m_columns;
+    std::vector<flat_column> m_flat;  // in place of m_batches, if that suits all columns
+    std::int64_t m_batch_rows = 1;
+    schema_ptr m_schema;  // the columns that are read, by the table's names
     std::optional<deleted_rows> m_deleted;
     std::vector<std::int64_t> m_kept_rows;  // of the last batch, if some rows are deleted
     bool m_has_variable_size = false;

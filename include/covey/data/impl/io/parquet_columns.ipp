@@ -1,0 +1,140 @@
+// Reading flat Parquet columns. The Parquet library decodes the pages, and this fills the arrays, which its own reader does several times
+// more slowly for text and decimals.
+#pragma once
+
+#include <covey/data/detail/types.hpp>
+
+#include <arrow/buffer_builder.h>
+#include <parquet/arrow/schema.h>
+#include <parquet/column_reader.h>
+#include <parquet/file_reader.h>
+#include <parquet/metadata.h>
+
+#include <algorithm>
+#include <limits>
+#include <span>
+#include <vector>
+
+namespace covey::data::detail::io {
+
+/// Reads a column that is not nested, from a row group on.
+class flat_column {
+public:
+    static bool suits(const parquet::arrow::SchemaField& column, const parquet::SchemaDescriptor& schema) {
+        if (!column.is_leaf()) return false;
+        const parquet::ColumnDescriptor& stored = *schema.Column(column.column_index);
+        if (stored.max_repetition_level() != 0 || stored.max_definition_level() > 1) return false;
+        const arrow::Type::type id = column.field->type()->id();
+        const bool is_decimal = id == arrow::Type::DECIMAL128;
+        switch (stored.physical_type()) {
+            case parquet::Type::INT32: return is_decimal || id == arrow::Type::INT32 || id == arrow::Type::DATE32;
+            case parquet::Type::INT64: return is_decimal || id == arrow::Type::INT64 || id == arrow::Type::TIMESTAMP;
+            case parquet::Type::DOUBLE: return id == arrow::Type::DOUBLE;
+            case parquet::Type::BYTE_ARRAY: return arrow::is_binary_like(id);
+            case parquet::Type::FIXED_LEN_BYTE_ARRAY: return is_decimal && stored.type_length() > 0 && stored.type_length() <= 16;
+            default: return false;
+        }
+    }
+
+    /// The file must outlive it.
+    flat_column(parquet::ParquetFileReader& file, const parquet::arrow::SchemaField& column, int first_group)
+        : m_file(&file), m_type(column.field->type()), m_leaf(column.column_index), m_next_group(first_group) {}
+
+    /// Throws if the data is damaged, or ends before these rows.
+    array_ptr read(std::int64_t rows) {
+        const parquet::ColumnDescriptor& stored = *m_file->metadata()->schema()->Column(m_leaf);
+        const bool is_decimal = m_type->id() == arrow::Type::DECIMAL128;
+        switch (stored.physical_type()) {
+            case parquet::Type::INT32:
+                return is_decimal ? read_fixed<parquet::Int32Type, int128>(rows) : read_fixed<parquet::Int32Type, std::int32_t>(rows);
+            case parquet::Type::INT64:
+                return is_decimal ? read_fixed<parquet::Int64Type, int128>(rows) : read_fixed<parquet::Int64Type, std::int64_t>(rows);
+            case parquet::Type::DOUBLE: return read_fixed<parquet::DoubleType, double>(rows);
+            case parquet::Type::BYTE_ARRAY: return read_texts(rows);
+            default: break;
+        }
+        return read_fixed<parquet::FLBAType, int128>(rows, [length = stored.type_length()](parquet::FixedLenByteArray big_endian) {
+            if (big_endian.ptr == nullptr) return int128{0};
+            int128 value = big_endian.ptr[0] < 128 ? 0 : -1;
+            for (int i = 0; i < length; ++i) value = value << 8 | big_endian.ptr[i];
+            return value;
+        });
+    }
+
+private:
+    [[noreturn]] static void throw_too_short() { throw data_error("the data ends before the row count in the footer"); }
+
+    /// Calls `take` with the values of a few rows at a time, in which a null is zero or empty. Returns the validity bitmap, or null.
+    template <class Physical, class Take>
+    std::shared_ptr<arrow::Buffer> decode(std::int64_t rows, Take take) {
+        constexpr std::int64_t step = 2048;
+        using value = typename Physical::c_type;
+        std::vector<value> values(static_cast<std::size_t>(std::min(rows, step)));
+        std::vector<std::int16_t> levels(values.size());
+        std::shared_ptr<arrow::Buffer> validity;
+        for (std::int64_t done = 0; done < rows;) {
+            while (m_rows_left <= 0) {
+                m_group = m_file->RowGroup(m_next_group++);
+                m_reader = m_group->Column(m_leaf);
+                m_rows_left = m_group->metadata()->num_rows();
+            }
+            std::int64_t present = 0;
+            const std::int64_t count = static_cast<parquet::TypedColumnReader<Physical>&>(*m_reader).ReadBatch(
+                std::min({step, rows - done, m_rows_left}), levels.data(), nullptr, values.data(), &present);
+            if (count <= 0 || (present != count && present != std::count(levels.begin(), levels.begin() + count, 1))) throw_too_short();
+            if (present != count && validity == nullptr) {
+                validity = value_of(arrow::AllocateEmptyBitmap(rows));
+                arrow::bit_util::SetBitsTo(validity->mutable_data(), 0, rows, true);
+            }
+            for (std::int64_t i = count; i-- > present;) {
+                const bool is_valid = levels.begin()[i] == 1;
+                values.begin()[i] = is_valid ? values.begin()[--present] : value{};
+                if (!is_valid) arrow::bit_util::ClearBit(validity->mutable_data(), done + i);
+            }
+            take(std::span<const value>(values.data(), static_cast<std::size_t>(count)));
+            done += count;
+            m_rows_left -= count;
+        }
+        return validity;
+    }
+
+    template <class Physical, class Stored, class Convert = std::identity>
+    array_ptr read_fixed(std::int64_t rows, Convert to_stored = {}) {
+        const std::shared_ptr<arrow::Buffer> values = value_of(arrow::AllocateBuffer(rows * std::int64_t{sizeof(Stored)}));
+        auto* to = values->mutable_data_as<Stored>();
+        const auto validity = decode<Physical>(rows, [&](auto some) { to = std::transform(some.begin(), some.end(), to, to_stored); });
+        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows, {validity, values}));
+    }
+
+    array_ptr read_texts(std::int64_t rows) {
+        const std::shared_ptr<arrow::Buffer> offsets = value_of(arrow::AllocateBuffer((rows + 1) * 4));
+        auto* last_offset = offsets->mutable_data_as<std::int32_t>();
+        *last_offset = 0;
+        arrow::BufferBuilder bytes;
+        check(bytes.Reserve(m_last_text_bytes + m_last_text_bytes / 16));
+        const auto validity = decode<parquet::ByteArrayType>(rows, [&](std::span<const parquet::ByteArray> some) {
+            std::int64_t end = bytes.length();
+            for (const parquet::ByteArray& each : some) *++last_offset = static_cast<std::int32_t>(end += each.len);
+            if (end >= std::numeric_limits<std::int32_t>::max())
+                throw data_error("a few rows have 2 GiB of text, which the footer does not tell");
+            check(bytes.Reserve(end - bytes.length()));
+            std::uint8_t* to = bytes.mutable_data() + bytes.length();
+            for (const parquet::ByteArray each : some) copy_text(std::exchange(to, to + each.len), each.ptr, each.len);
+            bytes.UnsafeAdvance(end - bytes.length());
+        });
+        m_last_text_bytes = bytes.length();
+        const bool shrinks = bytes.length() < bytes.capacity() / 2;
+        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows, {validity, offsets, value_of(bytes.Finish(shrinks))}));
+    }
+
+    parquet::ParquetFileReader* m_file;
+    type_ptr m_type;
+    int m_leaf;
+    int m_next_group;
+    std::shared_ptr<parquet::RowGroupReader> m_group;
+    std::shared_ptr<parquet::ColumnReader> m_reader;
+    std::int64_t m_rows_left = 0;  // in the row group
+    std::int64_t m_last_text_bytes = 0;
+};
+
+}  // namespace covey::data::detail::io
