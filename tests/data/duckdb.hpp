@@ -5,6 +5,8 @@
 
 #include <data/io_support.hpp>
 
+#include <arrow/compute/cast.h>
+
 #include <algorithm>
 #include <cmath>
 #include <cstdlib>
@@ -38,26 +40,41 @@ inline std::string type_text(const arrow::DataType& type) {
     return text;
 }
 
-inline std::string cell_text(const arrow::Array& column, std::int64_t row) {
-    if (column.IsNull(row)) return "null";
-    if (column.type_id() == arrow::Type::TIMESTAMP) {
-        const io::int128 nanoseconds = io::exact_values(column)[row] * io::nanoseconds_per_tick(*column.type());
-        return std::to_string(static_cast<std::int64_t>(nanoseconds / 1000)) + " us";
+/// Returns each value as text.
+inline std::vector<std::string> cell_texts(const io::array_ptr& given) {
+    io::array_ptr column = io::storage_of(given);
+    const arrow::Type::type id = column->type_id();
+    std::vector<std::string> cells(static_cast<std::size_t>(column->length()));
+    const auto fill = [&](auto text_of) {
+        std::int64_t row = 0;
+        for (std::string& each : cells) {
+            each += column->IsNull(row) ? "null" : text_of(row);
+            ++row;
+        }
+    };
+    if (id == arrow::Type::STRUCT) {
+        for (const auto& member : static_cast<const arrow::StructArray&>(*column).fields()) {
+            fill([members = cell_texts(member)](std::int64_t row) { return "{" + members.begin()[row] + "}"; });
+        }
+    } else if (id == arrow::Type::LIST || id == arrow::Type::MAP) {
+        const auto& lists = static_cast<const arrow::ListArray&>(*column);
+        fill([&lists, elements = cell_texts(lists.values())](std::int64_t row) {
+            std::string text = "[";
+            for (auto i = lists.value_offset(row); i < lists.value_offset(row + 1); ++i) text.append(elements.begin()[i]) += ',';
+            return text + "]";
+        });
+    } else if (id == arrow::Type::TIMESTAMP) {
+        fill([ticks = io::exact_values(*column), tick = io::nanoseconds_per_tick(*column->type())](std::int64_t row) {
+            return std::to_string(static_cast<std::int64_t>(ticks[row] * tick / 1000)) + " us";
+        });
+    } else {
+        column = io::value_of(arrow::compute::Cast(*column, arrow::utf8(), arrow::compute::CastOptions::Unsafe()));
+        fill([&](std::int64_t row) {
+            const std::string text = static_cast<const arrow::StringArray&>(*column).GetString(row);
+            return arrow::is_floating(id) && text == "-0" ? "0" : text;
+        });
     }
-    if (io::is_uuid(*column.type())) return cell_text(*io::cast_column(column.Slice(row, 1), arrow::utf8(), "a UUID"), 0);
-    const std::shared_ptr<arrow::Scalar> value = io::value_of(column.GetScalar(row));
-    std::string text;
-    if (column.type_id() == arrow::Type::LIST) {
-        const arrow::Array& elements = *static_cast<const arrow::ListScalar&>(*value).value;
-        for (std::int64_t i = 0; i < elements.length(); ++i) text += cell_text(elements, i) + ",";
-        return "[" + text + "]";
-    }
-    if (column.type_id() == arrow::Type::STRUCT) {
-        for (const auto& member : static_cast<const arrow::StructArray&>(column).fields()) text += cell_text(*member, row) + ",";
-        return "{" + text + "}";
-    }
-    text = value->ToString();
-    return arrow::is_floating(column.type_id()) && text == "-0" ? "0" : text;
+    return cells;
 }
 
 struct comparable_row {
@@ -69,10 +86,12 @@ struct comparable_row {
 inline std::vector<comparable_row> comparable_rows(const arrow::RecordBatch& rows, const std::set<std::string>& rounded) {
     std::vector<comparable_row> all(static_cast<std::size_t>(rows.num_rows()));
     for (int i = 0; i < rows.num_columns(); ++i) {
-        std::int64_t row = 0;
+        const std::vector<std::string> cells = cell_texts(rows.column(i));
+        const bool may_be_rounded = rounded.contains(rows.column_name(i));
+        std::size_t row = 0;
         for (comparable_row& each : all) {
-            const std::string text = cell_text(*rows.column(i), row++);
-            const bool is_rounded = rounded.contains(rows.column_name(i)) && text != "null" && std::isfinite(std::stod(text));
+            const std::string& text = cells[row++];
+            const bool is_rounded = may_be_rounded && text != "null" && std::isfinite(std::stod(text));
             if (is_rounded) each.rounded.push_back(std::stod(text));
             each.exact += (is_rounded ? "~" : text) + " | ";
         }

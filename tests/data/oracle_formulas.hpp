@@ -36,9 +36,13 @@ public:
     formula any(int depth) {
         const column source = m_random.one_of(m_columns);
         if (source.what > kind::uuid) return number(depth);
+        const bool has_one_spelling = source.what <= kind::decimal || source.what == kind::date || source.what == kind::uuid;
+        if (has_one_spelling && m_random.chance(0.2)) return through_text(source);
         if (is_number(source.what)) return number(depth);
-        if (source.what == kind::uuid && m_random.chance(0.3))
-            return {data::col(source.name).cast("string"), source.name + "::VARCHAR", kind::text};
+        if (is_instant(source.what) && m_random.chance(0.15)) {
+            const std::string local = source.what == kind::zoned ? "to_local(" + source.name + ")" : source.name;
+            return {data::col(source.name).cast("date"), local + "::DATE", kind::date};
+        }
         return m_random.chance(0.2) ? condition(depth) : of_kind(source.what, depth);
     }
 
@@ -75,6 +79,23 @@ private:
         return "(" + a.sql + " " + symbol + " " + b.sql + ")";
     }
 
+    /// Converts a column to text, and perhaps parses that.
+    formula through_text(const column& source) {
+        formula text{data::col(source.name).cast("string"), source.name + "::VARCHAR", kind::text};
+        if (source.what == kind::uuid || m_random.chance(0.4)) return text;
+        if (source.what == kind::date) {
+            return {data::concat(text.ours, " 7.25").parse_time("%Y-%m-%d %S.%f"),
+                    "strptime(" + text.sql + " || ' 7.25', '%Y-%m-%d %S.%f')", kind::time};
+        }
+        text = {data::concat(" ", text.ours), "(' ' || " + text.sql + ")"};
+        return m_random.one_of<formula>({{text.ours.cast("int64"), text.sql + "::BIGINT", kind::integer},
+                                         {text.ours.cast("decimal(30,1)"), text.sql + "::DECIMAL(30,1)", kind::decimal},
+                                         {text.ours.cast("double"), text.sql + "::DOUBLE", kind::real}});
+    }
+
+    /// DuckDB rounds a long decimal twice on its way to a double, but text only once.
+    static std::string as_double(const formula& a) { return a.sql + (a.what == kind::decimal ? "::VARCHAR::DOUBLE" : "::DOUBLE"); }
+
     std::optional<formula> some_column(kind what) {
         std::vector<column> fitting;
         std::ranges::copy_if(m_columns, std::back_inserter(fitting), [what](const column& each) { return each.what == what; });
@@ -87,6 +108,8 @@ private:
             const auto text = m_random.one_of<std::string>({"", "a", "A", "a_b", "éa", "b"});
             return {text, "'" + text + "'", what, true};
         }
+        if (what == kind::time_of_day) return {"12:30:00.25", "TIME '12:30:00.25'", what, true};
+        if (what == kind::binary) return {"a", "'a'::BLOB", what, true};
         if (what == kind::uuid) {
             const auto text =
                 m_random.one_of<std::string>({"123E4567-E89B-12D3-A456-426614174000", "80000000-0000-0000-0000-000000000000"});
@@ -110,7 +133,7 @@ private:
         for (auto [self, other] : {std::pair(&a, &b), std::pair(&b, &a)}) {
             if (self->what != kind::real || other->what == kind::real) continue;
             if (self->is_literal && (other->what == kind::decimal || is_compared)) return kind::decimal;
-            if (!other->is_literal) other->sql += "::DOUBLE";
+            if (!other->is_literal) other->sql = as_double(*other);
             return kind::real;
         }
         return a.what == kind::real ? kind::real : a.what == kind::decimal || b.what == kind::decimal ? kind::decimal : kind::integer;
@@ -129,10 +152,11 @@ private:
     formula search(const formula& text) {
         const auto part = m_random.one_of<std::string>({"a", "%", "_", "_a", "a%", "%a%b", "%\\%", "", "a_b%", "%_%_"});
         const std::string arguments = "(" + text.sql + ", '" + part + "')";
-        switch (m_random.below(5)) {
+        switch (m_random.below(6)) {
             case 0: return {text.ours.starts_with(part), "starts_with" + arguments};
             case 1: return {text.ours.ends_with(part), "ends_with" + arguments};
             case 2: return {text.ours.contains(part), "contains" + arguments};
+            case 3: return {text.ours.matches("^.?a.*b$"), "regexp_matches(" + text.sql + ", '^.?a.*b$')"};
             default: return {text.ours.like(part), "(" + text.sql + " LIKE '" + part + "')"};
         }
     }
@@ -170,7 +194,9 @@ private:
             case 0: return {a.ours + b.ours, infix(a, "+", b), what};
             case 1: return {a.ours - b.ours, infix(a, "-", b), what};
             case 2: return {a.ours * b.ours, infix(a, "*", b), what};
-            case 3: return guarded(a.ours / b.ours, what == kind::integer ? "//" : "/", what == kind::integer ? what : kind::real);
+            case 3:
+                for (formula* each : {&a, &b}) each->sql = what == kind::decimal ? as_double(*each) : each->sql;
+                return guarded(a.ours / b.ours, what == kind::integer ? "//" : "/", what == kind::integer ? what : kind::real);
             case 4: return guarded(a.ours % b.ours, "%", what);
             default: return either(a, b, what, depth);
         }
@@ -186,16 +212,20 @@ private:
     formula converted(const formula& a) {
         switch (m_random.below(5)) {
             case 0: return {a.ours.cast("int64"), a.sql + "::BIGINT", kind::integer};
-            case 1: return {a.ours.cast("double"), a.sql + "::DOUBLE", kind::real};
+            case 1: return {a.ours.cast("double"), as_double(a), kind::real};
             case 2: return {-a.ours, "(- " + a.sql + ")", a.what};
             default: break;
         }
-        if (a.what == kind::real) return {a.ours.cast("float"), a.sql + "::FLOAT", kind::real};
         if (m_random.chance(0.5)) return {a.ours.round(1), "round(" + a.sql + ", 1)", a.what};
+        if (a.what == kind::real) return {a.ours.cast("float"), a.sql + "::FLOAT", kind::real};
         return {a.ours.cast("decimal(30,1)"), a.sql + "::DECIMAL(30,1)", kind::decimal};
     }
 
-    formula either(const formula& a, const formula& b, kind what, int depth) {
+    formula either(formula a, formula b, kind what, int depth) {
+        if (what == kind::decimal) {  // at 38 digits, DuckDB would round to the smaller scale
+            const std::string first = std::exchange(a.sql, "(" + a.sql + " + cast_to_type(0, " + b.sql + "))");
+            b.sql = "(" + b.sql + " + cast_to_type(0, " + first + "))";
+        }
         if (m_random.chance(0.4)) return {data::coalesce(a.ours, b.ours), "coalesce(" + a.sql + ", " + b.sql + ")", what};
         const formula test = condition(depth - 1);
         return {data::if_else(test.ours, a.ours, b.ours), "(CASE WHEN " + test.sql + " THEN " + a.sql + " ELSE " + b.sql + " END)", what};
@@ -212,7 +242,7 @@ private:
         if (depth <= 0) return some_column(what).value();
         const formula a = of_kind(what, depth - 1);
         const formula b = some_column(what).value();
-        if (m_random.chance(0.25) || what == kind::boolean || what == kind::uuid) return either(a, b, what, depth);
+        if (m_random.chance(0.25) || what == kind::boolean || what > kind::zoned) return either(a, b, what, depth);
         if (what == kind::text) {
             return m_random.one_of<formula>({{a.ours.upper(), "upper(" + a.sql + ")", what},
                                              {a.ours.lower(), "lower(" + a.sql + ")", what},

@@ -18,7 +18,23 @@ namespace covey_test_oracle {
 using strings = std::vector<std::string>;
 
 /// What a query may do with a column. `rounded` is a floating-point result whose last digits depend on the engine.
-enum class kind : std::uint8_t { integer, natural, decimal, real, text, boolean, date, time, zoned, uuid, record, list, rounded };
+enum class kind : std::uint8_t {
+    integer,
+    natural,
+    decimal,
+    real,
+    text,
+    boolean,
+    date,
+    time,
+    zoned,
+    time_of_day,
+    binary,
+    uuid,
+    record,
+    list,
+    rounded
+};
 
 struct column {
     std::string name;
@@ -68,14 +84,18 @@ inline std::vector<column_recipe> recipes(const std::string& zone) {
         {kind::text,
          {utf8(), large_utf8()},
          {R"("")", R"(" a ")", R"("%")", R"("A")", R"("a")", R"("a\\b")", R"("a_b")", R"("ab\nab")", R"("éa")"}},
+        {kind::decimal, {decimal128(18, 9)}, {R"("-0.000000010")", R"("0.000000000")", R"("0.350000000")", R"("2.000000000")"}},
         {kind::boolean, {boolean()}, {"false", "true"}},
         {kind::date, {date32()}, {"-1", "0", "19753", "19782", "20453"}},
         {kind::time, {timestamp(TimeUnit::MILLI), timestamp(TimeUnit::MICRO)}, times},
-        // In New York, 13 months after the second and the third are times that the clocks skip and repeat. The last one is repeated.
+        // In New York, 13 months after the second and the third are times that the clocks skip and repeat. The sixth is repeated, and the last is after the transitions that zone files list.
         {kind::zoned,
          {timestamp(TimeUnit::MILLI, zone), timestamp(TimeUnit::MICRO, zone)},
          {R"("1969-12-31 23:59:59.500Z")", R"("2023-02-10 07:30:00Z")", R"("2023-10-03 05:30:00Z")", R"("2024-01-31 00:00:00Z")",
-          R"("2024-02-29 12:30:00.250Z")", R"("2024-11-03 06:30:00Z")"}},
+          R"("2024-02-29 12:30:00.250Z")", R"("2024-11-03 06:30:00Z")", R"("2050-07-01 04:30:00Z")"}},
+        {kind::time_of_day, {time64(TimeUnit::MICRO)}, {"0", "1", "45000250000", "86399999999"}},
+        {kind::binary, {binary()}, {R"("")", R"("\u0000")", R"("a")", R"("a\u0000")", R"("more than sixteen bytes")"}},
+        {kind::list, {map(utf8(), int64())}, {"[]", R"([["a", 1], ["b", null]])"}},
         {kind::uuid,
          {extension::uuid()},
          {R"("00000000-0000-0000-0000-000000000000")", R"("123e4567-e89b-12d3-a456-426614174000")",
@@ -95,7 +115,9 @@ inline std::vector<column_recipe> recipes(const std::string& zone) {
 inline std::string adapt_to_text(column_recipe& recipe, table_format format, dice& random) {
     const bool is_csv = format == table_format::csv;
     recipe.types = {recipe.types.back()};
-    if (recipe.what == kind::record || (recipe.what == kind::list && is_csv)) recipe.types.clear();
+    const bool needs_schema = recipe.what == kind::record || recipe.what == kind::time_of_day || recipe.what == kind::binary ||
+                              recipe.types[0]->id() == arrow::Type::MAP;
+    if (needs_schema || (recipe.what == kind::list && is_csv)) recipe.types.clear();
     if (recipe.what == kind::text) recipe.types = {arrow::utf8()};
     if (recipe.what == kind::uuid) return "uuid";
     if (recipe.what == kind::date) return is_csv ? "" : "date";

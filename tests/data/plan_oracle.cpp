@@ -5,6 +5,8 @@
 #include <support/seeds.hpp>
 #include <support/skip.hpp>
 
+#include <arrow/compute/api_vector.h>
+
 #include <array>
 #include <deque>
 #include <memory>
@@ -35,7 +37,7 @@ trial trial_of(std::uint64_t seed) {
     made.rows_max = random.one_of<std::uint64_t>({10, 100, 400});
     made.peers = 1 + random.below(4);
     made.options.memory_mib = random.one_of<std::uint32_t>({0, 1});
-    made.options.block_kib = random.one_of<std::uint32_t>({0, 8, 64});
+    made.options.block_kib = random.one_of<std::uint32_t>({0, made.rows_max > 10 ? 8U : 1U, 64});
     using enum table_format;
     made.format = random.one_of<table_format>({parquet, parquet, parquet, ipc, csv, json_lines});
     made.zone = random.one_of<std::string>({"UTC", "America/New_York", "Asia/Kolkata"});
@@ -261,7 +263,7 @@ private:
     void join(dice& random) {
         if (m_next_table == 'd') return;  // each join multiplies the rows
         std::vector<column> others;
-        const data::dataset<> other = read_table("u", std::string(1, m_next_table++), others);
+        data::dataset<> other = read_table("u", std::string(1, m_next_table++), others);
         std::vector<std::pair<column, column>> pairs;
         for (const column& left : keys()) {
             for (const column& right : others) {
@@ -277,15 +279,31 @@ private:
         const auto [left, right] = random.one_of(pairs);
         auto how = static_cast<data::join_kind>(random.below(6));
         if (how == data::join_kind::full && left.what != right.what) how = data::join_kind::left;  // DuckDB has other common types
-        plan = plan.join(other, how, data::join_key(left.name, right.name));
+        // A second key is a condition on each side, and both sides may have a column of the same name.
+        const std::string second = random.chance(0.3) ? new_name() : "";
+        std::string side = "* RENAME (" + right.name + " AS " + left.name + ")";
+        if (const std::string name = random.one_of(m_columns).name; name != left.name && m_next_table == 'c' && random.chance(0.4)) {
+            other = other.with_column(name, data::col("bid"));
+            side += ", bid AS " + others.emplace_back(column{name + "_right", kind::integer}).name;
+        }
+        if (second.empty()) {
+            plan = plan.join(other, how, data::join_key(left.name, right.name));
+        } else {
+            const formula test = formula_maker(random, m_columns).condition(0);
+            other = other.with_column(second, data::col(others[0].name) > 2);
+            plan = plan.with_column(second, test.ours).join(other, how, data::join_key(left.name, right.name), second);
+            replace_table("*, " + test.sql + " AS " + second + " FROM t");
+            side += ", " + others[0].name + " > 2 AS " + second;
+            m_columns.push_back({second, kind::boolean});
+        }
         if (how < data::join_kind::semi) {
             for (column& each : m_columns) each.what = each.name == left.name && how == data::join_kind::right ? right.what : each.what;
             std::ranges::copy_if(others, std::back_inserter(m_columns),
                                  [name = right.name](const column& each) { return each.name != name; });
         }
         const strings kinds{"INNER", "LEFT", "RIGHT", "FULL", "SEMI", "ANTI"};
-        replace_table(names() + ", 0 AS n FROM t " + kinds[static_cast<std::size_t>(how)] + " JOIN (SELECT * RENAME (" + right.name +
-                      " AS " + left.name + ") FROM u) USING (" + left.name + ")");
+        replace_table(names() + ", 0 AS n FROM t " + kinds[static_cast<std::size_t>(how)] + " JOIN (SELECT " + side + " FROM u) USING (" +
+                      left.name + (second.empty() ? "" : ", " + second) + ")");
         is_ordered = false;
         if (random.chance(0.5)) filter(random);
     }
@@ -303,12 +321,15 @@ data::batch round_trip(covey::peer& self, const data::batch& rows, const trial& 
     constexpr std::int64_t folders_max = 12;
     const data::dataset<> given = data::from_batches({rows});
     const std::string columns = io::describe(*rows->schema());
-    const bool is_delta = what.seed % 2 == 0 && !covey_test::has(columns, "uint") && !covey_test::has(columns, "uuid");
+    const bool is_delta =
+        what.seed % 2 == 0 && !covey_test::has(columns, "uint") && !covey_test::has(columns, "uuid") && !covey_test::has(columns, "time64");
     strings keys;
     for (const auto& field : rows->schema()->fields()) {
         const arrow::DataType& type = *field->type();
         if (type.num_fields() != 0 || arrow::is_floating(type.id()) || (is_delta && arrow::is_string(type.id()))) continue;
-        if (rows->num_columns() > 1 && self.run(given.group_by(field->name()).aggregate().count()) <= folders_max)
+        if (arrow::is_time(type.id()) || type.id() == arrow::Type::BINARY) continue;
+        if (rows->num_columns() > 1 &&
+            io::value_of(arrow::compute::Unique(io::storage_of(rows->GetColumnByName(field->name()))))->length() <= folders_max)
             keys.push_back(field->name());
     }
     const data::write_options options{.run = what.options, .partition_by = keys.empty() ? "" : dice(what.seed).one_of(keys)};
@@ -426,7 +447,7 @@ TEST_CASE("random plans give DuckDB's values and types", "[data][busy]") {
     };
     covey_test::run_seeds(COVEY_SANITIZED ? 20 : 200, [&](std::uint64_t seed) {
         waiting.emplace_back(trial_of(seed));
-        if (waiting.size() == 40) check_waiting();
+        if (waiting.size() == 50) check_waiting();
     });
     check_waiting();
     CHECK(judge.undecided <= trials / 10 + 2);
