@@ -23,10 +23,11 @@ struct bundle_host {
     }
 
     /// Ships the shell, and returns what a script prints in its workspace.
-    std::string run(const peerd::bundle_options& options, const std::string& script) {
+    std::string run(const peerd::bundle_options& options, const std::string& script, const words& environment = {}) {
         const peerd::workspace folder(store, add(peerd::collect_bundle("/bin/sh", options)));
         peerd::program what;
         what.argv = {"sh", "-c", script};
+        what.environment = environment;
         folder.apply(what);
         if (!what.file.empty()) what.argv[0] = what.file;
         covey_test::process child(words{"/usr/bin/env", "-C", what.directory.empty() ? "/" : what.directory} + what.environment +
@@ -175,6 +176,19 @@ TEST_CASE("a program runs in an OCI image with whiteouts, and in a root file sys
     CHECK(peerd::collect_bundle("/bin/sh", options).hash == peerd::collect_bundle("/bin/sh", options).hash);
     options.image = files.write("not-an-archive", std::string(2000, 'x'));
     CHECK_THROWS_WITH(host.run(options, script), Contains("cannot unpack the image"));
+}
+
+TEST_CASE("a program in an image reaches the daemon's storage and the addresses of apps") {
+    if (!has_bubblewrap()) return;
+    bundle_host host;
+    peerd::bundle_options options;
+    options.image = host.files.file("root");
+    make_root(options.image, "/bin/sh");
+    const std::string apps = host.files.write(std::string("state") + peerd::app_addresses_file, "texts 127.0.0.1:1\n");
+    const words variables{"COVEY_JOB_STORAGE=" + host.files.file("state/storage"), "COVEY_APPS_FILE=" + apps};
+    const std::string script = R"(echo kept > "$COVEY_JOB_STORAGE/step"; read line < "$COVEY_APPS_FILE"; echo "$line")";
+    CHECK(host.run(options, script, variables) == "texts 127.0.0.1:1\n");
+    CHECK(fs::exists(host.files.file("state/storage/step")));
 }
 
 }  // namespace covey_test_apps

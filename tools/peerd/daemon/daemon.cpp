@@ -157,11 +157,13 @@ public:
                               {m_options.state.directory, m_host.programs().directory()}});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
         const std::string& bound = m_options.advertise.empty() ? address : m_options.mesh.address;
+        const std::filesystem::path addresses_file = std::filesystem::absolute(m_options.state.directory + app_addresses_file);
+        std::error_code full_disk;  // which the daemon reports itself
+        std::filesystem::create_directory(addresses_file.parent_path(), full_disk);
         m_apps.emplace(
             m_files, runner, tasks,
             app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
-                               std::filesystem::absolute(m_options.state.directory) / "apps", m_apps_changed, m_app_records_changed,
-                               m_leader.has_news()});
+                               addresses_file, m_apps_changed, m_app_records_changed, m_leader.has_news()});
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));

@@ -45,14 +45,34 @@ void place_binary(const std::string& blob, const fs::path& to) {
         throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
 }
 
+/// Returns the value that these changes give a variable. `prefix`: "NAME=".
+std::string value_after(const std::vector<std::string>& changes, std::string_view prefix, std::string value = "") {
+    for (const std::string& each : changes) {
+        if (each.starts_with(prefix)) value = each.substr(prefix.size());
+    }
+    return value;
+}
+
 /// Returns ":" and the library path that these changes lead to, or an empty string.
 std::string further_library_path(const std::vector<std::string>& changes, const char* inherited) {
-    constexpr std::string_view prefix = "LD_LIBRARY_PATH=";
-    std::string path = inherited != nullptr ? inherited : "";
-    for (const std::string& each : changes) {
-        if (each.starts_with(prefix)) path = each.substr(prefix.size());
-    }
+    const std::string path = value_after(changes, "LD_LIBRARY_PATH=", inherited != nullptr ? inherited : "");
     return path.empty() ? path : ":" + path;
+}
+
+/// Mounts in an image the host's folders that the daemon names in variables.
+void bind_daemon_folders(std::vector<std::string>& argv, const std::vector<std::string>& environment) {
+    const std::string root = unpacked_image::mount_point;
+    const std::string storage = value_after(environment, "COVEY_JOB_STORAGE=");
+    if (storage.starts_with('/') && !storage.starts_with("/dev/null/")) {
+        std::error_code reported_by_bubblewrap;
+        fs::create_directories(storage, reported_by_bubblewrap);
+        argv.insert(argv.end(), {"--bind", storage, root + "/storage", "--setenv", "COVEY_JOB_STORAGE", root + "/storage"});
+    }
+    if (const std::string apps = value_after(environment, "COVEY_APPS_FILE="); apps.ends_with(app_addresses_file)) {
+        const fs::path inside = root + app_addresses_file;
+        argv.insert(argv.end(),
+                    {"--ro-bind-try", fs::path(apps).parent_path(), inside.parent_path(), "--setenv", "COVEY_APPS_FILE", inside});
+    }
 }
 
 }  // namespace
@@ -139,6 +159,7 @@ void workspace::apply(program& what) const {
         if (std::none_of(what.environment.begin(), what.environment.end(), sets_it))
             argv.insert(argv.end(), {"--setenv", each.substr(0, end), each.substr(end + 1)});
     }
+    bind_daemon_folders(argv, what.environment);
     std::string further = further_library_path(what.environment, nullptr);
     if (further.empty()) further = further_library_path(m_image_environment, nullptr);
     argv.insert(argv.end(), {"--setenv", "LD_LIBRARY_PATH", root + "/lib" + further, "--chdir", root + "/work", "--", root + m_file});

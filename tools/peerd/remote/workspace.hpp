@@ -14,6 +14,9 @@ namespace peerd {
 
 class unpacked_image;
 
+/// The daemon's COVEY_APPS_FILE, below its state directory. It has its own folder, so that a mount of that shows each replacement.
+inline constexpr const char* app_addresses_file = "/app-addresses/list";
+
 /// The folder is removed with the object. Thread-safe.
 class workspace {
 public:
