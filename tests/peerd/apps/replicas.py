@@ -122,5 +122,19 @@ def peers():
     load.finish()
 
 
+def restored():
+    daemons = start("ab")
+    deploy("one", "--on a,b --min 2")
+    address = addresses()[0]
+    assert "volumes and journals are not included" in peerd("backup", "copy")
+    for each in daemons.values():
+        each.kill()
+    del os.environ["COVEY_ADDRESS"]
+    daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "copy", "--recover")
+    os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]
+    settled(2, without=list(daemons))
+    assert addresses() == [address] and get(address)["text"] == "one"
+
+
 if __name__ == "__main__":
-    run_case({each.__name__: each for each in (health, resources, changes, peers)}[sys.argv[1]])
+    run_case({each.__name__: each for each in (health, resources, changes, peers, restored)}[sys.argv[1]])

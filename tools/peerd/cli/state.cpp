@@ -1,4 +1,5 @@
 // `peerd state` and `backup`.
+#include <peerd/apps/app_backup.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/backup.hpp>
@@ -89,8 +90,10 @@ struct backup_options {
 int run_backup(const backup_options& options) {
     observer looking(options.mesh, "peerd-backup");
     const backup_summary saved = write_backup(looking, options.directory);
+    move_gateways_to_backup(options.directory);
     std::printf("saved %zu records and %zu files; to restore them, run `peerd up --recover --state-dir` on a copy of %s\n", saved.records,
                 saved.files, options.directory.c_str());
+    std::puts("volumes and journals are not included: copy the daemons' --storage, by default storage/ in each state directory");
     return worked;
 }
 
