@@ -17,6 +17,7 @@ struct scene {
         job.spec.id = id;
         job.spec.peers = peers;
         job.spec.needs = needs;
+        job.spec.extras = extras;
         job.spec.needs.gpus = gpus;
         job.spec.priority = priority;
         job.spec.max_restarts = 1;
@@ -47,6 +48,7 @@ struct scene {
     job_scheduler scheduler{0ms};
     std::vector<host_report> hosts;
     job_resources needs;  // of the next job, besides its GPUs
+    std::map<std::string, std::string> extras;
     record_map active;
     std::map<std::string, job_record> jobs;
     std::int64_t now_ms = 0;
@@ -62,6 +64,15 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["a"].shares.at(0).daemon != first);
     CHECK(jobs["a"].requeues == 0);
+}
+
+TEST_CASE_METHOD(scene, "a job with a volume waits for a daemon that knows volumes") {
+    extras["volume/out"] = "results";
+    submit("a", 1, 0);
+    CHECK(jobs["a"].phase == job_phase::queued);
+    hosts[1].labels[replicas_label] = "yes";
+    plan();
+    CHECK(jobs["a"].shares.at(0).daemon == 2);
 }
 
 TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and leave no record") {

@@ -459,10 +459,11 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             if (was_refused && job->spec.extras.contains(refused_by_key(each.host->daemon))) return false;
             return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
         });
-        if (is_replica_id(job->spec.id)) {
+        // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
+        const auto is_volume = [](const auto& extra) { return extra.first.starts_with("volume/"); };
+        if (is_replica_id(job->spec.id) || std::any_of(job->spec.extras.begin(), job->spec.extras.end(), is_volume))
             std::erase_if(open, runs_no_replicas);
-            note_crowding(open, job->spec, jobs);
-        }
+        if (is_replica_id(job->spec.id)) note_crowding(open, job->spec, jobs);
         std::vector<job_share> shares = place_job(open, *job);
         if (shares.empty() && was_refused) continue;  // its reason says so
         if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
