@@ -21,10 +21,15 @@ namespace optim = torch::optim;
 enum class hook : std::uint8_t { none, mask, clamp };
 enum class accumulation : std::uint8_t { plain, prefetched, weighted, reduced };
 enum class sharding : std::uint8_t { none, optimizer, parameters };
+/// What a loop does to parameters and gradients before a step. From `clip_norm` on, it needs whole tensors.
+enum class edit : std::uint8_t { none, clip_value, mask, decay_by_shape, replace, clip_norm, normalize, clear_row, clip_share };
 constexpr int steps_per_run = 5;
 
 /// Returns the strongest sharding that the loop of a seed is written for.
 sharding sharding_of(std::uint64_t seed) { return static_cast<sharding>(seed % 3); }
+
+/// The first 27 seeds combine every edit with every sharding.
+edit edit_of(std::uint64_t seed) { return static_cast<edit>(seed / 3 % 9); }
 
 /// What stays the same during a loop.
 struct habits {
@@ -78,6 +83,7 @@ public:
         const bool steps_directly = random.chance(0.3) && sharding_of(m_seed) == sharding::none;
         if (is_skipped) co_return clear(clears_model, sets_to_none);
 
+        apply(edit_of(m_seed));
         if (m_how.clips && m_replicas && sharding_of(m_seed) == sharding::parameters) {
             co_await m_replicas->clip_grad_norm(0.3);
         } else if (m_how.clips) {
@@ -123,17 +129,43 @@ public:
     bool has_prefetched() const noexcept { return m_has_prefetched; }
 
 private:
+    void apply(edit kind) {
+        const at::NoGradGuard no_graph;
+        const at::Tensor& weight = m_model.first;
+        switch (kind) {
+            case edit::none: break;
+            case edit::clip_value: torch::nn::utils::clip_grad_value_(m_model.parameters(), 0.05); break;
+            case edit::mask: weight.grad().mul_(pattern(5, 1, 2).gt(0)).add_(0.01); break;
+            case edit::decay_by_shape: weight.mul_(1 - static_cast<double>(weight.dim() + weight.size(0) + weight.numel()) / 1000); break;
+            case edit::replace: weight.mutable_grad() = pattern(5, 8, 2).to(at::kDouble); break;
+            case edit::clip_norm: clip_slightly(m_model.parameters()); break;
+            case edit::normalize: weight.div_(weight.norm()); break;
+            case edit::clear_row: weight.grad()[1].zero_(); break;
+            case edit::clip_share: clip_slightly(m_offered); break;
+        }
+    }
+
+    /// Clips to a limit that only the gradients of all ranks together exceed.
+    void clip_slightly(const tensors& parameters) {
+        double elements = 0;
+        for (const at::Tensor& each : m_model.gradients()) {
+            if (each.defined()) elements += static_cast<double>(each.fill_(0.1).numel());
+        }
+        torch::nn::utils::clip_grad_norm_(parameters, 0.099 * std::sqrt(elements));
+    }
+
     void add_hook() {
         if (m_how.hooked == hook::mask) m_model.first.register_hook([](const at::Tensor& in) { return in * at::arange(8).remainder(3); });
         if (m_how.hooked == hook::clamp) m_model.first.register_hook([](const at::Tensor& in) { return in.clamp(-0.02, 0.02); });
     }
 
     void add_optimizers() {
-        const tensors all{m_model.first, m_model.tied, m_model.rare, m_model.unused}, mine = m_replicas ? m_replicas->parameters() : all;
+        const tensors all{m_model.first, m_model.tied, m_model.rare, m_model.unused};
+        m_offered = m_replicas ? m_replicas->parameters() : all;
         for (std::size_t i = 0; i < m_how.optimizers; ++i) {
             tensors some;
             for (std::size_t j = i; j < all.size(); j += m_how.optimizers) {
-                if (std::any_of(mine.begin(), mine.end(), [&](const at::Tensor& each) { return each.is_same(all[j]); }))
+                if (std::any_of(m_offered.begin(), m_offered.end(), [&](const at::Tensor& each) { return each.is_same(all[j]); }))
                     some.push_back(all[j]);
             }
             if (i == 1) m_optimizers.push_back(std::make_unique<optim::Adam>(some, 0.01));
@@ -180,6 +212,7 @@ private:
     sharding m_sharded;
     bool m_has_split_hook = false, m_has_prefetched = false;
     network m_model{1, at::kDouble};
+    tensors m_offered;
     train::cursor m_cursor;
     std::optional<libtorch::data_parallel> m_replicas;
     std::vector<std::unique_ptr<optim::Optimizer>> m_optimizers;
@@ -233,6 +266,8 @@ TEST_CASE("random training loops match one process, or are refused with the caus
             const std::string cause = refusal.what();
             CAPTURE(cause);
             CHECK(((alone.has_split_hook() && Contains("hook that is not linear").match(cause)) ||
+                   (edit_of(seed) >= edit::clip_norm && Contains("needs a whole tensor").match(cause)) ||
+                   (edit_of(seed) == edit::clip_share && Contains("clipped its own share").match(cause)) ||
                    (alone.has_prefetched() && Contains("uneven or unknown").match(cause))));
             continue;
         }
@@ -278,7 +313,7 @@ TEST_CASE("the weights of plain backward passes are inferred correctly or not at
 task<void> diverge(train::session& run, std::string how) {
     network model;
     model.tied.set_requires_grad(how != "unfrozen");
-    const bool is_sharded = how == "direct step" || how == "clipped share" || how == "cleared share";
+    const bool is_sharded = how == "direct step" || how.ends_with("share");
     auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_optimizer = is_sharded});
     tensors parameters = replicas.parameters();
     const at::Tensor outside = at::ones({1}).set_requires_grad(true);
@@ -296,6 +331,12 @@ task<void> diverge(train::session& run, std::string how) {
         const double weight = how == "no cursor" && step == 1 ? 0.25 + 0.5 * static_cast<double>(run.rank()) : 0.5;
         if (how != "local") co_await replicas.backward(loss(), weight);
         if (how == "clipped share") torch::nn::utils::clip_grad_norm_(parameters, 0.01);
+        if (how == "unscaled share" && !libtorch::loss_scaler().unscale(model)) continue;
+        if (how == "unclipped share" || how == "unscaled share") torch::nn::utils::clip_grad_norm_(parameters, 1e6);
+        for (const at::Tensor& each : parameters) {
+            if (how == "logged share" && each.grad().defined()) each.grad().detach().mul(each.grad().detach()).sum();
+        }
+        if (how == "clamped share") torch::nn::utils::clip_grad_value_(parameters, 1e6);
         if (how == "direct step") optimizer.step();
         if (how != "direct step") co_await replicas.step(optimizer);
     }
@@ -308,12 +349,46 @@ TEST_CASE("a loop that cannot match one process is refused with the remedy", "[l
     CHECK_THAT(outcome("unfrozen"), Contains("no optimizer has it"));
     CHECK_THAT(outcome("direct step"), Contains("instead of optimizer.step()"));
     CHECK_THAT(outcome("clipped share"), Contains("clip over the model's parameters"));
+    for (const char* how : {"unclipped share", "unscaled share"}) CHECK_THAT(outcome(how), Contains("clip over the model's parameters"));
+    for (const char* how : {"clamped share", "logged share"}) CHECK(outcome(how) == "no failure");
     CHECK_THAT(outcome("cleared share"), Contains("zero_grad() on the model"));
     CHECK_THAT(outcome("outside"), Contains("register it in the model"));
     CHECK_THAT(outcome("added"), Contains("create again"));
     CHECK_THAT(outcome("frozen differently"), Contains("frozen different parameters"));
     CHECK_THAT(outcome("local"), Contains("end the step with data_parallel::backward"));
     CHECK_THAT(outcome("no cursor"), Contains("accumulate(loss, weight)"));
+}
+
+task<void> act_on_ranks(train::session& run, sharding sharded, std::string how, std::size_t acting) {
+    network model;
+    const libtorch::data_parallel_options options{.shard_optimizer = sharded == sharding::optimizer,
+                                                  .shard_parameters = sharded == sharding::parameters};
+    auto replicas = co_await libtorch::data_parallel::create(run, model, options);
+    optim::SGD optimizer(replicas.parameters(), 0.1);
+    const auto compute = [&model] { return model.loss({1, 2}); };
+    for (int step = 0; step < 3; ++step) {
+        const at::Tensor loss = co_await replicas.forward(compute);
+        co_await replicas.backward(loss);
+        const std::string action = step == 1 && run.rank() < acting ? how : "";
+        if (action == "schedule") optimizer.param_groups()[0].options().set_lr(0.05);
+        if (action == "clear" || action == "zero") model.zero_grad(action == "clear");
+        co_await replicas.step(optimizer);
+        if (action == "load") libtorch::load_state_dict(model, libtorch::state_dict(network(2)));
+    }
+}
+
+TEST_CASE("an update that only some ranks make is refused", "[libtorch]") {
+    group peers(2);
+    for (const sharding sharded : {sharding::none, sharding::optimizer, sharding::parameters}) {
+        for (const char* how : {"schedule", "clear", "zero", "load"}) {
+            CAPTURE(sharded, how);
+            const auto outcome = [&](std::size_t acting) {
+                return failure_of(peers[0], train::run(on_ranks(2), fn<act_on_ranks>, sharded, how, acting));
+            };
+            CHECK_THAT(outcome(1), Contains("update the model differently") || Contains("on some ranks only"));
+            CHECK(outcome(2) == "no failure");
+        }
+    }
 }
 
 task<double> spread_with_uneven_hook(train::session& run) {

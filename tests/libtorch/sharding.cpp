@@ -4,10 +4,15 @@
 #include <c10/core/CPUAllocator.h>
 #include <torch/nn/modules/linear.h>
 #include <torch/nn/utils/clip_grad.h>
+#include <torch/optim/adagrad.h>
 #include <torch/optim/adam.h>
+#include <torch/optim/adamw.h>
+#include <torch/optim/rmsprop.h>
+#include <torch/optim/sgd.h>
 
 #include <filesystem>
 #include <mutex>
+#include <sstream>
 #include <unordered_map>
 
 namespace covey_test_libtorch_sharding {
@@ -180,6 +185,23 @@ TEST_CASE("the frozen checkpoint of three sharded ranks resumes on other teams, 
     CHECK_THAT(failure_of(peers[0], libtorch::load_model(saved, other)), Contains("has shape [5, 8] in the checkpoint"));
 }
 
+void use_as_whole(network& model, const std::string& how) {
+    const at::Tensor weight = model.first.detach();
+    if (how == "unclipped") torch::nn::utils::clip_grad_norm_(model.parameters(), 1e6);
+    if (how == "derived") model.first.grad().clone().abs().max();
+    if (how == "compared") weight.equal(weight);
+    if (how == "random") weight.normal_();
+    if (how == "copied") at::zeros({5, 8}).copy_(weight);
+    if (how == "broadcast") weight.add_(model.rare.detach());
+    if (how == "pointer") weight.const_data_ptr<float>();
+    if (how == "serialized") train::checkpoint(1).put("weight", weight);
+    if (how != "archived") return;
+    torch::serialize::OutputArchive archive;
+    std::ostringstream bytes;
+    model.save(archive);
+    archive.save_to(bytes);
+}
+
 task<void> misuse(train::session& run, std::string how) {
     network model;
     const at::Tensor gains = model.register_parameter("gains", at::ones({2}), false);  // its pieces could be broadcast
@@ -209,6 +231,7 @@ task<void> misuse(train::session& run, std::string how) {
         co_await replicas.backward(loss);
         if (how == "twice") co_await replicas.backward(loss);
         if (how == "clipped") torch::nn::utils::clip_grad_norm_(model.parameters(), 0.01);
+        use_as_whole(model, how);
         if (how == "direct step") optimizer.step();
         if (how != "direct step") co_await replicas.step(optimizer);
     }
@@ -223,12 +246,52 @@ TEST_CASE("a loop that sharded parameters would make wrong is refused with the r
         CHECK_THAT(outcome(how), Contains("outside with_parameters"));
     }
     for (const char* how : {"plain", "accumulate", "twice"}) CHECK_THAT(outcome(how), Contains("backward for every micro-batch"));
+    for (const char* how : {"unclipped", "derived", "compared", "random", "copied", "broadcast", "pointer", "serialized", "archived"}) {
+        CAPTURE(how);
+        CHECK_THAT(outcome(how), Contains("needs a whole tensor"));
+    }
     CHECK_THAT(outcome("nested"), Contains("nested"));
     CHECK_THAT(outcome("skipped call"), Contains("different calls"));
     CHECK_THAT(outcome("no forward"), Contains("within data_parallel::forward"));
     CHECK_THAT(outcome("state_dict"), Contains("data_parallel::state_dict()"));
     CHECK_THAT(outcome("clipped"), Contains("data_parallel::clip_grad_norm"));
     CHECK_THAT(outcome("direct step"), Contains("instead of optimizer.step()"));
+}
+
+/// Returns the moving average of a model that five optimizers train in turn, from gradients with an infinity that is replaced.
+task<libtorch::tensor_map> train_average(train::session& run, bool is_sharded) {
+    namespace optim = torch::optim;
+    network model(1, at::kDouble), average(2, at::kDouble);
+    const at::Tensor gain = model.register_parameter("gain", at::ones({}, at::kDouble));
+    average.register_parameter("gain", at::zeros({}, at::kDouble));
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_parameters = is_sharded});
+    auto averages = co_await libtorch::data_parallel::create(run, average, {.shard_parameters = is_sharded});
+    const tensors all = model.parameters();
+    optim::SGD sgd(all, optim::SGDOptions(0.01).momentum(0.9).nesterov(true));
+    optim::Adam adam(all, optim::AdamOptions().amsgrad(true).weight_decay(0.1));
+    optim::AdamW adamw(all, optim::AdamWOptions().amsgrad(true));
+    optim::RMSprop rmsprop(all, optim::RMSpropOptions().centered(true).momentum(0.5));
+    optim::Adagrad adagrad(all, optim::AdagradOptions().weight_decay(0.1));
+    const std::array<optim::Optimizer*, 5> optimizers{&sgd, &adam, &adamw, &rmsprop, &adagrad};
+    const auto compute = [&] {
+        const at::Tensor loss = model.loss({0, 1, 2});
+        return libtorch::with_parameters({gain, model.first}, [&] { return loss * gain + model.first[0][0] * HUGE_VAL; });
+    };
+    for (std::size_t step = 0; step < 10; ++step) {
+        const at::Tensor loss = co_await replicas.forward(compute);
+        co_await replicas.backward(loss);
+        model.first.grad().nan_to_num_(0, 1, -1);
+        co_await replicas.step(*optimizers.at(step % 5));
+        for (std::size_t i = 0; i < all.size(); ++i) average.parameters()[i].detach().lerp_(all[i].detach(), 0.3);
+    }
+    co_return co_await averages.state_dict();
+}
+
+TEST_CASE("libtorch's optimizers and a moving average give the same result with sharded parameters", "[libtorch]") {
+    group peers(3);
+    const libtorch::tensor_map found = peers[0].run(train::run(on_ranks(3), fn<train_average>, true));
+    for (const auto& each : peers[0].run(train::run(on_ranks(1), fn<train_average>, false)))
+        CHECK(found.at(each.first).allclose(each.second, 1e-7, 1e-8));
 }
 
 /// Returns how many ranks take a step whose gradient overflows in one element, or else how many keep the graph of an old forward pass.

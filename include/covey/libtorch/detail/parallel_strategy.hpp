@@ -15,6 +15,7 @@ namespace covey::libtorch::detail {
 /// Removes undefined tensors and the repetitions of tied ones.
 std::vector<at::Tensor> distinct(std::vector<at::Tensor> tensors);
 std::uint64_t hash_of_layout(const std::vector<at::Tensor>& tensors);
+std::uint64_t hash_of_rates(const torch::optim::Optimizer& optimizer);
 /// Returns some elements of each defined tensor, as doubles on the CPU. They show changes that bypass libtorch's version counters, as
 /// those of its optimizers and of its clipping do.
 at::Tensor sample(const std::vector<at::Tensor>& tensors);
@@ -45,6 +46,10 @@ public:
     task<tensor_map> state_dict();
 
 protected:
+    static constexpr const char* different_updates =
+        "data_parallel: the ranks update the model differently; skip, clear, scale, load and schedule alike on all ranks, "
+        "and decide from session::total instead of a rank's own loss";
+
     static std::vector<at::Tensor> parameters_of(const torch::optim::Optimizer& optimizer);
 
     /// Returns whether this rank's optimizer updates the parameter.
@@ -60,6 +65,7 @@ protected:
     /// Returns a flag for each parameter. Refuses others whose gradients differ between the ranks.
     task<std::vector<std::uint8_t>> parameters_in(const torch::optim::Optimizer* optimizer);
     void note_step(std::span<const std::uint8_t> is_updated);
+    task<bool> agree(std::uint64_t hash);
     task<void> require_agreement(std::uint64_t hash, const char* otherwise);
     task<void> broadcast(std::vector<at::Tensor> tensors, std::size_t root);
     /// Fills `rows`, which has one for each rank, with the ranks' pieces.

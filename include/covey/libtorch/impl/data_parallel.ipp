@@ -18,6 +18,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <deque>
+#include <mutex>
 
 namespace covey::libtorch {
 
@@ -45,6 +46,40 @@ inline std::optional<double> common_factor(const at::Tensor& before, const at::T
     return after.allclose(before.mul(factor), 1e-2, 0) ? factor : 1;
 }
 
+/// A gradient that counts how often it is read through one call of `data()` and then written through the next. That is the only trace
+/// that `clip_grad_norm_` leaves when the norm is below its limit.
+class watched_gradient final : public c10::TensorImpl {
+public:
+    explicit watched_gradient(const at::Tensor& of) : TensorImpl(c10::Storage(of.storage()), of.key_set(), of.dtype()) {
+        set_sizes_and_strides(of.sizes(), of.strides(), of.storage_offset());
+    }
+
+    /// Returns -1 for any other tensor.
+    static std::int64_t count_of(const at::Tensor& gradient) {
+        const auto* const watched = dynamic_cast<const watched_gradient*>(gradient.unsafeGetTensorImpl());
+        if (watched == nullptr) return -1;
+        const std::lock_guard lock(watched->m_mutex);
+        return watched->count();
+    }
+
+    using TensorImpl::shallow_copy_and_detach;
+    c10::intrusive_ptr<TensorImpl> shallow_copy_and_detach(c10::VariableVersion&& version, bool allows_changes) const override {
+        if (!c10::impl::tls_is_dispatch_key_excluded(c10::DispatchKey::ADInplaceOrView)) {  // not for detach()
+            const std::lock_guard lock(m_mutex);
+            m_earlier_count = count();
+            m_previous = std::exchange(m_latest, version);
+        }
+        return TensorImpl::shallow_copy_and_detach(std::move(version), allows_changes);
+    }
+
+private:
+    std::int64_t count() const { return m_earlier_count + (m_previous.current_version() == 0 && m_latest.current_version() != 0 ? 1 : 0); }
+
+    mutable std::mutex m_mutex;
+    mutable c10::VariableVersion m_previous{1U}, m_latest{1U};  // shared with the last two results of data()
+    mutable std::int64_t m_earlier_count = 0;
+};
+
 }  // namespace detail
 
 /// Every rank has the whole model.
@@ -64,6 +99,7 @@ public:
         all = detail::distinct(std::move(all));
         co_await require_agreement(detail::hash_of_layout(all), "data_parallel: the ranks have different models");
         co_await broadcast(std::move(all), 0);
+        if (is_replicated()) m_replica_sample = detail::sample(m_parameters);
     }
 
     void accumulate(const at::Tensor& loss, double weight) override {
@@ -102,6 +138,7 @@ public:
         collecting.reset();
         co_await assign_gradients();
         if (is_sharded()) m_gradient_samples = sample_gradients();
+        if (is_replicated()) co_await check_replicas();
     }
 
     task<void> step(torch::optim::Optimizer* optimizer) override {
@@ -114,7 +151,8 @@ public:
                         "data_parallel: step() found gradients that only this rank has; end the step with data_parallel::backward");
         }
         if (is_sharded()) {
-            co_await check_clipping();
+            co_await check_rates(detail::hash_of_rates(*optimizer));
+            co_await check_gradients();
             co_await m_run->all_reduce(is_updated, maximum);
         }
 
@@ -147,6 +185,7 @@ private:
     };
 
     bool is_sharded() const noexcept { return !m_owners.empty() && ranks() > 1; }
+    bool is_replicated() const noexcept { return m_owners.empty() && ranks() > 1; }
     void forget_samples() noexcept override { m_parameter_samples.clear(); }
     bool is_owned(std::size_t index) const noexcept override { return m_owners.empty() || m_owners[index] == m_run->rank(); }
 
@@ -167,17 +206,59 @@ private:
         return {detail::sample(gradients[0]), detail::sample(gradients[1])};
     }
 
-    /// Refuses gradients that each rank has scaled by the norm of its own share.
-    task<void> check_clipping() {
+    /// Returns whether the program has treated this rank's share as `clip_grad_norm_` does, and not the other gradients. Returns nothing
+    /// if there are not both kinds.
+    std::optional<bool> has_measured_share() const {
+        std::array<std::int64_t, 2> counts{-1, -1};
+        for (const std::size_t i : m_trainable) {
+            std::int64_t& count = counts.at(is_owned(i) ? 0 : 1);
+            count = std::max(count, detail::watched_gradient::count_of(m_parameters[i].grad()));
+        }
+        return counts[0] < 0 || counts[1] < 0 ? std::nullopt : std::optional(counts[0] > counts[1]);
+    }
+
+    /// Refuses gradients that each rank has clipped by the norm of its own share, or that only some ranks have cleared.
+    task<void> check_gradients() {
+        const std::optional<bool> is_measured = has_measured_share();
         const std::array<at::Tensor, 2> before = std::exchange(m_gradient_samples, {}), after = sample_gradients();
         const std::optional<double> factor = detail::common_factor(before[0], after[0]);
-        std::array<double, 2> bounds{HUGE_VAL, HUGE_VAL};
-        if (factor && before[1].equal(after[1])) bounds = {*factor, -*factor};
-        co_await m_run->all_reduce(bounds, minimum);
-        if (-bounds[1] <= 1.01 * bounds[0]) co_return;
+        const bool has_own = after[0].any().item<bool>(), has_others = after[1].any().item<bool>();
+        enum : std::uint8_t { factor_max, negated_factor_min, measured, not_measured, cleared, not_cleared };
+        std::array<double, 6> found{0, -HUGE_VAL};
+        if (factor && before[1].equal(after[1])) found = {*factor, -*factor};
+        if (is_measured) found.at(*is_measured ? measured : not_measured) = 1;
+        if (before[0].defined()) {  // in the first step after a backward pass
+            if (has_own) found[not_cleared] = 1;
+            if (!has_own && !has_others && before[1].any().item<bool>()) found[cleared] = 1;
+        }
+        co_await m_run->all_reduce(found, maximum);
+        if (found[cleared] != 0 && found[not_cleared] != 0) throw error(errc::bad_argument, different_updates);
+        if (found[factor_max] <= -1.01 * found[negated_factor_min] && found[measured] <= found[not_measured]) co_return;
         throw error(errc::bad_argument,
-                    "data_parallel: with shard_optimizer, the ranks scaled their shares of the gradients differently; "
+                    "data_parallel: with shard_optimizer, each rank clipped its own share of the gradients; "
                     "clip over the model's parameters, not over data_parallel::parameters()");
+    }
+
+    /// Refuses learning rates that move apart. They may differ from the start, if the shares have different parameter groups.
+    task<void> check_rates(std::uint64_t hash) {
+        const bool is_same = co_await agree(hash);
+        if (!m_has_common_rates) m_has_common_rates = is_same;
+        if (!is_same && m_has_common_rates == true) throw error(errc::bad_argument, different_updates);
+    }
+
+    /// Refuses replicas that have changed differently since the last call. It compares changes, not values, because the rounding errors
+    /// of different processors add up.
+    task<void> check_replicas() {
+        const at::Tensor now = detail::sample(m_parameters), before = std::exchange(m_replica_sample, now);
+        if (before.sizes() != now.sizes()) co_return;
+        const at::Tensor bounds = now.sub(before).repeat({2, 1});
+        bounds[1].neg_();
+        const std::span<double> elements(bounds.mutable_data_ptr<double>(), static_cast<std::size_t>(bounds.numel()));
+        co_await m_run->all_reduce(elements, maximum);
+        const auto is_short = [](const at::Tensor& each) { return each.element_size() == 2; };
+        const double rounding = std::any_of(m_parameters.begin(), m_parameters.end(), is_short) ? 2e-2 : 1e-6;
+        const at::Tensor tolerance = now.abs().mul(rounding).add(bounds.max(), 0.01);
+        if (bounds.sum(0).gt(tolerance).any().item<bool>()) throw error(errc::bad_argument, different_updates);
     }
 
     std::vector<at::Tensor> sample_shares() const {
@@ -262,6 +343,7 @@ private:
             if (!hooked.is_same(gradient)) gradient.copy_(hooked.detach().to_dense());
         }
         if (reduced.withheld.defined()) gradient.add_(reduced.withheld.narrow(0, 0, gradient.numel()).view(gradient.sizes()));
+        if (is_sharded() && gradient.defined()) gradient = at::detail::make_tensor<detail::watched_gradient>(gradient);
         m_gradients.set_combined(index, std::move(gradient));
     }
 
@@ -279,6 +361,8 @@ private:
     detail::gradient_tracker m_gradients;
     std::vector<at::Tensor> m_parameter_samples;   // by owner
     std::array<at::Tensor, 2> m_gradient_samples;  // if sharded, from a backward pass until the step
+    at::Tensor m_replica_sample;
+    std::optional<bool> m_has_common_rates;  // in the first step
 };
 
 COVEY_INLINE task<data_parallel> data_parallel::create(train::session& run, torch::nn::Module& model, const data_parallel_options& options,

@@ -2,6 +2,7 @@
 
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
+#include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/loss_scaler.hpp>
 
 #include <torch/nn/module.h>
@@ -24,7 +25,11 @@ COVEY_INLINE bool loss_scaler::unscale(torch::nn::Module& model) {
     for (const at::Tensor& each : model.parameters()) {
         if (!each.defined() || !each.grad().defined() || !seen.insert(each.unsafeGetTensorImpl()).second) continue;
         const at::Tensor gradient = each.grad().div_(factor);
-        is_finite = is_finite && (gradient.is_sparse() ? gradient._values() : gradient).isfinite().all().item<bool>();
+        if (const detail::piece* const mine = detail::piece_of(gradient)) {
+            is_finite = is_finite && !mine->has_overflowed;
+        } else {
+            is_finite = is_finite && (gradient.is_sparse() ? gradient._values() : gradient).isfinite().all().item<bool>();
+        }
     }
     if (is_finite) {
         if (++good_steps < growth_interval) return true;

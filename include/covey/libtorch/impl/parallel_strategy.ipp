@@ -3,7 +3,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/libtorch/detail/gradient_buckets.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
-#include <covey/libtorch/detail/piece.hpp>
+#include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/train/session.hpp>
@@ -18,6 +18,7 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cmath>
 #include <unordered_set>
 
@@ -35,11 +36,22 @@ COVEY_INLINE std::uint64_t hash_of_layout(const std::vector<at::Tensor>& tensors
     return hash;
 }
 
+COVEY_INLINE std::uint64_t hash_of_rates(const torch::optim::Optimizer& optimizer) {
+    std::uint64_t hash = 0;
+    try {
+        for (const auto& group : optimizer.param_groups())
+            hash = hash_combine(hash + 1, std::bit_cast<std::uint32_t>(static_cast<float>(group.options().get_lr())));
+    } catch (const c10::Error&) {
+        return 0;  // a program's own optimizer need not have a learning rate
+    }
+    return hash;
+}
+
 COVEY_INLINE at::Tensor sample(const std::vector<at::Tensor>& tensors) {
     std::vector<at::Tensor> parts{at::zeros({1}, at::kDouble)};
     for (const at::Tensor& each : tensors) {
         if (!each.defined()) continue;
-        const at::Tensor flat = each.detach().to_dense().reshape({-1});
+        const at::Tensor flat = local_part(each).detach().to_dense().reshape({-1});
         parts.push_back(flat.slice(0, 0, flat.numel(), (flat.numel() / 32) | 1).to(at::kCPU, at::kDouble));
     }
     return at::cat(parts).nan_to_num(0, 0, 0);
@@ -143,10 +155,15 @@ COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double w
     }
 }
 
-COVEY_INLINE task<void> parallel_strategy::require_agreement(std::uint64_t hash, const char* otherwise) {
+COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash) {
     std::array<std::uint64_t, 2> bounds{hash, ~hash};
     co_await m_run->all_reduce(bounds, minimum);
-    if (bounds[0] != ~bounds[1]) throw error(errc::bad_argument, otherwise);
+    co_return bounds[0] == ~bounds[1];
+}
+
+COVEY_INLINE task<void> parallel_strategy::require_agreement(std::uint64_t hash, const char* otherwise) {
+    const bool is_same = co_await agree(hash);
+    if (!is_same) throw error(errc::bad_argument, otherwise);
 }
 
 COVEY_INLINE task<void> parallel_strategy::broadcast(std::vector<at::Tensor> tensors, std::size_t root) {
@@ -198,7 +215,8 @@ COVEY_INLINE task<double> parallel_strategy::clip_grad_norm(double norm_max) {
     double squares = 0;
     for (const at::Tensor& each : m_parameters) {
         if (!each.grad().defined()) continue;
-        squares += std::pow(gradients.emplace_back(each.grad().variable_data()).to_dense().to(at::kDouble).norm().item<double>(), 2);
+        gradients.push_back(gradient_of(each).variable_data());
+        squares += std::pow(local_elements(gradients.back()).to_dense().to(at::kDouble).norm().item<double>(), 2);
     }
     if (m_has_pieces) squares = co_await m_run->total(squares);
     const double norm = std::sqrt(squares), factor = norm_max / (norm + 1e-6);
@@ -222,8 +240,8 @@ COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, to
 COVEY_INLINE task<tensor_map> parallel_strategy::state_dict() {
     tensor_map all = tensors_of(*m_model);
     for (auto& each : all) {
-        at::Tensor whole = each.second.detach();
-        if (const piece* const mine = piece_of(whole)) {
+        at::Tensor whole = local_part(each.second).detach();
+        if (const piece* const mine = piece_of(each.second)) {
             co_await join(&whole, mine->shape);
             whole = whole.cpu();
         }

@@ -3,7 +3,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
-#include <covey/libtorch/detail/piece.hpp>
+#include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/sharding.hpp>
 #include <covey/train/session.hpp>
 
@@ -20,7 +20,6 @@
 #include <torch/optim/optimizer.h>
 
 #include <algorithm>
-#include <cmath>
 #include <span>
 #include <unordered_set>
 
@@ -31,27 +30,7 @@ namespace detail {
 constexpr const char* used_outside =
     "shard_parameters: a parameter was used outside with_parameters, or a tensor that depends on it was not returned from there";
 
-template <class Storage>
-concept lockable_storage = requires(Storage& storage) { storage.clear_data_ptr_access_error_msg_(); };
-
-/// Makes every access to the elements of a tensor throw, or allows it again.
-template <class Storage = c10::StorageImpl>
-void set_locked(const at::Tensor& tensor, [[maybe_unused]] bool is_locked) {
-    [[maybe_unused]] Storage* const storage = tensor.storage().unsafeGetStorageImpl();
-    if constexpr (lockable_storage<Storage>) {
-        if (is_locked) storage->release_data_and_set_meta_custom_data_ptr_error_msg_(used_outside);  // despite its name, it frees nothing
-        if (!is_locked) storage->clear_data_ptr_access_error_msg_();
-    }
-}
-
-/// Returns the factor between two samples of a gradient, if it is the same for enough elements.
-inline std::optional<double> exact_factor(const at::Tensor& before, const at::Tensor& after, double tolerance) {
-    if (before.sizes() != after.sizes() || before.count_nonzero().item<std::int64_t>() < 3) return std::nullopt;
-    const double factor = after.norm().item<double>() / before.norm().item<double>();
-    return after.allclose(before.mul(factor), tolerance, 0) ? std::optional(factor) : std::nullopt;
-}
-
-/// Between passes each parameter holds this rank's piece, so that optimizers, freezing and clearing need not know about sharding.
+/// Between passes each parameter is a sharded tensor, so that optimizers, freezing and clearing need not know about sharding.
 ///
 /// `with_parameters` cuts the autograd graph behind its results. The backward pass runs the parts in reverse, which gives the ranks one
 /// order of collective operations even if their graphs differ.
@@ -77,25 +56,21 @@ public:
             if (piece_of(each) == nullptr) co_await broadcast(std::move(one), 0);
             keep_piece(each, m_run->rank(), ranks());
             const std::vector<std::int64_t>& shape = piece_of(each)->shape;
-            const at::Tensor mine = each.variable_data(), rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
-            m_slots.push_back({mine, rows, rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape)});
+            const at::Tensor mine = local_part(each), rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
+            m_slots.push_back({each.variable_data(), mine, rows, rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape)});
             release(m_slots.size() - 1);
         }
     }
 
     task<at::Tensor> forward(unique_function<at::Tensor()> compute) override {
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (m_parameters[i].is_alias_of(m_slots[i].mine)) continue;
-            throw error(errc::bad_argument, "shard_parameters: a parameter was converted or moved; do that before it is sharded");
+            if (m_parameters[i].is_alias_of(m_slots[i].sharded)) continue;
+            throw error(errc::bad_argument, "shard_parameters: a parameter was replaced, converted or moved; do that before it is sharded");
         }
         co_await drop_unreachable_calls();
         const auto run = [&] {
-            const auto end = c10::make_scope_exit([this] {
-                current() = nullptr;
-                lock_pieces(false);
-            });
+            const auto end = c10::make_scope_exit([] { current() = nullptr; });
             current() = this;
-            lock_pieces(true);
             return compute();
         };
         at::Tensor result = co_await run_linked(run, -1);
@@ -134,6 +109,7 @@ public:
         std::uint64_t hash = hash_combine(hash_of_layout(m_parameters), m_calls.size());
         for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
         co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
+        co_await require_agreement(take_edits(), different_updates);
         if (has_changed)
             throw error(errc::bad_argument, "shard_parameters: call data_parallel::step(optimizer) instead of optimizer.step()");
         if (std::exchange(m_have_gradients_expired, false)) {
@@ -150,9 +126,10 @@ public:
 
     task<void> step(torch::optim::Optimizer* optimizer) override {
         const std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
-        co_await check_clipping();
+        co_await require_agreement(hash_combine(take_edits(), hash_of_rates(*optimizer)), different_updates);
         optimizer->step();
         optimizer->zero_grad();
+        take_edits();
         note_step(is_updated);
         forget_samples();
         m_have_gradients_expired = true;
@@ -168,13 +145,12 @@ private:
 
     /// What belongs to one parameter.
     struct slot {
-        at::Tensor mine;
-        at::Tensor rows, whole;  // share a storage, which is empty and locked unless the parameter is gathered
+        at::Tensor sharded, mine;  // the parameter between passes, and its piece
+        at::Tensor rows, whole;    // share a storage, which is empty and locked unless the parameter is gathered
         // During a backward pass, the parameter holds only this rank's whole gradient, and has no hooks.
         at::Tensor sum{};
         at::Tensor withheld{};  // the earlier gradient of a parameter with hooks
         bool is_hooked = false;
-        at::Tensor gradient_sample{};  // from a backward pass until the step
     };
 
     /// A call of `with_parameters` whose backward pass has not run.
@@ -208,18 +184,11 @@ private:
         return indices;
     }
 
-    /// A piece that is used in place of its parameter could be broadcast without an error, so pieces are locked during a pass.
-    void lock_pieces(bool is_locked) {
-        m_are_pieces_locked = is_locked;
-        for (const slot& each : m_slots) set_locked(each.mine, is_locked);
-    }
-
     void acquire(std::span<const std::size_t> indices) {
         m_is_gathered = true;
         for (const std::size_t i : indices) {
             const slot& each = m_slots[i];
-            set_locked(each.mine, false);
-            set_locked(each.rows, false);
+            set_access_error(each.rows, nullptr);
             const c10::DeviceGuard on_device(each.rows.device());
             each.rows.storage().set_data_ptr_noswap(each.rows.storage().allocator()->allocate(each.rows.nbytes()));
             wait(gather(each.rows, each.mine));
@@ -230,10 +199,9 @@ private:
     /// Frees the memory even though the graph has saved views of it. The backward pass fills the same storage again.
     void release(std::size_t index) {
         const slot& each = m_slots[index];
-        m_parameters[index].set_data(each.mine);
+        m_parameters[index].set_data(each.sharded);
         each.rows.storage().set_data_ptr_noswap(at::DataPtr(nullptr, each.rows.device()));
-        set_locked(each.rows, true);
-        set_locked(each.mine, m_are_pieces_locked);
+        set_access_error(each.rows, used_outside);
     }
 
     void release(std::span<const std::size_t> indices) {
@@ -265,17 +233,16 @@ private:
             for (std::size_t i = 0; i < hooks.size(); ++i) hooks[i].swap(torch::autograd::impl::hooks(m_parameters[i]));
         };
         swap_hooks();
-        lock_pieces(true);
         const auto end = c10::make_scope_exit([&] {
             swap_hooks();
-            lock_pieces(false);
             for (const call& each : m_calls) *each.takes_gradients = false;
         });
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             slot& each = m_slots[i];
             each.is_hooked = !hooks[i].empty();
             each.sum = each.withheld = at::Tensor();
-            std::swap(each.is_hooked ? each.withheld : each.sum, m_parameters[i].mutable_grad());
+            (each.is_hooked ? each.withheld : each.sum) = local_part(gradient_of(m_parameters[i]));
+            m_parameters[i].mutable_grad().reset();
         }
         for (const call& each : m_calls) *each.takes_gradients = true;
 
@@ -295,7 +262,7 @@ private:
         for (const at::Tensor& each : m_parameters) require_no_gradient(each);
     }
 
-    /// Refuses a graph that leads to other parameters than these, whose pieces libtorch would take for the whole.
+    /// Refuses a graph that leads to other parameters than these, whose gradients would not be reduced.
     void require_gathered(const tensor_list& roots, std::span<const std::size_t> gathered) const {
         std::unordered_set<const torch::autograd::Node*> seen{nullptr};
         std::vector<const torch::autograd::Node*> open;
@@ -357,54 +324,41 @@ private:
         each.sum.add_(rows[static_cast<std::int64_t>(m_run->rank())]);
     }
 
-    /// Runs the hooks on whole gradients. Spreads NaN to all pieces of a gradient that is not finite, so that the ranks skip alike.
+    /// Runs the hooks on whole gradients. Tells all ranks which gradients are not finite, so that their loss scalers skip alike.
     task<void> finish_gradients() {
         std::vector<std::uint8_t> is_infinite(m_slots.size());
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             slot& each = m_slots[i];
             if (each.is_hooked && each.sum.defined()) {
                 at::Tensor whole = each.sum;
-                co_await join(&whole, piece_of(each.mine)->shape);
-                copy_overlap(each.sum, piece_of(each.mine)->begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
+                co_await join(&whole, piece_of(each.sharded)->shape);
+                copy_overlap(each.sum, piece_of(each.sharded)->begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
             }
             if (each.withheld.defined()) each.sum = each.sum.defined() ? each.sum.add_(each.withheld) : each.withheld;
             each.withheld.reset();
-            is_infinite[i] = each.sum.defined() && !each.sum.isfinite().all().item<bool>() ? 1 : 0;
+            if (!each.sum.defined()) continue;
+            m_parameters[i].mutable_grad() = make_sharded(std::exchange(each.sum, {}), *piece_of(each.sharded));
+            is_infinite[i] = local_elements(m_parameters[i].grad()).isfinite().all().item<bool>() ? 0 : 1;
         }
         co_await m_run->all_reduce(is_infinite, maximum);
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            slot& each = m_slots[i];
-            if (is_infinite[i] != 0 && each.sum.defined()) each.sum.fill_(NAN);
-            each.gradient_sample = sample({each.sum});
-            m_parameters[i].mutable_grad() = std::exchange(each.sum, {});
+            if (piece* const mine = piece_of(m_parameters[i].grad())) mine->has_overflowed = is_infinite[i] != 0;
         }
     }
 
-    /// Refuses gradients that each rank has scaled by the norm of its own pieces.
-    task<void> check_clipping() {
-        const auto tolerance = [this](std::size_t index) { return m_slots[index].mine.element_size() > 2 ? 1e-5 : 2e-2; };
-        std::vector<double> bounds(2 * m_slots.size(), HUGE_VAL);
-        for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            const at::Tensor before = std::exchange(m_slots[i].gradient_sample, {});
-            const std::optional<double> factor =
-                before.defined() ? exact_factor(before, sample({m_parameters[i].grad()}), tolerance(i)) : std::nullopt;
-            if (!factor) continue;
-            bounds[2 * i] = *factor;
-            bounds[2 * i + 1] = -*factor;
+    /// Returns a hash of what the program has done to the parameters and gradients since the last call.
+    std::uint64_t take_edits() {
+        std::uint64_t hash = 0;
+        for (const at::Tensor& parameter : m_parameters) {
+            for (piece* const each : {piece_of(parameter), piece_of(gradient_of(parameter))})
+                hash = hash_combine(hash + 1, each != nullptr ? std::exchange(each->edits, 0) : 1);
         }
-        co_await m_run->all_reduce(bounds, minimum);
-        for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (-bounds[2 * i + 1] <= (1 + tolerance(i)) * bounds[2 * i]) continue;
-            throw error(
-                errc::bad_argument,
-                "shard_parameters: the ranks scaled their pieces of a gradient differently; clip with data_parallel::clip_grad_norm");
-        }
+        return hash;
     }
 
     std::vector<slot> m_slots;
     std::vector<call> m_calls;
     bool m_is_gathered = false;
-    bool m_are_pieces_locked = false;
     bool m_have_gradients_expired = false;
     at::Tensor m_parameter_sample;  // from a backward pass until the step
 };

@@ -1,7 +1,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
-#include <covey/libtorch/detail/piece.hpp>
+#include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 #include <covey/train/session.hpp>
@@ -97,7 +97,7 @@ inline void check_shape(const std::string& name, at::IntArrayRef wanted, const s
 }
 
 inline void check_shape(const named_tensor& target, const at::Tensor& stored) {
-    check_shape(target.name, target.tensor.sizes(), stored.defined() ? std::optional(stored.sizes()) : std::nullopt);
+    check_shape(target.name, local_part(target.tensor).sizes(), stored.defined() ? std::optional(stored.sizes()) : std::nullopt);
 }
 
 inline void import_state(torch::optim::Optimizer& optimizer, const named_tensor& parameter, const parameter_state& stored) {
@@ -114,6 +114,7 @@ inline void import_state(torch::optim::Optimizer& optimizer, const named_tensor&
             if (!value.defined()) continue;
             check_shape(parameter, value);
             *each = value.to(parameter.tensor.device(), parameter.tensor.scalar_type());
+            if (const piece* const mine = piece_of(parameter.tensor)) *each = make_sharded(*each, *mine);
         }
         optimizer.state()[key] = std::make_unique<State>(std::move(state));
     });
@@ -144,7 +145,7 @@ public:
     assembly(named_tensor target, const std::optional<piece_layout>& stored) : m_target(std::move(target)), m_is_split(stored) {
         const piece* const mine = piece_of(m_target.tensor);
         if (!m_is_split && mine == nullptr) return;
-        m_shape = mine != nullptr ? mine->shape : m_target.tensor.sizes().vec();
+        m_shape = m_target.tensor.sizes().vec();
         m_begin = mine != nullptr ? mine->begin() : 0;
         const std::uint64_t parts = stored ? std::max<std::uint64_t>(stored->ranks, 1) : 1;
         m_size = piece_size(m_shape, parts);
@@ -152,7 +153,7 @@ public:
         if (stored) m_shape = {m_size};
         const auto part_at = [&](std::int64_t element) { return std::min(static_cast<std::uint64_t>(element / m_size), parts - 1); };
         m_first = part_at(m_begin);
-        m_last = part_at(std::max(m_begin, m_begin + m_target.tensor.numel() - 1));
+        m_last = part_at(std::max(m_begin, m_begin + local_part(m_target.tensor).numel() - 1));
     }
 
     const named_tensor& target() const noexcept { return m_target; }
@@ -168,7 +169,7 @@ public:
             const at::Tensor& value = stored.tensors[i];
             if (!value.defined()) continue;
             check_shape(m_target.name, m_shape, value.sizes());
-            if (!m_tensors[i].defined()) m_tensors[i] = value.new_zeros(m_target.tensor.sizes());
+            if (!m_tensors[i].defined()) m_tensors[i] = value.new_zeros(local_part(m_target.tensor).sizes());
             copy_overlap(m_tensors[i], m_begin, value, static_cast<std::int64_t>(part) * m_size);
         }
         if (part != m_last) return std::nullopt;
@@ -189,7 +190,7 @@ private:
 inline void import_tensor(const named_tensor& target, const at::Tensor& stored) {
     if (!target.tensor.defined() && !stored.defined()) return;
     check_shape(target, stored);
-    target.tensor.detach().copy_(stored);
+    local_part(target.tensor).detach().copy_(stored);
 }
 
 /// Loads the states of the targets into an optimizer, or without one the targets themselves. It reads what one rank wrote before it goes
@@ -229,7 +230,7 @@ inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimi
 /// Constants such as attention masks may hold infinities.
 inline void check_finite(const std::string& name, const at::Tensor& tensor, bool allows_infinity) {
     if (!tensor.defined() || tensor.layout() != at::kStrided || !(tensor.is_floating_point() || tensor.is_complex())) return;
-    const at::Tensor values = tensor.element_size() == 1 ? tensor.detach().to(at::kFloat) : tensor.detach();
+    const at::Tensor values = local_elements(tensor).detach().to(tensor.element_size() == 1 ? at::kFloat : tensor.scalar_type());
     if (allows_infinity ? !values.isnan().any().item<bool>() : values.isfinite().all().item<bool>()) return;
     throw error(errc::bad_argument, "save: \"" + name +
                                         "\" is not finite, so the last checkpoint was kept; "
@@ -292,7 +293,7 @@ inline task<void> load_generator(train::saved_checkpoint from, std::size_t rank,
 COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
     const std::vector<detail::named_tensor> all = detail::model_tensors(model, name);
     for (const detail::named_tensor& each : all) detail::check_finite(each.name, each.tensor, !each.tensor.requires_grad());
-    for (const detail::named_tensor& each : all) detail::put_for(to, each, each.tensor, false);
+    for (const detail::named_tensor& each : all) detail::put_for(to, each, detail::local_part(each.tensor), false);
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
@@ -306,8 +307,11 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
     for (const auto& group : optimizer.param_groups()) rates.push_back(group.options().get_lr());
     to.put(name, rates);
     for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
-        const detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
-        for (const at::Tensor& each : state.tensors) detail::check_finite(parameter.name, each, false);
+        detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
+        for (at::Tensor& each : state.tensors) {
+            detail::check_finite(parameter.name, each, false);
+            each = detail::local_part(each);
+        }
         detail::put_for(to, parameter, state, is_sharded);
     }
 }

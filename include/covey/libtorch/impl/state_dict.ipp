@@ -3,7 +3,7 @@
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
-#include <covey/libtorch/detail/piece.hpp>
+#include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/safetensors.hpp>
 
 #include <torch/csrc/jit/serialization/import.h>
@@ -35,7 +35,7 @@ inline void require_none(const std::vector<std::string>& names, const char* what
 }
 
 inline void check_fits(const std::string& name, const at::Tensor& given, const at::Tensor& target) {
-    const at::IntArrayRef shape = piece_of(target) != nullptr ? at::IntArrayRef(piece_of(target)->shape) : target.sizes();
+    const at::IntArrayRef shape = target.sizes();
     if (!given.defined() || given.sizes() != shape) {
         throw error(errc::bad_argument,
                     c10::str("load_state_dict: \"", name, "\" has shape ", given.defined() ? c10::str(given.sizes()) : "none", ", but ",
@@ -99,14 +99,7 @@ COVEY_INLINE void load_state_dict(torch::nn::Module& model, const tensor_map& fr
     if (!options.allow_missing) detail::require_none(missing, "there is no tensor for", "rename the tensors, or set allow_missing");
     if (!options.allow_unused) detail::require_none(unused, "the model does not have", "rename the tensors, or set allow_unused");
     if (sources.empty() && !targets.empty()) throw error(errc::bad_argument, "load_state_dict: no name matches; rename the tensors");
-    for (const auto& each : sources) {
-        const at::Tensor target = targets.at(each.second->first).detach(), source = each.second->second.detach();
-        if (const detail::piece* const mine = detail::piece_of(target)) {
-            detail::copy_overlap(target, mine->begin(), source, 0);
-        } else {
-            target.copy_(source);
-        }
-    }
+    for (const auto& each : sources) targets.at(each.second->first).detach().copy_(each.second->second.detach());
 }
 
 }  // namespace covey::libtorch
