@@ -14,7 +14,7 @@ using kind = distribution::type;
 
 std::uint64_t seed_count() {
     const std::string given = variable("COVEY_TEST_LEARNING_SEEDS");
-    return given.empty() ? 40 : std::stoull(given);
+    return given.empty() ? 80 : std::stoull(given);
 }
 
 /// A parameter that is asked for always, or only if the first one has this value.
@@ -45,11 +45,12 @@ std::set<values> enumerate(const space& all, std::size_t points) {
     std::set<values> found{{}};
     for (const dimension& each : all) {
         const distribution& range = each.range;
-        const double steps = range.kind == kind::uniform ? static_cast<double>(points) - 1 : range.high - range.low;
+        const double steps = range.kind < kind::integer ? static_cast<double>(points) - 1 : range.high - range.low;
         std::set<values> longer;
         for (values known : found) {
             for (double i = 0; i <= steps; ++i) {
-                const double value = steps == 0 ? range.low : range.low + (range.high - range.low) * i / steps;
+                double value = steps == 0 ? range.low : range.low + (range.high - range.low) * i / steps;
+                if (range.kind == kind::log_uniform) value = range.low * std::pow(range.high / range.low, i / steps);
                 if (applies(all, each, known)) known[each.name] = text_of({each.name, range, value});
                 longer.insert(known);
             }
@@ -64,6 +65,7 @@ distribution random_range(covey::random_source& random, bool has_reals) {
     const auto width = static_cast<double>(random.below(3));
     const std::uint64_t which = random.below(has_reals ? 4 : 3);
     if (which < 2) return {which == 0 ? kind::integer : kind::log_integer, low, low + width};
+    if (which == 3 && random.chance(0.5)) return {kind::log_uniform, std::pow(10, -low), std::pow(10, 1 + width - low)};
     if (which == 3) return real_range(low, low + 1 + width);
     std::vector<tune::alternative> offered{{"1", true, 1}, {"2", true, 2}, {"3", true, 3}, {"x"}};
     random.shuffle(std::span(offered));
@@ -95,9 +97,9 @@ double loss_of(const trial_record& trial) {
     return loss;
 }
 
-/// Resumes a study and interleaves its trials, as the driver does. Returns all trials.
+/// Resumes a study and interleaves its trials, as the driver does. Returns all trials. Each reports before the dimension `late`.
 std::vector<trial_record> resume(const tune::options& how, const space& all, const std::vector<trial_record>& earlier,
-                                 std::size_t concurrency = 1) {
+                                 std::size_t concurrency = 1, std::size_t late = SIZE_MAX) {
     std::vector<stored_trial> stored;
     stored.reserve(earlier.size());
     for (const trial_record& each : earlier) stored.push_back({each});
@@ -118,7 +120,9 @@ std::vector<trial_record> resume(const tune::options& how, const space& all, con
         if (calls.empty()) continue;
         const auto mine = calls.begin() + static_cast<std::ptrdiff_t>(random.below(calls.size()));
         outcome end = returned(loss_of(mine->asked));
-        if (mine->next < all.size()) {
+        if (mine->next == late && !running.report(mine->attempt, {1, 0}, "")) {
+            end = {outcome::type::stopped};
+        } else if (mine->next < all.size()) {
             const dimension& each = all[mine->next++];
             if (!applies(all, each, values_of(mine->asked))) continue;
             mine->asked.parameters.push_back({each.name, each.range, running.suggest(mine->attempt, each.name, each.range).value()});
@@ -147,7 +151,9 @@ TEST_CASE("after random changes of a discrete space, every sampler tries exactly
             const std::size_t before = trials.size(), added = random.chance(0.6) ? untried.size() : random.below(untried.size() + 1);
             const bool runs_out = added == untried.size();
             how.trials = before + added + (is_grid && runs_out ? 5 : 0);
-            trials = resume(how, all, trials, 1 + random.below(3));
+            const std::size_t late = random.below(2 * all.size());
+            how.find_appended_late = late < all.size();
+            trials = resume(how, all, trials, 1 + random.below(3), late);
             REQUIRE(trials.size() == before + added);
             for (std::size_t i = before; i < trials.size(); ++i) REQUIRE(untried.erase(values_of(trials[i])) == 1);
             for (std::uint64_t changes = random.below(3); changes > 0; --changes) change(all, random, is_grid);
@@ -187,6 +193,8 @@ TEST_CASE("after random changes of its ranges, TPE continues as if the earlier t
         };
         tune::options how{.trials = 25, .seed = seed, .sample = tune::tpe(5)};
         std::vector<trial_record> trials = resume(how, random_space(), {});
+        how.trials += 3 * random.below(2);  // values can leave a range and return to it
+        trials = resume(how, random_space(), trials);
         const space changed = random_space();
         ++how.trials;  // only a trial can reveal the new ranges
         trials = resume(how, changed, trials);
@@ -195,6 +203,27 @@ TEST_CASE("after random changes of its ranges, TPE continues as if the earlier t
         const std::vector<std::string> expected = summaries(resume(how, changed, restated(trials, changed)));
         REQUIRE(std::vector(found.end() - 5, found.end()) == std::vector(expected.end() - 5, expected.end()));
     }
+}
+
+TEST_CASE("after random changes of a range, the first new trial is near the best earlier values in it, however old", "[tune]") {
+    std::uint64_t near = 0;
+    for (std::uint64_t seed = 0; seed < seed_count(); ++seed) {
+        covey::random_source random(seed);
+        std::vector<trial_record> trials;
+        const auto add = [&](int count, const distribution& range, double low, double width, double loss) {
+            for (int i = 0; i < count; ++i) {
+                const std::vector<parameter> given{{"a", real_range(), random.uniform()}, {"b", range, low + width * random.uniform()}};
+                trials.push_back({trials.size(), trial_state::complete, given, {loss + random.uniform()}});
+            }
+        };
+        const double best = 0.7 + 0.2 * random.uniform();
+        if (seed % 2 == 0) add(30, real_range(-2, -1), -2, 1, 0);
+        add(30, real_range(), best, 0.05, 1);
+        add(200, real_range(), 0, 0.3, 2);  // more than the model keeps
+        const space changed{{"a", real_range()}, {"b", real_range(0, 2 + random.uniform())}};
+        near += std::abs(resume({.trials = trials.size() + 1, .seed = seed}, changed, trials).back().real("b") - best) < 0.2 ? 1U : 0U;
+    }
+    CHECK(near >= seed_count() * 3 / 4);
 }
 
 TEST_CASE("a parameter that was appended for only one value is found", "[tune]") {
@@ -214,6 +243,17 @@ TEST_CASE("a parameter that was appended for only one value is found", "[tune]")
     endless.push_back({"decay", real_range(), GENERATE("y", "z")});
     const std::vector<trial_record> later = resume({.trials = 60, .sample = tune::random()}, endless, earlier);
     CHECK(std::any_of(later.begin(), later.end(), [](const trial_record& each) { return each.find("decay") != nullptr; }));
+}
+
+TEST_CASE("a parameter that was appended after a report is found", "[tune]") {
+    const space before{{"a", choice_of({"x", "y", "z"})}};
+    const std::vector<trial_record> trials = resume({.sample = tune::grid()}, before, {}, 1, 1);
+    const dimension late{"b", whole_range(1, 2)};
+    CHECK(resume({.sample = tune::grid()}, {before[0], late}, trials, 1, 1).size() == 3 + 6);
+    const space wider{{"a", choice_of({"w", "x", "y", "z"})}, late};
+    CHECK(resume({.sample = tune::grid(), .find_appended = false}, wider, trials, 1, 1).size() == 3 + 8);
+    const space conditional{before[0], {late.name, late.range, GENERATE("x", "y", "z")}};
+    CHECK(resume({.sample = tune::grid(), .find_appended_late = true}, conditional, trials, 1, 1).size() == 3 + 2);
 }
 
 TEST_CASE("a waiting trial without progress gets its values from the changed space", "[tune]") {

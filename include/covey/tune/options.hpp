@@ -160,6 +160,8 @@ struct options {
     duration time_limit{};
     /// Whether a resumed study runs earlier configurations until their first report, to find parameters that were appended to them.
     bool find_appended = true;
+    /// Whether it runs all complete ones to their end, to also find a parameter that follows a report for only some values.
+    bool find_appended_late = false;
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

@@ -12,13 +12,18 @@ namespace covey::tune::detail {
 /// and are not recorded. One probe runs at a time. A state machine without I/O.
 class survey {
 public:
-    /// A survey that is not thorough checks each distinct parameter once, until it finds a change.
-    survey(bool is_thorough, bool finds_appended) noexcept : m_is_thorough(is_thorough), m_finds_appended(finds_appended) {}
+    /// Only the survey of a grid is thorough. The others check each distinct parameter once, until they find a change.
+    explicit survey(const options& how)
+        : m_is_thorough(how.sample.kind == sampler::method::grid),
+          m_finds_appended(how.find_appended),
+          m_finds_late(how.find_appended_late) {}
 
     /// Includes one more trial of an earlier run.
     void add_trial() noexcept { m_left = ++m_earlier; }
     /// Says that the space has a continuum. It is never used up then, so the search for appended parameters cannot wait for `deepen`.
     void add_continuum() noexcept { m_is_endless = true; }
+    /// Says that the function has asked for a parameter after a report.
+    void add_late_request() noexcept { m_asks_late = true; }
     /// From now on, also looks for parameters that were appended. That can depend on any value, so a probe runs for each configuration,
     /// until its first report. Returns false if it already does.
     bool deepen() noexcept { return !std::exchange(m_is_deep, true); }
@@ -29,7 +34,8 @@ public:
     double answer(space_map& space, const std::string& name, const distribution& range, bool& has_contradicted);
     /// Returns true if the probe should stop at its request for this parameter.
     bool stops_at(std::string_view name) const noexcept;
-    /// Returns true if the probe should continue after a report.
+    /// Returns true if the probe should continue after a report. One complete trial with each sequence of names runs to its end, and
+    /// all of them once that sequence has grown in a function that asks after reports.
     bool report(space_map& space);
     /// Ends the probe, and returns true if that contradicts the earlier run.
     bool end(space_map& space, bool has_returned);
@@ -40,6 +46,7 @@ private:
         trial_record answered{};  // without the parameter at which it should stop
         space_map::path at{};
         bool is_over = false;
+        bool has_reported = false;
     };
     /// What decides which trials need a probe.
     struct scope {
@@ -54,6 +61,9 @@ private:
 
     bool m_is_thorough;
     bool m_finds_appended;
+    bool m_finds_late;
+    bool m_asks_late = false;
+    std::unordered_set<std::uint64_t> m_completed;  // the `path::names` with which a probe has returned
     bool m_is_deep = false;
     bool m_is_endless = false;
     std::size_t m_earlier = 0;

@@ -5,10 +5,7 @@
 namespace covey::tune::detail {
 
 suggester::suggester(const options& how)
-    : m_seed(how.seed),
-      m_is_grid(how.sample.kind == sampler::method::grid),
-      m_space(m_is_grid ? how.sample.points : 0),
-      m_survey(m_is_grid, how.find_appended) {
+    : m_seed(how.seed), m_is_grid(how.sample.kind == sampler::method::grid), m_space(m_is_grid ? how.sample.points : 0), m_survey(how) {
     if (how.sample.kind == sampler::method::tpe) m_model.emplace(how.objectives, how.sample.startup_trials);
 }
 
@@ -22,6 +19,7 @@ void suggester::start(std::size_t trial) { m_places[trial] = {m_tree.enter()}; }
 parameter suggester::suggest(const trial_list& all, std::size_t trial, std::string name, distribution range, std::optional<double> given) {
     random_source random = random_for(m_seed, trial, fnv1a(name));
     const space_map::question asked = m_space.question_of(name, range);
+    if (!all.at(trial).reports.empty()) m_survey.add_late_request();
     learn(trial, asked, true);
     refresh(all);
     reveal(trial, asked);

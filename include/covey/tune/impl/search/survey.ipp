@@ -37,6 +37,7 @@ double survey::answer(space_map& space, const std::string& name, const distribut
     if (running.is_over) return range.low;
     const space_map::question asked = space.question_of(name, range);
     if (asked.size == 0) add_continuum();
+    if (running.has_reported) add_late_request();
     has_contradicted = space.learn(running.at, asked, true) || has_contradicted;
     const parameter* const given = running.target.find(name);
     const std::optional<std::uint64_t> index = given != nullptr && asked.size != 0 ? index_in(*given, range, asked.size) : std::nullopt;
@@ -50,8 +51,12 @@ bool survey::stops_at(std::string_view name) const noexcept { return !m_probe ||
 
 bool survey::report(space_map& space) {
     probe& running = m_probe.value();
+    running.has_reported = true;
     const space_map::question* const expected = space.find(running.at);
     if (running.is_over || (expected != nullptr && !expected->name.empty())) return !running.is_over;
+    const bool is_first = m_finds_appended && !m_completed.contains(running.at.names);
+    const bool may_ask = m_finds_late || is_first || (m_asks_late && space.extended().contains(running.at.names));
+    if (may_ask && running.target.state == trial_state::complete) return true;
     space.learn(running.at, {}, true);
     running.is_over = true;
     return false;
@@ -59,6 +64,7 @@ bool survey::report(space_map& space) {
 
 bool survey::end(space_map& space, bool has_returned) {
     const probe ended = std::exchange(m_probe, std::nullopt).value();
+    if (has_returned) m_completed.insert(ended.at.names);
     return has_returned && !ended.is_over && space.learn(ended.at, {}, true);
 }
 
