@@ -15,6 +15,7 @@
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/demand.hpp>
+#include <peerd/remote/workspace.hpp>
 #include <peerd/storage/job_volumes.hpp>
 
 #include <covey/call/detail/node_types.hpp>
