@@ -76,21 +76,26 @@ covey::buffer<char> read_file(const std::string& path) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    if (self.args().size() != 2) throw std::invalid_argument("it takes one file; --help tells more");
-    const std::string path = self.args()[1];
-    const auto begin = std::chrono::steady_clock::now();
-    auto read = [&path] { return read_file(path); };
-    const text file = co_await covey::put(co_await covey::blocking(read));
-    std::printf("%s: %zu bytes, read in %.3f s\n", path.c_str(), file.size_bytes(), since(begin));
+    try {
+        if (self.args().size() != 2) throw std::invalid_argument("it takes one file; --help tells more");
+        const std::string path = self.args()[1];
+        const auto begin = std::chrono::steady_clock::now();
+        auto read = [&path] { return read_file(path); };
+        const text file = co_await covey::put(co_await covey::blocking(read));
+        std::printf("%s: %zu bytes, read in %.3f s\n", path.c_str(), file.size_bytes(), since(begin));
 
-    const std::vector<covey::member> members = self.members();
-    const auto counted = co_await covey::on_every(members, count_lines, file);
-    for (std::size_t i = 0; i < members.size(); ++i) {
-        const report& r = counted[i].value();
-        std::printf("  %-20s %llu lines; there after %.6f s, counted in %.3f s\n", members[i].name().c_str(),
-                    static_cast<unsigned long long>(r.lines), r.seconds_to_get, r.seconds_to_count);
+        const std::vector<covey::member> members = self.members();
+        const auto counted = co_await covey::on_every(members, count_lines, file);
+        for (std::size_t i = 0; i < members.size(); ++i) {
+            const report& r = counted[i].value();
+            std::printf("  %-20s %llu lines; there after %.6f s, counted in %.3f s\n", members[i].name().c_str(),
+                        static_cast<unsigned long long>(r.lines), r.seconds_to_get, r.seconds_to_count);
+        }
+        co_return 0;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "bigfile: %s\n", e.what());
+        co_return 1;
     }
-    co_return 0;
 }
 
 }  // namespace

@@ -195,8 +195,13 @@ covey::task<void> find_clusters(covey::peer& self) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    co_await find_clusters(self);
-    co_return 0;
+    try {
+        co_await find_clusters(self);
+        co_return 0;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "kmeans: %s\n", e.what());
+        co_return 1;
+    }
 }
 
 }  // namespace

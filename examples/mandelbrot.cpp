@@ -211,9 +211,14 @@ covey::task<void> draw(covey::peer& self, const options& o) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    const options o = parse(self.args());
-    co_await draw(self, o);
-    co_return 0;
+    try {
+        const options o = parse(self.args());
+        co_await draw(self, o);
+        co_return 0;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "mandelbrot: %s\n", e.what());
+        co_return 1;
+    }
 }
 
 }  // namespace

@@ -115,8 +115,13 @@ covey::task<void> train_together(covey::peer& self, options o) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    co_await train_together(self, parse(self.args()));
-    co_return 0;
+    try {
+        co_await train_together(self, parse(self.args()));
+        co_return 0;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "data_parallel: %s\n", e.what());
+        co_return 1;
+    }
 }
 
 }  // namespace

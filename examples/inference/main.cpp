@@ -108,8 +108,13 @@ covey::task<bool> serve(covey::peer& self, options o) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    const bool is_good = co_await serve(self, parse(self.args()));
-    co_return is_good ? 0 : 1;
+    try {
+        const bool is_good = co_await serve(self, parse(self.args()));
+        co_return is_good ? 0 : 1;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "inference: %s\n", e.what());
+        co_return 1;
+    }
 }
 
 }  // namespace

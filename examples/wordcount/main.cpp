@@ -244,9 +244,14 @@ covey::task<void> count_together(covey::peer& self, const options& o) {
 }
 
 covey::task<int> run(covey::peer& self) {
-    const options o = parse(self.args());
-    co_await count_together(self, o);
-    co_return 0;
+    try {
+        const options o = parse(self.args());
+        co_await count_together(self, o);
+        co_return 0;
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "wordcount: %s\n", e.what());
+        co_return 1;
+    }
 }
 
 }  // namespace
