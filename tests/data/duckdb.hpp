@@ -45,7 +45,7 @@ inline std::vector<std::string> cell_texts(const io::array_ptr& given) {
     io::array_ptr column = io::storage_of(given);
     const arrow::Type::type id = column->type_id();
     std::vector<std::string> cells(static_cast<std::size_t>(column->length()));
-    const auto fill = [&](auto text_of) {
+    const auto fill = [&](const auto& text_of) {
         std::int64_t row = 0;
         for (std::string& each : cells) {
             each += column->IsNull(row) ? "null" : text_of(row);

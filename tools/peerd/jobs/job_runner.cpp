@@ -410,7 +410,7 @@ covey::task<void> job_runner::follow(attempt& each) {
             if (each.companion && next->kind == happening::what::ended && next->peer == 0) {
                 const std::lock_guard lock(m_mutex);
                 each.time_limit_end = std::chrono::milliseconds::max();
-                each.main_end = std::move(next);
+                each.main_end = next;
                 continue;
             }
             write_to_log(each, *next);

@@ -72,7 +72,8 @@ std::optional<covey::storage::bytes> chunk_cache::read(covey::storage::backend& 
     const covey::util::descriptor file(open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
     const bool is_kept = file && covey::util::write_all(file.get(), *blob);
     if (!is_kept) unlink(path.c_str());
-    if ((m_added_bytes += blob->size()) >= bytes_between_trims || !is_kept) {
+    m_added_bytes += blob->size();
+    if (m_added_bytes >= bytes_between_trims || !is_kept) {
         m_added_bytes = 0;
         trim();
     }
