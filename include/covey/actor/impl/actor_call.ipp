@@ -75,6 +75,7 @@ COVEY_INLINE task<void> actor_call::skip(peer_id caller) {
 COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const std::type_info* type, method_kind kind,
                                                            const named_method& method) {
     call_service& calls = calls_of(co_await get_context());
+    if (!m_extra) throw refusal(errc::bad_message, "a message for a named actor has no name", calls.self());
     const std::shared_ptr<named_actor> to = names::of(calls)->find_here(m_extra->name);
     if (to == nullptr) throw refusal(errc::actor_lost, concat({"the actor \"", m_extra->name, "\" is not at this peer"}), calls.self());
     task_context context = calls.root_context();
