@@ -22,9 +22,10 @@ public:
     std::size_t window = 64 * 1024;  // bytes in flight in one direction
     std::size_t chunk = 64 * 1024;   // bytes of one on_read at most
     duration latency = std::chrono::microseconds(50);
-    std::set<endpoint> silent;       // endpoints that never answer
-    std::vector<std::string> lines;  // of the log
-    bool has_more_to_run = false;    // what post_after is told
+    std::set<endpoint> silent;                        // endpoints that never answer
+    endpoint source = endpoint::v4(127, 0, 0, 1, 0);  // where new connections come from
+    std::vector<std::string> lines;                   // of the log
+    bool has_more_to_run = false;                     // what post_after is told
     std::vector<std::coroutine_handle<>> put_off;
     std::size_t writes = 0;  // to streams, of something
 
@@ -144,7 +145,7 @@ public:
                 const std::lock_guard lock(m_mutex);
                 const auto found = m_listeners.find(to);
                 if (found != m_listeners.end()) accepted = found->second;
-                c->address[0] = endpoint::v4(127, 0, 0, 1, ++m_next_port);
+                c->address[0] = {source.address, ++m_next_port};
                 c->address[1] = to;
                 if (accepted) m_connections.push_back(c);
             }

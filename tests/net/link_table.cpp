@@ -461,6 +461,19 @@ TEST_CASE("bounds", "[net][link_table]") {
         env.run_for(3s);
         CHECK(b.table->statistics().handshakes == 0);
     }
+    SECTION("a flood of connections displaces only its own") {
+        node b(env, 2, {}, {.handshakes_max = 3});
+        const endpoint there = b.listen();
+        const std::shared_ptr<raw_stream> slow = raw_stream::dial(env, there);
+        env.source = endpoint::v4(127, 0, 0, 9, 0);
+        std::vector<std::shared_ptr<raw_stream>> flood;
+        for (int i = 0; i < 20; ++i) flood.push_back(raw_stream::dial(env, there));
+        env.run_for(10ms);
+        CHECK_FALSE(slow->closed);
+        CHECK(flood[17]->closed);
+        CHECK_FALSE(flood[18]->closed);
+        CHECK(b.table->statistics().handshakes == 3);
+    }
     SECTION("links") {
         node b(env, 2, {}, {.links_max = 2});
         const endpoint there = b.listen();

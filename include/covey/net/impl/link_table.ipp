@@ -46,10 +46,7 @@ COVEY_INLINE void link_table::core::accept(std::unique_ptr<stream_socket> socket
         if (link_count() < m_limits.links_max) {
             fresh = make_link(std::move(socket), false, m_config.handshake_timeout);
             m_greeting.push_back(fresh);
-            if (m_greeting.size() > m_limits.handshakes_max) {
-                oldest = m_greeting.front();
-                m_greeting.erase(m_greeting.begin());
-            }
+            if (m_greeting.size() > m_limits.handshakes_max) oldest = take_excess_handshake();
         }
     }
     if (!fresh) {
@@ -58,6 +55,18 @@ COVEY_INLINE void link_table::core::accept(std::unique_ptr<stream_socket> socket
     }
     if (oldest) oldest->abort(errc::overloaded, "too many connections at once; try again");
     fresh->start();
+}
+
+/// With the mutex held. Takes the oldest handshake of the source that has the most, so that a flood displaces only its own connections.
+COVEY_INLINE std::shared_ptr<link> link_table::core::take_excess_handshake() {
+    const auto source = [](const std::shared_ptr<link>& l) { return std::pair(l->way(), l->address().address); };
+    std::map<decltype(source(nullptr)), std::size_t> counts;
+    for (const std::shared_ptr<link>& l : m_greeting) ++counts[source(l)];
+    const auto chosen = std::max_element(m_greeting.begin(), m_greeting.end(),
+                                         [&](const auto& a, const auto& b) { return counts[source(a)] < counts[source(b)]; });
+    std::shared_ptr<link> taken = std::move(*chosen);
+    m_greeting.erase(chosen);
+    return taken;
 }
 
 COVEY_INLINE void link_table::core::add_relayed(std::unique_ptr<stream_socket> socket, bool ours) {

@@ -135,6 +135,7 @@ private:
     std::size_t caller_count() const noexcept;
     std::shared_ptr<link> make_link(std::unique_ptr<stream_socket> socket, bool ours, duration handshake_timeout,
                                     link_use use = link_use::calls, bool is_relayed = false);
+    std::shared_ptr<link> take_excess_handshake();
     dial& add_dial(const target& to, duration timeout);
     void arm_dial_timer();
     /// Returns the callers of dials that `l` makes unnecessary.
