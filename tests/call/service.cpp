@@ -111,6 +111,25 @@ TEST_CASE("another build calls by name what it shares, and nothing else", "[call
     REQUIRE(other.is_up());
 }
 
+TEST_CASE("a delivery to a named actor that has a number instead of a name is refused", "[call][service]") {
+    peer server(server_config());
+    stranger other(function_table::instance().digest(), build_id());
+    REQUIRE(other.connect(server.address()));
+    const function_table& table = function_table::instance();
+    std::uint32_t index = 0;
+    while (index < table.size() && table.at(index)->readable_name().find("skip_delivery") == std::string::npos) ++index;
+    REQUIRE(index < table.size());
+    for (const std::uint64_t number : {0U, 7U}) {
+        byte_buffer arguments;
+        wire::encode(arguments, number, std::uint64_t{0});
+        REQUIRE(other.send(call_header(0, index), arguments));
+        const std::optional<answer> a = other.next();
+        REQUIRE(a);
+        REQUIRE(a->header.kind == frame_kind::failure);
+        CHECK(read_failure(a->body).code == errc::bad_message);
+    }
+}
+
 TEST_CASE("calls with wrong contents fail, and the link lives on", "[call][service]") {
     peer server(server_config());
     stranger other(function_table::instance().digest(), build_id());
