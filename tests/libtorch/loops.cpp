@@ -4,6 +4,8 @@
 #include <covey/core/random.hpp>
 #include <covey/libtorch/detail/pass_weights.hpp>
 
+#include <torch/nn/modules/container/sequential.h>
+#include <torch/nn/modules/linear.h>
 #include <torch/nn/utils/clip_grad.h>
 #include <torch/optim/adam.h>
 #include <torch/optim/schedulers/step_lr.h>
@@ -336,6 +338,15 @@ task<void> diverge(train::session& run, std::string how) {
         for (const at::Tensor& each : parameters) {
             if (how == "logged share" && each.grad().defined()) each.grad().detach().mul(each.grad().detach()).sum();
         }
+        if (how == "summed share") {
+            double squares = 0;
+            for (const at::Tensor& each : parameters)
+                squares += each.grad().defined() ? each.grad().data().square().sum().item<double>() : 0;
+            const double factor = std::min(1.0, (step == 0 ? 0.01 : 1e6) / std::sqrt(co_await run.total(squares)));
+            for (const at::Tensor& each : parameters) {
+                if (each.grad().defined()) each.grad().data().mul_(factor);
+            }
+        }
         if (how == "clamped share") torch::nn::utils::clip_grad_value_(parameters, 1e6);
         if (how == "direct step") optimizer.step();
         if (how != "direct step") co_await replicas.step(optimizer);
@@ -350,13 +361,28 @@ TEST_CASE("a loop that cannot match one process is refused with the remedy", "[l
     CHECK_THAT(outcome("direct step"), Contains("instead of optimizer.step()"));
     CHECK_THAT(outcome("clipped share"), Contains("clip over the model's parameters"));
     for (const char* how : {"unclipped share", "unscaled share"}) CHECK_THAT(outcome(how), Contains("clip over the model's parameters"));
-    for (const char* how : {"clamped share", "logged share"}) CHECK(outcome(how) == "no failure");
+    for (const char* how : {"clamped share", "logged share", "summed share"}) CHECK(outcome(how) == "no failure");
     CHECK_THAT(outcome("cleared share"), Contains("zero_grad() on the model"));
     CHECK_THAT(outcome("outside"), Contains("register it in the model"));
     CHECK_THAT(outcome("added"), Contains("create again"));
     CHECK_THAT(outcome("frozen differently"), Contains("frozen different parameters"));
     CHECK_THAT(outcome("local"), Contains("end the step with data_parallel::backward"));
     CHECK_THAT(outcome("no cursor"), Contains("accumulate(loss, weight)"));
+}
+
+task<void> clip_each_tensor(train::session& run) {
+    torch::nn::Sequential model(torch::nn::Linear(3, 3), torch::nn::Linear(3, 3), torch::nn::Linear(3, 3));
+    auto replicas = co_await libtorch::data_parallel::create(run, *model, {.shard_optimizer = true});
+    optim::SGD optimizer(replicas.parameters(), 0.1);
+    const at::Tensor loss = model->forward(at::ones({1, 3})).sum();
+    co_await replicas.backward(loss);
+    for (const at::Tensor& each : replicas.parameters()) torch::nn::utils::clip_grad_norm_(each, 1e6);
+    co_await replicas.step(optimizer);
+}
+
+TEST_CASE("a sharded optimizer allows clipping each tensor by its own norm", "[libtorch]") {
+    group peers(2);
+    CHECK(failure_of(peers[0], train::run(on_ranks(2), fn<clip_each_tensor>)) == "no failure");
 }
 
 task<void> act_on_ranks(train::session& run, sharding sharded, std::string how, std::size_t acting) {

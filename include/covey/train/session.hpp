@@ -7,6 +7,7 @@
 
 #include <concepts>
 #include <cstddef>
+#include <cstdint>
 #include <initializer_list>
 #include <string>
 #include <string_view>
@@ -71,6 +72,8 @@ public:
     /// @}
     /// Returns the sum of the ranks' values.
     task<double> total(double value);
+    /// Returns how many operations this rank has passed to `watch`, which includes the collectives above.
+    std::uint64_t operations() const noexcept;
 
     /// Records metrics on rank 0, and does nothing on other ranks; see `metrics::log`.
     template <std::integral Step>

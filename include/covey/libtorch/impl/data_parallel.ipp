@@ -4,6 +4,7 @@
 #include <covey/libtorch/data_parallel.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/watched_gradient.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/compute_threads.hpp>
 #include <covey/task/when_all.hpp>
@@ -18,7 +19,6 @@
 #include <cmath>
 #include <cstdlib>
 #include <deque>
-#include <mutex>
 
 namespace covey::libtorch {
 
@@ -46,40 +46,6 @@ inline std::optional<double> common_factor(const at::Tensor& before, const at::T
     return after.allclose(before.mul(factor), 1e-2, 0) ? factor : 1;
 }
 
-/// A gradient that counts how often it is read through one call of `data()` and then written through the next. That is the only trace
-/// that `clip_grad_norm_` leaves when the norm is below its limit.
-class watched_gradient final : public c10::TensorImpl {
-public:
-    explicit watched_gradient(const at::Tensor& of) : TensorImpl(c10::Storage(of.storage()), of.key_set(), of.dtype()) {
-        set_sizes_and_strides(of.sizes(), of.strides(), of.storage_offset());
-    }
-
-    /// Returns -1 for any other tensor.
-    static std::int64_t count_of(const at::Tensor& gradient) {
-        const auto* const watched = dynamic_cast<const watched_gradient*>(gradient.unsafeGetTensorImpl());
-        if (watched == nullptr) return -1;
-        const std::lock_guard lock(watched->m_mutex);
-        return watched->count();
-    }
-
-    using TensorImpl::shallow_copy_and_detach;
-    c10::intrusive_ptr<TensorImpl> shallow_copy_and_detach(c10::VariableVersion&& version, bool allows_changes) const override {
-        if (!c10::impl::tls_is_dispatch_key_excluded(c10::DispatchKey::ADInplaceOrView)) {  // not for detach()
-            const std::lock_guard lock(m_mutex);
-            m_earlier_count = count();
-            m_previous = std::exchange(m_latest, version);
-        }
-        return TensorImpl::shallow_copy_and_detach(std::move(version), allows_changes);
-    }
-
-private:
-    std::int64_t count() const { return m_earlier_count + (m_previous.current_version() == 0 && m_latest.current_version() != 0 ? 1 : 0); }
-
-    mutable std::mutex m_mutex;
-    mutable c10::VariableVersion m_previous{1U}, m_latest{1U};  // shared with the last two results of data()
-    mutable std::int64_t m_earlier_count = 0;
-};
-
 }  // namespace detail
 
 /// Every rank has the whole model.
@@ -91,6 +57,13 @@ public:
           m_facts(m_parameters.size()),
           m_gradients(m_parameters, m_owners, run.rank(), run.size()) {
         arrange_buckets();
+        m_watch->run = &run;
+    }
+    state(const state&) = delete;
+    state& operator=(const state&) = delete;
+    ~state() override {
+        const std::lock_guard lock(m_watch->mutex);
+        m_watch->run = nullptr;
     }
 
     task<void> synchronize() override {
@@ -209,10 +182,13 @@ private:
     /// Returns whether the program has treated this rank's share as `clip_grad_norm_` does, and not the other gradients. Returns nothing
     /// if there are not both kinds.
     std::optional<bool> has_measured_share() const {
+        // Clipping each tensor by its own norm is right, and looks different unless the share is one tensor.
+        const bool is_single = std::count_if(m_trainable.begin(), m_trainable.end(),
+                                             [this](std::size_t i) { return is_owned(i) && m_parameters[i].grad().defined(); }) < 2;
         std::array<std::int64_t, 2> counts{-1, -1};
         for (const std::size_t i : m_trainable) {
             std::int64_t& count = counts.at(is_owned(i) ? 0 : 1);
-            count = std::max(count, detail::watched_gradient::count_of(m_parameters[i].grad()));
+            count = std::max(count, detail::watched_gradient::clips_of(m_parameters[i].grad(), is_single));
         }
         return counts[0] < 0 || counts[1] < 0 ? std::nullopt : std::optional(counts[0] > counts[1]);
     }
@@ -343,7 +319,7 @@ private:
             if (!hooked.is_same(gradient)) gradient.copy_(hooked.detach().to_dense());
         }
         if (reduced.withheld.defined()) gradient.add_(reduced.withheld.narrow(0, 0, gradient.numel()).view(gradient.sizes()));
-        if (is_sharded() && gradient.defined()) gradient = at::detail::make_tensor<detail::watched_gradient>(gradient);
+        if (is_sharded() && gradient.defined()) gradient = at::detail::make_tensor<detail::watched_gradient>(gradient, m_watch);
         m_gradients.set_combined(index, std::move(gradient));
     }
 
@@ -362,6 +338,7 @@ private:
     std::vector<at::Tensor> m_parameter_samples;   // by owner
     std::array<at::Tensor, 2> m_gradient_samples;  // if sharded, from a backward pass until the step
     at::Tensor m_replica_sample;
+    std::shared_ptr<detail::gradient_watch> m_watch = std::make_shared<detail::gradient_watch>();
     std::optional<bool> m_has_common_rates;  // in the first step
 };
 

@@ -5,6 +5,8 @@
 #include <covey/train/detail/watchdog.hpp>
 #include <covey/train/session.hpp>
 
+#include <atomic>
+#include <cstdint>
 #include <memory>
 
 namespace covey::train::detail {
@@ -17,6 +19,7 @@ struct session_state {
     std::unique_ptr<checkpoint_writer> writer;  ///< null without a checkpoint location
     std::vector<std::string> damaged;
     metrics recorder;
+    std::atomic<std::uint64_t> operations{0};
 };
 
 }  // namespace covey::train::detail

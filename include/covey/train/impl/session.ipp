@@ -15,8 +15,11 @@ COVEY_INLINE const std::vector<std::string>& session::damaged() const noexcept {
 COVEY_INLINE metrics& session::recorder() noexcept { return m_state->recorder; }
 
 COVEY_INLINE task<void> session::watch(task<void> operation, std::string_view name) {
+    m_state->operations.fetch_add(1, std::memory_order_relaxed);
     return m_state->current->track(std::move(operation), std::string(name));
 }
+
+COVEY_INLINE std::uint64_t session::operations() const noexcept { return m_state->operations.load(std::memory_order_relaxed); }
 
 COVEY_INLINE task<double> session::total(double value) {
     std::span<double> one(&value, 1);
