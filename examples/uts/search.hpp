@@ -17,8 +17,8 @@ namespace uts {
 inline std::atomic<std::uint64_t> visited_here{0};
 inline std::uint64_t tell_visited() { return visited_here; }
 
-/// Visits what is below some nodes. Now and then it gives half of what it has left, the oldest nodes with most below them, to whoever has a
-/// free thread, here or on another peer; if nobody has, it is done here in the end.
+/// Visits what is below some nodes. Now and then it offers every second open node to any free thread, here or on another peer. Taking
+/// the older half instead would hand over nearly all of the work, and peers would keep stealing it back from each other.
 inline covey::task<totals> search(shape tree, std::vector<node> open) {
     constexpr std::size_t at_once = 500;  // a sixth of a millisecond
     totals all;
@@ -29,10 +29,11 @@ inline covey::task<totals> search(shape tree, std::vector<node> open) {
         visited_here.fetch_add(some.nodes, std::memory_order_relaxed);
         all.add(some);
         if (open.empty()) break;
-        const auto half = open.begin() + static_cast<std::ptrdiff_t>(open.size() / 2);
-        if (half == open.begin()) continue;
-        given.push_back(covey::spawn(covey::fn<search>, tree, std::vector<node>(open.begin(), half)));
-        open.erase(open.begin(), half);
+        if (open.size() == 1) continue;
+        std::vector<node> kept, shared;
+        for (std::size_t i = 0; i < open.size(); ++i) (i % 2 == 0 ? kept : shared).push_back(open[i]);
+        given.push_back(covey::spawn(covey::fn<search>, tree, std::move(shared)));
+        open = std::move(kept);
     }
     for (covey::future<totals>& each : given) {
         const totals some = co_await std::move(each);
