@@ -4,6 +4,8 @@
 
 #include <chrono>
 #include <cmath>
+#include <filesystem>
+#include <map>
 
 namespace covey_test_data_types {
 
@@ -50,6 +52,7 @@ TEST_CASE("expressions have the stated types, or fail with the cause", "[data]")
     CHECK(value(col("i").is_in(1, std::nullopt)) == "x: bool = null");
     CHECK(value(col("t") < "9999-12-31" && col("t") > "1970-01-01T01:00:00+01:00") == "x: bool = true");
     CHECK(value(col("d").add_months(1)) == "x: date32[day] = 2024-02-29");
+    CHECK(value(data::call("days_between", col("d"), col("d").add_months(1))) == "x: int64 = 29");
     CHECK(value(col("s").parse_time("%d/%m/%Y").cast("date") + 1 == col("d")) == "x: bool = true");
     CHECK(value(col("s").matches("^[0-9]+/01")) == "x: bool = true");
     CHECK(value(col("none") + 1 > 0 || col("none").like("a")) == "x: bool = null");
@@ -92,6 +95,98 @@ TEST_CASE("casts round, text keeps its digits, and daylight saving time has no l
     CHECK(values(times, data::call("hour", in("Australia/Sydney"))) == "18; 19; 15");
     CHECK(values(times, in("America/Chicago").cast("date")) == "2050-03-13; 2050-03-13; 9999-07-01");
     CHECK(values(times, data::call("hour", in("America/Chicago").truncate_to("day").cast("timestamp"))) == "6; 6; 5");
+}
+
+TEST_CASE("a constant keeps its value", "[data]") {
+    using namespace std::chrono_literals;
+    group peers(1);
+    const auto row = table({field("u", arrow::uint64()), field("i", arrow::int64()), field("fine", arrow::timestamp(arrow::TimeUnit::NANO)),
+                            field("coarse", arrow::timestamp(arrow::TimeUnit::MICRO))},
+                           "[[18446744073709551615, -1, -1500, -2]]");
+    const auto value = [&](const data::expression& formula) { return outcome(peers, row.with_column("x", formula).select("x")); };
+    CHECK(value(col("u") == 18'446'744'073'709'551'615ULL && col("i") != 18'446'744'073'709'551'615ULL) == "x: bool = true");
+    CHECK(value(7ULL) == "x: int64 = 7");
+    const std::chrono::sys_time<std::chrono::nanoseconds> time(-1500ns);
+    CHECK(value(col("fine") == time && col("fine").is_in(time) && col("coarse") < time) == "x: bool = true");
+    CHECK(value(col("fine") - time) == "x: duration[ns] = 0");
+    CHECK(value(data::expression(time).cast("timestamp[ns]") == col("fine")) == "x: bool = true");
+    CHECK(value(time) == "x: timestamp[us] = 1969-12-31 23:59:59.999998");
+}
+
+TEST_CASE("text is read as the value that it spells, or refused with a remedy", "[data]") {
+    group peers(1);
+    const auto value = [&](const std::string& text, const data::expression& formula) {
+        return outcome(peers, table({field("x", arrow::utf8())}, "[[null], [\"" + text + "\"]]").with_column("x", formula));
+    };
+    const data::expression x = col("x");
+    CHECK(value("0x7F", x.cast("int8")) == "x: int8 = null; 127");
+    CHECK_THAT(value("0xFF", x.cast("int8")), Contains("0xFF does not fit int8"));
+    CHECK(value("-0.125" + std::string(50, '0'), x.cast("decimal(3,2)")) == "x: decimal128(3, 2) = null; -0.13");
+    CHECK(value("0.124" + std::string(50, '9'), x.cast("decimal(3,2)")) == "x: decimal128(3, 2) = null; 0.12");
+    CHECK(value(" 10:11:12.5", x.cast("time")) == "x: time64[us] = null; 10:11:12.500000");
+    CHECK_THAT(value("25:00", x.cast("time")), Contains("\"25:00\"") && Contains("23:59:00"));
+    CHECK(value("2024-01-05T10:00:00+02:00", x.cast("timestamp[s]")) == "x: timestamp[s] = null; 2024-01-05 08:00:00");
+    CHECK_THAT(value("2024-01-05 10:00:00", x.cast("timestamp[s,tz=Asia/Tokyo]")), Contains("+01:00"));
+    CHECK_THAT(value("5.1.2024", x.cast("date")), Contains("\"5.1.2024\"") && Contains("parse_time"));
+
+    CHECK(value("2024 10 1", x.parse_time("%Y %W %w").cast("date")) == "x: date32[day] = null; 2024-03-04");
+    CHECK(value("2024-060 %V", x.parse_time("%Y-%j %%V").cast("date")) == "x: date32[day] = null; 2024-02-29");
+    CHECK_THAT(value("2024 10 1", x.parse_time("%G %V %u")), Contains("ISO weeks"));
+    CHECK_THAT(value("2024 10", x.parse_time("%Y %-U")), Contains("needs a year and a weekday"));
+    CHECK_THAT(value("060", x.parse_time("%j")), Contains("needs a year"));
+    CHECK_THAT(value("03 PM", x.parse_time("%H %p")), Contains("need each other"));
+    CHECK_THAT(value("12:30", x.parse_time("%I:%M")), Contains("need each other"));
+
+    CHECK_THAT(value("-128", data::call("abs", x.cast("int8"))), Contains("overflow of int8; cast"));
+    CHECK_THAT(value("64", data::call("power", 2, x.cast("int64"))), Contains("overflow of int64"));
+    CHECK_THAT(value("nan", x.cast("double").cast("int64")), Contains("nan does not fit int64"));
+    CHECK_THAT(value("-1", x.cast("int8").cast("uint8")), Contains("-1 does not fit uint8"));
+    CHECK_THAT(value("a", x + "b"), Contains("not defined for string and string"));
+
+    const temporary_directory folder;
+    const std::string lines = folder.write("a.jsonl", R"({"n":"0xFF","t":"10:11:12"})");
+    CHECK_THAT(outcome(peers, data::read(lines, {.column_types = "n=int8"})), Contains("0xFF does not fit"));
+    CHECK(outcome(peers, data::read(lines, {.column_types = "t=time"}).select("t")) == "t: time64[us] = 10:11:12.000000");
+    folder.write("hive/k=0xFF/a.csv", "a\n1\n");
+    CHECK_THAT(outcome(peers, data::read(folder.file("hive"), {.column_types = "k=int8"})), Contains("cannot be read as int8"));
+}
+
+TEST_CASE("a time in a zone is the same instant as text, in files and as a folder", "[data]") {
+    group peers(1);
+    const temporary_directory folder;
+    // Monrovia was 44 minutes and 30 seconds behind UTC until 1972.
+    const std::map<std::string, std::string> texts{{"Africa/Monrovia", "1970-01-01 00:00:00+0000; 2050-07-01 22:30:00+0000; null"},
+                                                   {"America/St_Johns", "1969-12-31 20:30:00-0330; 2050-07-01 20:00:00-0230; null"},
+                                                   {"+05:45", "1970-01-01 05:45:00+0545; 2050-07-02 04:15:00+0545; null"}};
+    for (const auto& [zone, expected] : texts) {
+        CAPTURE(zone);
+        const auto rows = table({field("i", arrow::int64()), field("t", arrow::timestamp(arrow::TimeUnit::SECOND, zone))},
+                                "[[1, 0], [2, 2540327400], [3, null]]");
+        CHECK(outcome(peers, rows.with_column("t", col("t").cast("string")).select("t")) == "t: string = " + expected);
+        peers[0].run(rows.write_csv(folder.file("a.csv"), {.overwrite = true}));
+        peers[0].run(rows.write_json_lines(folder.file("a.jsonl"), {.overwrite = true}));
+        peers[0].run(rows.write_parquet(folder.file("hive"), {.overwrite = true, .partition_by = "t"}));
+        for (const char* name : {"a.csv", "a.jsonl", "hive"}) {
+            const auto stored = data::read(folder.file(name), {.column_types = "t=timestamp[s,tz=UTC]"});
+            CHECK(outcome(peers, stored.with_column("t", col("t").cast("int64"))) == "i: int64, t: int64 = 1|0; 2|2540327400; 3|null");
+        }
+        const auto unquoted = data::read_text(folder.file("a.csv")).filter(!col("value").contains("\""));
+        CHECK(peers[0].run(unquoted.count()) == 3);
+    }
+}
+
+TEST_CASE("a partition's folder is not taken for null, and has a name that fits", "[data]") {
+    group peers(1);
+    const temporary_directory folder;
+    const auto rows = table({field("i", arrow::int64()), field("k", arrow::utf8())}, R"([[1, "NULL"], [2, "Null"]])");
+    peers[0].run(rows.write_parquet(folder.file("t"), {.partition_by = "k"}));
+    CHECK(std::filesystem::exists(folder.file("t/k=%4EULL")));
+    CHECK(outcome(peers, data::read(folder.file("t"))) == "i: int64, k: string = 1|NULL; 2|Null");
+
+    peers[0].run(rows.with_column("k", std::string(253, 'a')).write_delta(folder.file("fits"), {.partition_by = "k"}));
+    const auto too_long = rows.with_column("k", std::string(85, '/'));
+    CHECK_THAT(failure_of(peers[0], too_long.write_delta(folder.file("long"), {.partition_by = "k"})), Contains("255 bytes"));
+    CHECK(!std::filesystem::exists(folder.file("long")));
 }
 
 struct priced {

@@ -11,6 +11,7 @@
 #include <initializer_list>
 #include <iterator>
 #include <optional>
+#include <ratio>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -49,6 +50,9 @@ public:
     expression(T value) {
         using stored = std::conditional_t<std::same_as<T, bool> || std::same_as<T, std::uint64_t>, T, std::int64_t>;
         m_terms.push_back({.value = static_cast<stored>(value)});
+        if constexpr (std::same_as<T, unsigned long long>) {
+            if (value > INT64_MAX) m_terms[0].value = std::uint64_t{value};
+        }
     }
     template <std::floating_point T>
     expression(T value) {
@@ -60,7 +64,12 @@ public:
     }
     template <class Duration>
     expression(std::chrono::sys_time<Duration> time) {
-        m_terms.push_back({.value = std::chrono::floor<std::chrono::microseconds>(time)});
+        const auto whole = std::chrono::floor<std::chrono::microseconds>(time);
+        m_terms.push_back({.value = whole});
+        if constexpr (std::integral<typename Duration::rep> && std::ratio_less_v<typename Duration::period, std::micro>) {
+            const std::int64_t rest = std::chrono::floor<std::chrono::nanoseconds>(time - whole).count();
+            if (rest != 0) *this = apply("with_nanoseconds", {*this, rest});
+        }
     }
     template <std::integral Rep, class Period>
         requires(Period::den == 1 || 1'000'000'000 % Period::den == 0)

@@ -30,6 +30,7 @@ struct formula {
     std::shared_ptr<arrow::Scalar> value{};
     bool is_literal = false;  ///< a constant without a type of its own, which adapts to the other operand
     bool is_days = false;     ///< a duration that keeps a date a date
+    int nanoseconds = 0;      ///< of a time literal, beyond the microseconds in `value`
 
     std::string function{};  ///< if there is a kernel too, this gives the same result or fails
     std::shared_ptr<arrow::compute::FunctionOptions> options{};

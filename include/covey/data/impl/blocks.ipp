@@ -81,7 +81,7 @@ COVEY_INLINE task<block> store_block(std::vector<batch> batches, ordering order,
 COVEY_INLINE void check_same_columns(const arrow::Schema& expected, const arrow::Schema& found) {
     if (expected.Equals(found)) return;
     throw data_error("the rows of a dataset must all have the same columns, but some have (" + describe(expected) + ") and others (" +
-                     describe(found) + "); make them agree with select or as");
+                     describe(found) + "); make them agree with select, cast or as");
 }
 
 COVEY_INLINE scheduler& workers_of(const task_context& here) { return *service_host::of(here).calls().root_context().scheduler; }

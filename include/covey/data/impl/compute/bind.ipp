@@ -11,7 +11,7 @@ struct rule {
     std::function<formula(operands)> apply;
 };
 
-/// The names that Arrow also has keep their meaning.
+/// The names that Arrow also has keep their meaning, except that `abs` and `power` do not wrap around.
 inline const std::map<std::string, rule>& rules() {
     static const std::map<std::string, rule> all = [] {
         std::map<std::string, rule> made;
@@ -40,6 +40,9 @@ inline const std::map<std::string, rule>& rules() {
         made["cast"] = {2, [](operands in) { return converted(std::move(in[0]), type_named(text_constant(in[1]), "the cast")); }};
         made["field"] = {2, [](operands in) { return member_of(std::move(in[0]), text_constant(in[1])); }};
         made["round_to"] = {2, rounded};
+        for (const std::string name : {"abs", "power"}) {
+            made[name] = {0, [name](operands in) { return other_call(name + "_checked", std::move(in)); }};
+        }
 
         made["like"] = {2, [](operands in) {
                             const auto match = [pattern = text_constant(in[1])](const arrow::ArrayVector& texts) {
@@ -67,6 +70,7 @@ inline const std::map<std::string, rule>& rules() {
         }
         made["local_timestamp"] = {1, [](operands in) { return local_time(as_instant(std::move(in[0]))); }};
         made["duration"] = {2, duration_constant};
+        made["with_nanoseconds"] = {2, time_constant};
         made["add_months"] = {2, months_later};
         made["truncate_to"] = {2, [](operands in) { return truncated_time(std::move(in[0]), text_constant(in[1])); }};
         made["parse_time"] = {2, [](operands in) {

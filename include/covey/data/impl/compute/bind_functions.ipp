@@ -84,6 +84,12 @@ inline formula duration_constant(const operands& all) {
     return made;
 }
 
+inline formula time_constant(operands all) {
+    if (!all[0].is_literal || !has_type(all[0], arrow::Type::TIMESTAMP)) throw data_error("an argument must be a constant time");
+    all[0].nanoseconds = static_cast<int>(integer_constant(all[1]));
+    return std::move(all[0]);
+}
+
 inline formula text_search(const char* function, operands all) {
     const auto options = std::make_shared<cp::MatchSubstringOptions>(text_constant(all[1]));
     return arrow_call(function, list_of(as_text(std::move(all[0]))), false, options);

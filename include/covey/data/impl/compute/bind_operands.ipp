@@ -101,9 +101,18 @@ inline formula adapted_integer(const formula& number, const type_ptr& other) {
     return number;
 }
 
+/// Returns a time literal with all its digits.
+inline formula in_nanoseconds(formula time) {
+    if (time.nanoseconds == 0) return time;
+    const int128 ticks = exact_values(*as_array(time.value, 1))[0] * 1000 + time.nanoseconds;
+    if (ticks != static_cast<std::int64_t>(ticks)) throw data_error("a time with nanoseconds must be from the years 1678 to 2261");
+    return constant(std::make_shared<arrow::TimestampScalar>(static_cast<std::int64_t>(ticks), arrow::TimeUnit::NANO));
+}
+
 /// Gives a literal the type that it has beside an operand of the type `other`.
 inline formula adapted(formula f, const type_ptr& other, bool is_compared) {
     if (!f.is_literal) return f;
+    if (f.nanoseconds != 0 && (is_compared || nanoseconds_per_tick(*other) == 1)) return in_nanoseconds(std::move(f));
     if (has_type(f, arrow::Type::STRING) && (is_instant(*other) || arrow::is_time(other->id()))) return parsed_time(f, other);
     if (has_type(f, arrow::Type::STRING) && is_uuid(*other)) {
         return constant(value_of(convert(as_array(f.value, 1), other, lost_digits::refuse)->GetScalar(0)));
@@ -155,11 +164,14 @@ inline formula guarded_call(std::string function, operands arguments) {
 }
 
 inline formula converted(formula f, const type_ptr& type) {
+    if (nanoseconds_per_tick(*type) == 1) f = in_nanoseconds(std::move(f));
     f.is_literal = false;
+    f.nanoseconds = 0;
     if (f.type->Equals(*type)) return f;
     const bool can_fail = !has_type(f, arrow::Type::NA) && (!is_number(*f.type) || type->id() != arrow::Type::DOUBLE);
     formula call{.kernel = [type](const arrow::ArrayVector& in) { return convert(in[0], type, lost_digits::round); }};
-    if ((arrow::is_integer(f.type->id()) || arrow::is_string(f.type->id())) && !arrow::is_decimal(type->id()) && !is_uuid(*type)) {
+    const bool arrow_has_cast = !arrow::is_decimal(type->id()) && !is_uuid(*type) && !arrow::is_time(type->id());
+    if ((arrow::is_integer(f.type->id()) || arrow::is_string(f.type->id())) && arrow_has_cast) {
         call.function = "cast";
         call.options = std::make_shared<cp::CastOptions>(cp::CastOptions::Safe(type));
     }

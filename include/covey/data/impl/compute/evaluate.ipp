@@ -26,6 +26,20 @@ inline array_ptr as_array(const arrow::Datum& values, std::int64_t length) {
     return values.is_scalar() ? repeat(*values.scalar(), length) : values.make_array();
 }
 
+/// Arrow's messages for these two failures name no remedy.
+inline void check_call(const arrow::Status& status, const formula& call) {
+    if (status.ok()) return;
+    if (status.message() == "overflow" && call.type != nullptr) {
+        throw data_error("overflow of " + call.type->ToString() + "; cast an operand to a wider type");
+    }
+    if (status.IsNotImplemented() && status.message().find("no kernel") != std::string::npos) {
+        std::string types;
+        for (const formula& each : call.arguments) types += (types.empty() ? "" : " and ") + each.type->ToString();
+        throw data_error("the operation is not defined for " + types + "; cast an operand, or use another function");
+    }
+    check(status);
+}
+
 inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> arguments, std::int64_t length) {
     if (call.kernel) {
         arrow::ArrayVector arrays;
@@ -40,8 +54,10 @@ inline arrow::Datum apply_call(const formula& call, std::vector<arrow::Datum> ar
         each = storage_of(as_array(each, length));
         has_uuid = true;
     }
-    arrow::Datum result =
-        value_of(arrow::compute::CallFunction(call.function, arrow::compute::ExecBatch(std::move(arguments), length), call.options.get()));
+    arrow::Result<arrow::Datum> outcome =
+        arrow::compute::CallFunction(call.function, arrow::compute::ExecBatch(std::move(arguments), length), call.options.get());
+    check_call(outcome.status(), call);
+    arrow::Datum result = std::move(outcome).ValueUnsafe();
     if (has_uuid && result.type()->Equals(*storage_type(uuid_type()))) return from_storage(as_array(result, length), uuid_type());
     return result;
 }

@@ -148,10 +148,28 @@ inline std::optional<std::chrono::microseconds> extract_fraction(std::string& te
     return std::chrono::microseconds((nanoseconds + 500) / 1000);
 }
 
+/// Refuses a format with a conversion that strptime would read and then ignore.
+inline void check_time_format(std::string_view format) {
+    std::string letters;
+    for (std::size_t at = format.find('%'); at != std::string_view::npos; at = format.find('%', at + 1)) {
+        at = format.find_first_not_of("_-^#0123456789EO", at + 1);  // flags, a width and modifiers
+        if (at == std::string_view::npos) break;
+        letters += format[at];
+    }
+    const auto has = [&letters](const char* any) { return letters.find_first_of(any) != std::string::npos; };
+    const bool has_year = has("YyC");
+    const bool has_day = has("deDFcxs");
+    if (has("Z")) throw data_error("names of zones (%Z) are ambiguous; replace them with offsets, and use %z");
+    if (has("GgV") && !has_day) throw data_error("ISO weeks (%G, %g and %V) cannot be read; compute the date from their numbers");
+    if (has("UW") && !has_day && !(has_year && has("aAuw"))) throw data_error("a week (%U or %W) needs a year and a weekday; add them");
+    if (has("j") && !has_day && !has_year) throw data_error("a day of the year (%j) needs a year; add one");
+    if (has("Il") != has("pP")) throw data_error("AM or PM (%p) and an hour from 1 to 12 (%I) need each other; use both, or %H alone");
+}
+
 /// Arrow's strptime turns February 30 into a day of March.
 COVEY_INLINE array_ptr parse_times(const array_ptr& texts, const std::string& format) {
     constexpr std::size_t none = std::string_view::npos;
-    if (find_conversion(format, 'Z') != none) throw data_error("names of zones (%Z) are ambiguous; replace them with offsets, and use %z");
+    check_time_format(format);
     const std::size_t fraction_at = find_conversion(format, 'f');
     const std::string before_fraction = format.substr(0, fraction_at);
     const std::string without_fraction = fraction_at == none ? format : before_fraction + format.substr(fraction_at + 2);

@@ -250,18 +250,68 @@ inline array_ptr parse_decimals(const array_ptr& texts, const type_ptr& type) {
         arrow::Decimal128 value;
         int precision = 0;
         int scale = 0;
-        check(arrow::Decimal128::FromString(static_cast<const arrow::StringArray&>(*texts).GetView(row), &value, &precision, &scale));
+        std::string_view text = static_cast<const arrow::StringArray&>(*texts).GetView(row);
+        if (const std::size_t point = text.find('.');
+            text.size() > decimal_digits_max && point != text.npos && text.find_first_not_of("0123456789", point + 1) == text.npos) {
+            text = text.substr(0, point + 2 + static_cast<std::size_t>(scale_of(*type)));  // one more digit decides the rounding
+        }
+        check(arrow::Decimal128::FromString(text, &value, &precision, &scale));
         int128 units = int128{value.high_bits()} << 64 | value.low_bits();
         if (precision > decimal_digits_max || !rescaler(scale, *type, lost_digits::round).apply(units)) throw_unfit(*texts, row, *type);
         return units;
     });
 }
 
+[[noreturn]] inline void throw_unreadable(const arrow::Array& texts, std::int64_t row, const arrow::DataType& type) {
+    const std::string text = value_of(texts.GetScalar(row))->ToString().substr(0, 100);
+    const std::string example = arrow::is_time(type.id())   ? "23:59:00"
+                                : arrow::is_date(type.id()) ? "2026-01-31"
+                                : zone_of(type).empty()     ? "2026-01-31 23:59:00"
+                                                            : "2026-01-31 23:59:00+01:00";
+    throw data_error(
+        "\"" + text + "\" cannot be read as " + type.ToString() +
+        (is_number(type) ? "; correct it, or choose another type" : "; write it as in \"" + example + "\", or use parse_time"));
+}
+
+/// Arrow has no such cast. The texts have the type utf8.
+inline array_ptr parse_times_of_day(const array_ptr& texts, const type_ptr& type, lost_digits policy) {
+    const auto finest = std::make_shared<arrow::Time64Type>(arrow::TimeUnit::NANO);
+    const auto parse = [&](std::int64_t row) {
+        const std::string_view text = static_cast<const arrow::StringArray&>(*texts).GetView(row);
+        std::int64_t nanoseconds = 0;
+        if (!arrow::internal::ParseValue(*finest, text.data(), text.size(), &nanoseconds)) throw_unreadable(*texts, row, *type);
+        return nanoseconds;
+    };
+    return convert(compute_rows<std::int64_t>(finest, {texts}, parse), type, policy);
+}
+
+/// Arrow reads hexadecimal digits as bits, so that 0xFF is the int8 -1.
+inline array_ptr without_wrapped_values(const array_ptr& texts, array_ptr parsed) {
+    if (!arrow::is_signed_integer(parsed->type_id())) return parsed;
+    const arrow::StringArray given(convert(texts, arrow::utf8(), lost_digits::refuse)->data());
+    const exact_values numbers(*parsed);
+    for (std::int64_t row = 0; row < given.length(); ++row) {
+        if (given.IsValid(row) && !given.GetView(row).starts_with('-') && numbers[row] < 0) throw_unfit(given, row, *parsed->type());
+    }
+    return parsed;
+}
+
+/// Arrow's messages for a number out of range speak of truncation, or state another range.
+[[noreturn]] inline void throw_first_unfit(const array_ptr& values, const array_ptr& prepared, const type_ptr& type) {
+    std::int64_t first = 0;
+    for (std::int64_t count = prepared->length(); count > 1; count -= count / 2) {
+        if (arrow::compute::Cast(*prepared->Slice(first, count / 2), type).ok()) first += count / 2;
+    }
+    throw_unfit(*values, first, *type);
+}
+
 /// Reads numbers or times, through a finer type if they have more digits than `type`.
 inline array_ptr parse_rounded(const array_ptr& texts, const type_ptr& type) {
     if (type->id() == arrow::Type::DECIMAL128) return parse_decimals(texts, type);
+    if (arrow::is_time(type->id())) return parse_times_of_day(texts, type, lost_digits::round);
     const arrow::Result<array_ptr> exact = arrow::compute::Cast(*texts, type);
-    if (exact.ok()) return *exact;
+    if (exact.ok()) return without_wrapped_values(texts, *exact);
+    if (!exact.status().IsInvalid()) check(exact.status());
     if (arrow::is_integer(type->id())) {
         try {
             return convert(parse_decimals(texts, arrow::decimal128(decimal_digits_max, 0)), type, lost_digits::round);
@@ -273,12 +323,15 @@ inline array_ptr parse_rounded(const array_ptr& texts, const type_ptr& type) {
         for (const arrow::TimeUnit::type unit : {arrow::TimeUnit::MICRO, arrow::TimeUnit::NANO}) {
             arrow::Result<array_ptr> finer = arrow::compute::Cast(*texts, arrow::timestamp(unit, zone));
             if (!finer.ok() && zone == "UTC") finer = arrow::compute::Cast(*texts, arrow::timestamp(unit));
+            if (!finer.ok() && zone.empty() && type->id() == arrow::Type::TIMESTAMP) {
+                finer = arrow::compute::Cast(*texts, arrow::timestamp(unit, "UTC"));
+            }
             if (finer.ok()) return convert(*finer, type, lost_digits::round);
         }
     }
     // Whether a value is accepted must not depend on the spelling of its neighbours.
     const std::int64_t half = texts->length() / 2;
-    if (half == 0) return value_of(exact);
+    if (half == 0) throw_unreadable(*texts, 0, *type);
     return value_of(arrow::Concatenate({parse_rounded(texts->Slice(0, half), type), parse_rounded(texts->Slice(half), type)}));
 }
 
@@ -356,6 +409,11 @@ COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lo
 
     initialize_arrow();
     if ((arrow::is_date(to) || arrow::is_time(to)) && !zone_of(*values->type()).empty()) return convert(local_times(values), type, policy);
+    if (arrow::is_string(to) && has_local_text(*values->type())) return convert(format_local_times(values), type, policy);
+    if (arrow::is_string(from) && policy == lost_digits::refuse) {
+        if (arrow::is_time(to)) return parse_times_of_day(convert(values, arrow::utf8(), policy), type, policy);
+        if (arrow::is_integer(to)) return without_wrapped_values(values, value_of(arrow::compute::Cast(*values, type)));
+    }
     array_ptr prepared = convert_members(values, *type, policy);
     auto options = arrow::compute::CastOptions::Safe();
     if (policy == lost_digits::round) {
@@ -373,7 +431,9 @@ COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lo
         options.allow_float_truncate = arrow::is_integer(from);
         options.allow_time_truncate = true;
     }
-    return value_of(arrow::compute::Cast(*prepared, type, options));
+    const arrow::Result<array_ptr> cast = arrow::compute::Cast(*prepared, type, options);
+    if (cast.status().IsInvalid() && is_number(*values->type()) && arrow::is_integer(to)) throw_first_unfit(values, prepared, type);
+    return value_of(cast);
 }
 
 }  // namespace covey::data::detail

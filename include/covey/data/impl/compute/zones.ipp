@@ -4,10 +4,14 @@
 #include <covey/data/detail/types.hpp>
 
 #include <arrow/array/array_primitive.h>
+#include <arrow/array/builder_binary.h>
 #include <arrow/compute/api_scalar.h>
+#include <arrow/compute/cast.h>
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
+#include <string>
 #include <vector>
 
 namespace covey::data::detail {
@@ -74,6 +78,39 @@ inline array_ptr instants_in(const std::string& zone, const array_ptr& local) {
         const arrow::Datum into_gap = value_of(cp::Subtract(in, value_of(cp::LocalTimestamp(before_gap))));
         return value_of(cp::Add(before_gap, into_gap));
     });
+}
+
+/// Returns true for a timestamp whose text has an offset instead of "Z".
+inline bool has_local_text(const arrow::DataType& type) { return !zone_of(type).empty() && zone_of(type) != "UTC"; }
+
+/// Returns local times with their offsets, as utf8. An offset in ISO 8601 has no seconds, so a time whose offset has some, such as Paris
+/// until 1911, is written in UTC. Arrow's cast would drop them and so change the instant.
+inline array_ptr format_local_times(const array_ptr& instants) {
+    const array_ptr local = local_times(instants);
+    const std::int64_t ticks_per_minute = 60'000'000'000 / nanoseconds_per_tick(*instants->type());
+    const auto* const ticks = instants->data()->GetValues<std::int64_t>(1);
+    const auto* const local_ticks = local->data()->GetValues<std::int64_t>(1);
+    const auto minutes_ahead = [&](std::int64_t row) {
+        std::int64_t offset = 0;  // it overflows if the local time has wrapped around
+        const bool is_whole = !__builtin_sub_overflow(local_ticks[row], ticks[row], &offset) && offset % ticks_per_minute == 0;
+        return is_whole ? offset / ticks_per_minute : 0;
+    };
+    const array_ptr shown = compute_rows<std::int64_t>(
+        local->type(), {instants}, [&](std::int64_t row) { return minutes_ahead(row) == 0 ? ticks[row] : local_ticks[row]; });
+    const arrow::StringArray clocks(value_of(arrow::compute::Cast(*shown, arrow::utf8()))->data());
+    arrow::StringBuilder builder;
+    std::string text;
+    for (std::int64_t row = 0; row < clocks.length(); ++row) {
+        if (clocks.IsNull(row)) {
+            check(builder.AppendNull());
+            continue;
+        }
+        const std::int64_t minutes = minutes_ahead(row);
+        text.assign(clocks.GetView(row)).append(minutes < 0 ? "-" : "+");
+        text.append(std::to_string(10'000 + std::abs(minutes) / 60 * 100 + std::abs(minutes) % 60), 1);
+        check(builder.Append(text));
+    }
+    return value_of(builder.Finish());
 }
 
 }  // namespace covey::data::detail

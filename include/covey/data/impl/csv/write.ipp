@@ -4,6 +4,7 @@
 #include <covey/core/config.hpp>
 #include <covey/data/detail/csv_dialect.hpp>
 #include <covey/data/detail/format.hpp>
+#include <covey/data/detail/types.hpp>
 
 #include <arrow/array/array_binary.h>
 #include <arrow/array/builder_binary.h>
@@ -93,7 +94,15 @@ public:
                 }
             }
         }
-        check(m_writer->WriteRecordBatch(*arrow::RecordBatch::Make(m_schema, rows->num_rows(), std::move(columns))), doing);
+        // Arrow's writer chooses the quoting by its own schema, so these texts stay unquoted.
+        arrow::FieldVector fields = m_schema->fields();
+        for (std::size_t i = 0; i < columns.size(); ++i) {
+            if (zone_of(*columns[i]->type()).empty()) continue;
+            columns[i] = cast_column(columns[i], arrow::utf8(), fields[i]->name());
+            fields[i] = fields[i]->WithType(arrow::utf8());
+        }
+        const batch texts = arrow::RecordBatch::Make(arrow::schema(std::move(fields)), rows->num_rows(), std::move(columns));
+        check(m_writer->WriteRecordBatch(*texts), doing);
     }
 
     void finish() override { check(m_writer->Close(), doing); }

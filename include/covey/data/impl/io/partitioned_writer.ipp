@@ -85,6 +85,11 @@ private:
                                  " would be read as null; replace it");
             }
             if (m_converter && !zone_of(*rows.column(key)->type()).empty()) std::ranges::replace(*value, ' ', 'T');
+            constexpr std::size_t name_bytes_max = 255;
+            if (!m_where.is_remote() && hive_folders({values.back()}).size() - 1 > name_bytes_max) {
+                throw data_error("cannot partition by " + in_quotes(name) + ", because the folder name for " + in_quotes(*value) +
+                                 " would exceed 255 bytes when it is percent-encoded; partition by a shorter column");
+            }
         }
         return values;
     }

@@ -2,11 +2,11 @@
 #pragma once
 
 #include <covey/data/impl/io/location.ipp>
-#include <covey/data/uuid.hpp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/cast.h>
 #include <arrow/scalar.h>
+#include <arrow/util/string.h>
 
 #include <charconv>
 
@@ -37,7 +37,10 @@ inline std::string hive_folders(const partition_list& values) {
     for (const auto& [key, value] : values) {
         std::string name = arrow::util::UriEscape(key);
         if (is_hidden(name)) name.replace(0, 1, name[0] == '_' ? "%5F" : "%2E");
-        path.append(name).append("=").append(value ? arrow::util::UriEscape(*value) : std::string(hive_null)).append("/");
+        std::string text = value ? arrow::util::UriEscape(*value) : std::string(hive_null);
+        // DuckDB would read this word as null.
+        if (arrow::internal::AsciiEqualsCaseInsensitive(text, "null")) text.replace(0, 1, text[0] == 'N' ? "%4E" : "%6E");
+        path.append(name).append("=").append(text).append("/");
     }
     return path;
 }
@@ -73,19 +76,18 @@ inline schema_ptr partition_schema(const source& from, const listing& files, con
 inline std::shared_ptr<arrow::Scalar> partition_scalar(const input_file& file, const partition_list::value_type& entry,
                                                        const type_ptr& type) {
     if (!entry.second) return arrow::MakeNullScalar(type);
-    if (is_uuid(*type)) {
-        if (const std::optional<uuid> value = uuid::parse(*entry.second)) {
-            return value_of(cast_column(repeat(arrow::StringScalar(value->text()), 1), type, entry.first)->GetScalar(0));
+    if (const arrow::StringScalar text(*entry.second); text.ValidateFull().ok()) {
+        arrow::DataTypeVector spellings{type};
+        if (type->id() == arrow::Type::TIMESTAMP)
+            spellings.push_back(arrow::timestamp(static_cast<const arrow::TimestampType&>(*type).unit()));
+        for (const type_ptr& each : spellings) {
+            try {
+                return value_of(cast_column(cast_column(repeat(text, 1), each, entry.first), type, entry.first)->GetScalar(0));
+            } catch (const data_error&) {
+                continue;
+            }
         }
     }
-    const arrow::Datum text(std::make_shared<arrow::StringScalar>(*entry.second));
-    arrow::Result<arrow::Datum> value =
-        text.scalar()->ValidateFull().ok() && !is_uuid(*type) ? arrow::compute::Cast(text, type) : arrow::Status::Invalid("not a value");
-    if (!value.ok() && type->id() == arrow::Type::TIMESTAMP) {
-        value = arrow::compute::Cast(text, arrow::timestamp(static_cast<const arrow::TimestampType&>(*type).unit()));
-        if (value.ok()) value = arrow::compute::Cast(*value, type);
-    }
-    if (value.ok()) return value->scalar();
     fail(file.path, "the partition value " + in_quotes(*entry.second) + " of column " + in_quotes(entry.first) + " cannot be read as " +
                         type->ToString() + "; declare another type, or rename the folder");
 }

@@ -172,6 +172,7 @@ private:
             if (plan.own_index < 0) continue;
             const type_ptr own = plain_type(m_own_schema->field(plan.own_index)->type());
             if (own->id() == arrow::Type::NA || own->Equals(*field.type())) continue;
+            if (arrow::is_string(own->id()) && arrow::is_time(field.type()->id())) continue;
             if (arrow::compute::CanCast(*storage_type(own), *storage_type(field.type()))) continue;
             fail(m_file.path, "column " + in_quotes(field.name()) + " has the type " + own->ToString() + " and cannot be read as " +
                                   field.type()->ToString() + "; read it with its own type");
