@@ -51,6 +51,7 @@ double duckdb_seconds(const std::string& program, const std::string& folder, con
     std::ofstream(folder + "/query.sql") << "SET autoinstall_known_extensions = false;\nSET threads = 2;\n"
                                          << setup << "\n.timer on\n"
                                          << statement << "\n;\n";
+    static_cast<void>(std::fflush(stdout));  // or the child prints the buffered lines again
     const pid_t child = fork();
     if (child == 0) {
         if (chdir(folder.c_str()) == 0 && std::freopen("query.sql", "r", stdin) != nullptr &&
