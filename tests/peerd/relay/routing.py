@@ -1,7 +1,9 @@
 """Where the relay sends requests, also when replicas and hosts fail: routing.py CASE"""
 
 import signal
+import socket
 import sys
+import time
 from collections import Counter
 
 from harness import run_case, until
@@ -46,7 +48,8 @@ def keys():
     before = owners(one, lambda i: request(headers=f"user: /{i}\r\n"))
     assert min(before.count(name) for name in "abc") >= 7, before
     for key, make in (("cookie:id", lambda i: request(headers=f"Cookie: xid=1\r\nCookie: a=b; id=/{i}\r\n")),
-                      ("query:id", lambda i: request(target=f"/?xid=1&id=%2F{i}")), ("path", lambda i: request(target=f"/{i}?a"))):
+                      ("query:id", lambda i: request(target=f"/?xid=1&id=%2F{i}")), ("query:a!", lambda i: request(target=f"/?a%21=/{i}")),
+                      ("path", lambda i: request(target=f"/{i}?a"))):
         other("options", 0, 9, LONG_MS, key)
         assert owners(other, make) == before, key
     assert set(owners(one, lambda _: request())) == set("abc")
@@ -87,6 +90,50 @@ def waiting():
     relay("refusing", 0)
     relay("options", 1, 4, 30)
     assert connect(relay.port, request()).status() == 503
+
+
+def burst():
+    """Requests wait in order, not in the kernel's retries, for a program with one thread and a short listen backlog."""
+    for relay, replica, host in both_ways():
+        replica.listener.listen(2)
+        clients = []
+        for i in range(60):
+            clients.append(connect(relay.port, request("POST", f"/{i}")))
+            if host is relay:
+                relay.wait(in_flight=i + 1)
+        order = []
+        for _ in clients:
+            server = Wire(replica.listener.accept()[0])
+            order.append(int(server.head().split()[1][1:]))
+            server.send(OK)
+            server.close()
+            clients[order[-1]].expect(OK)
+        assert (order if host is relay else sorted(order)) == list(range(60)), order
+        relay.wait(failures=0)
+
+
+def starvation():
+    """A program that serves one connection until it closes gets to the next one, although the first is in constant use."""
+    for relay, replica, _ in both_ways():
+        first, server = connect(relay.port, request()), take(replica)
+        server.head()
+        second = connect(relay.port, request("POST"))
+        relay.wait(in_flight=2)
+        for _ in range(500):
+            server.send(OK)
+            first.expect(OK)
+            first.send(request())
+            if not server.socket.recv(1, socket.MSG_PEEK):
+                break
+            server.head()
+            time.sleep(0.01)
+        else:
+            raise AssertionError("the second connection never gets its turn")
+        for client in (second, first):
+            server = Wire(replica.listener.accept()[0])
+            server.head()
+            server.send(OK)
+            client.expect(OK)
 
 
 def retries():
@@ -210,4 +257,5 @@ def closing():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (balance, keys, waiting, retries, withdrawal, silence, lost, secrets, closing)}[sys.argv[1]])
+    CASES = (balance, keys, waiting, burst, starvation, retries, withdrawal, silence, lost, secrets, closing)
+    run_case({case.__name__: case for case in CASES}[sys.argv[1]])

@@ -9,7 +9,8 @@
 
 namespace peerd::relaying {
 
-channel::channel(activity& owner, descriptor socket) : m_socket(owner, std::move(socket)) {
+void channel::set_socket(descriptor socket) {
+    m_socket.reset(std::move(socket));
     if (m_socket.get() < 0) fail();
 }
 

@@ -16,7 +16,7 @@ public:
     static constexpr std::size_t window = std::size_t{64} << 10;
 
     /// Without a socket, it has failed.
-    channel(activity& owner, descriptor socket);
+    channel(activity& owner, descriptor socket) : channel(owner) { set_socket(std::move(socket)); }
     virtual ~channel() = default;
 
     void set_owner(activity& owner) noexcept { m_socket.set_owner(owner); }
@@ -48,6 +48,10 @@ public:
     void abort() noexcept;
 
 protected:
+    /// Does nothing until it has a socket.
+    explicit channel(activity& owner) : m_socket(owner, descriptor()) {}
+    /// Call it only before the channel is established.
+    void set_socket(descriptor socket);
     /// Takes what the socket has delivered, which is empty at its end.
     virtual void on_received(std::string_view bytes);
     void add_input(std::string_view bytes) { m_input.append(bytes.data(), bytes.size()); }

@@ -43,6 +43,7 @@ bool exchange::advance() {
     if (m_outcome != outcome::undecided) return false;
     if (!m_is_connected) return reach_replica();
     const bool has_transferred = m_connection->transfer();
+    if (!m_connection->input().empty()) stop_counting_as_new();
     bool has_moved = forward_request();
     if (m_connection) has_moved |= forward_response();
     if (!m_connection || check_end()) return true;
@@ -59,9 +60,13 @@ bool exchange::reach_replica() {
             m_connection = replica->reuse(m_owner, m_can_retry && !m_facts.has_body && m_retries == 0);
             m_is_reused = m_connection != nullptr;
         }
-        if (!m_connection) m_connection = replica->connect(m_owner);
+        if (!m_connection) {
+            m_connection = replica->connect(m_owner);
+            m_is_new = true;
+            replica->add_new_connection();
+        }
         has_moved = m_connection->transfer();
-        if (m_connection->has_failed() || replica->is_silent()) {
+        if (m_connection->has_failed() || !replica->is_usable()) {
             if (m_connection->has_failed()) replica->eject();
             abort_connection();
             m_ticket.acquire();
@@ -244,7 +249,12 @@ void exchange::send_prefix(std::size_t length) {
 
 void exchange::send_to_client(std::string_view bytes) { m_client.send(bytes.substr(std::exchange(m_prefix_sent, 0))); }
 
+void exchange::stop_counting_as_new() noexcept {
+    if (std::exchange(m_is_new, false)) m_ticket.replica()->remove_new_connection();
+}
+
 void exchange::abort_connection() noexcept {
+    stop_counting_as_new();
     if (m_connection) m_connection->abort();
     m_connection.reset();
     m_is_connected = false;

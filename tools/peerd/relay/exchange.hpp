@@ -39,6 +39,7 @@ private:
     void forbid_retry() noexcept;
     void send_prefix(std::size_t length);
     void send_to_client(std::string_view bytes);
+    void stop_counting_as_new() noexcept;
     void abort_connection() noexcept;
     void fail(int status, std::string_view reason);
     void end(outcome result) noexcept;
@@ -62,6 +63,7 @@ private:
     outcome m_outcome = outcome::undecided;
     bool m_can_retry = false;
     bool m_is_connected = false;
+    bool m_is_new = false;  // the replica counts the connection as one without a response
     bool m_is_reused = false;
     bool m_is_reusable = false;
     bool m_keeps_client = false;

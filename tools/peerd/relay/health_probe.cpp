@@ -1,7 +1,6 @@
 #include <peerd/relay/health_probe.hpp>
 
 #include <peerd/relay/http_head.hpp>
-#include <peerd/relay/sockets.hpp>
 
 namespace peerd::relaying {
 
@@ -9,7 +8,7 @@ health_probe::health_probe(reactor& loop, health_check check, std::shared_ptr<pr
     : activity(loop),
       m_check(std::move(check)),
       m_result(std::move(result)),
-      m_connection(*this, dial(m_check.port)),
+      m_connection(*this, m_check.port),
       m_deadline(loop.now() + m_check.timeout) {}
 
 health_probe::~health_probe() {

@@ -1,8 +1,8 @@
 // One health check of a replica on this machine.
 #pragma once
 
-#include <peerd/relay/channel.hpp>
 #include <peerd/relay/relay.hpp>
+#include <peerd/relay/replica_channel.hpp>
 
 #include <covey/task/event.hpp>
 
@@ -27,7 +27,7 @@ private:
 
     health_check m_check;
     std::shared_ptr<probe_result> m_result;  // null once reported
-    channel m_connection;
+    replica_channel m_connection;            // does not queue behind requests
     clock::time_point m_deadline;
     bool m_is_connected = false;
 };

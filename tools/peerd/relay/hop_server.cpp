@@ -75,7 +75,7 @@ private:
     void connect() {
         if (!m_offer) m_offer.emplace(m_server.m_offers, m_hop.wanted_replica(), *this);
         if (m_offer->port() == 0) return finish();
-        if (!m_replica) m_replica.emplace(*this, dial(m_offer->port()));
+        if (!m_replica) m_replica = m_offer->connect(*this);
         m_replica->transfer();
         if (m_replica->has_failed()) return finish();
         m_is_opened = m_replica->is_established();
@@ -99,7 +99,7 @@ private:
     accepted_socket::permit m_permit;
     hop_channel m_hop;
     std::optional<offer_table::subscription> m_offer;
-    std::optional<channel> m_replica;
+    std::unique_ptr<channel> m_replica;
     std::optional<clock::time_point> m_deadline;
     std::optional<std::list<connection*>::iterator> m_pending;
     bool m_is_opened = false;

@@ -1,7 +1,7 @@
 // The replicas of this machine that take requests, and who is connected to them.
 #pragma once
 
-#include <peerd/relay/reactor.hpp>
+#include <peerd/relay/replica_channel.hpp>
 
 #include <string>
 
@@ -29,7 +29,13 @@ public:
         /// Returns 0 unless the replica is offered.
         std::uint16_t port() const {
             const auto found = m_table.m_ports.find(m_entry->first);
-            return found != m_table.m_ports.end() ? found->second : std::uint16_t{0};
+            return found != m_table.m_ports.end() ? found->second.port : std::uint16_t{0};
+        }
+        /// The connection has failed unless the replica is offered.
+        std::unique_ptr<channel> connect(activity& owner) const {
+            const auto found = m_table.m_ports.find(m_entry->first);
+            if (found == m_table.m_ports.end()) return std::make_unique<channel>(owner, descriptor());
+            return std::make_unique<replica_channel>(owner, found->second.port, found->second.waiting);
         }
 
     private:
@@ -39,7 +45,7 @@ public:
 
     /// Port 0 withdraws the replica.
     void set(const std::string& id, std::uint16_t port) {
-        const bool has_changed = port == 0 ? m_ports.erase(id) != 0 : std::exchange(m_ports[id], port) != port;
+        const bool has_changed = port == 0 ? m_ports.erase(id) != 0 : std::exchange(m_ports[id].port, port) != port;
         if (!has_changed) return;
         for (auto [each, end] = m_users.equal_range(id); each != end; ++each) each->second->wake();
     }
@@ -51,7 +57,12 @@ public:
     }
 
 private:
-    std::map<std::string, std::uint16_t> m_ports;
+    struct offer {
+        std::uint16_t port = 0;
+        std::shared_ptr<replica_channel::queue> waiting = std::make_shared<replica_channel::queue>();
+    };
+
+    std::map<std::string, offer> m_ports;
     user_map m_users;
 };
 

@@ -57,23 +57,21 @@ void activity::finish() noexcept {
     m_loop.m_finished.splice(m_loop.m_finished.end(), m_loop.m_activities, m_entry);
 }
 
-watched_socket::watched_socket(activity& owner, descriptor socket)
-    : m_loop(owner.loop()), m_owner(&owner), m_socket(std::move(socket)), m_events(EPOLLIN | EPOLLOUT) {
-    if (!m_socket) return;
-    reactor::io& io = *m_loop.m_io;
-    const auto index = static_cast<std::size_t>(get());
-    while (io.slots.size() <= index) io.slots.emplace_back(m_loop);
-    if (io.poller->control(EPOLL_CTL_ADD, get(), EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET, &io.slots[index])) {
-        io.slots[index].socket = this;
-    } else {
-        m_socket.reset();
+void watched_socket::reset(descriptor socket) {
+    if (m_socket) {
+        m_loop.m_io->slots[static_cast<std::size_t>(get())].socket = nullptr;
+        m_loop.m_io->poller->control(EPOLL_CTL_DEL, get(), 0, nullptr);  // closing is not enough while a forked child has a copy
     }
-}
-
-watched_socket::~watched_socket() {
-    if (!m_socket) return;
-    m_loop.m_io->slots[static_cast<std::size_t>(get())].socket = nullptr;
-    m_loop.m_io->poller->control(EPOLL_CTL_DEL, get(), 0, nullptr);  // closing is not enough while a forked child has a copy
+    m_socket.reset();
+    m_events = 0;
+    if (!socket) return;
+    reactor::io& io = *m_loop.m_io;
+    const auto index = static_cast<std::size_t>(socket.get());
+    while (io.slots.size() <= index) io.slots.emplace_back(m_loop);
+    if (!io.poller->control(EPOLL_CTL_ADD, socket.get(), EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET, &io.slots[index])) return;
+    io.slots[index].socket = this;
+    m_socket = std::move(socket);
+    m_events = EPOLLIN | EPOLLOUT;
 }
 
 reactor::lock::lock(reactor& loop) : m_loop(loop) {

@@ -68,11 +68,13 @@ private:
 class watched_socket {
 public:
     /// Is empty if `socket` is, or if it cannot be watched.
-    watched_socket(activity& owner, descriptor socket);
-    ~watched_socket();
+    watched_socket(activity& owner, descriptor socket) : m_loop(owner.loop()), m_owner(&owner) { reset(std::move(socket)); }
+    ~watched_socket() { reset(descriptor()); }
     watched_socket(const watched_socket&) = delete;
     watched_socket& operator=(const watched_socket&) = delete;
 
+    /// Closes the socket that it has.
+    void reset(descriptor socket);
     int get() const noexcept { return m_socket.get(); }
     reactor& loop() const noexcept { return m_loop; }
     void set_owner(activity& owner) noexcept { m_owner = &owner; }
@@ -87,7 +89,7 @@ private:
     reactor& m_loop;
     activity* m_owner;
     descriptor m_socket;
-    std::uint32_t m_events;
+    std::uint32_t m_events = 0;
 };
 
 /// It has a pool of one thread to itself, so that the daemon's other work delays neither requests nor heartbeats.

@@ -10,11 +10,14 @@ namespace peerd::relaying {
 
 namespace {
 
+std::string as_written(std::string_view text) { return std::string(text); }
+std::string query_decoded(std::string_view text) { return covey::util::percent_decoded(text, ' ').value_or(std::string(text)); }
+
 /// Returns the value of `name` in a list of NAME=VALUE.
-std::string_view value_in(std::string_view list, char separator, std::string_view name) {
+std::string value_in(std::string_view list, char separator, std::string_view name, std::string (*decode)(std::string_view)) {
     while (!list.empty()) {
         std::string_view pair = trimmed(take_until(list, separator));
-        if (take_until(pair, '=') == name) return pair;
+        if (decode(take_until(pair, '=')) == name) return decode(pair);
     }
     return {};
 }
@@ -46,13 +49,10 @@ std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_vi
     const std::string_view path = take_until(query, '?');
     std::string value;
     if (m_source == source::header) value = header_value(head, m_name, ", ");
-    if (m_source == source::cookie) value = value_in(header_value(head, "cookie", ";"), ';', m_name);
+    if (m_source == source::cookie) value = value_in(header_value(head, "cookie", ";"), ';', m_name, as_written);
     if (m_source == source::client) value = client;
     if (m_source == source::path) value = covey::util::percent_decoded(path).value_or(std::string(path));
-    if (m_source == source::query) {
-        value = value_in(query, '&', m_name);
-        value = covey::util::percent_decoded(value, ' ').value_or(value);
-    }
+    if (m_source == source::query) value = value_in(query, '&', m_name, query_decoded);
     if (value.empty()) return std::nullopt;
     return route_hash(value);
 }

@@ -9,6 +9,7 @@ namespace {
 /// Below the keep-alive time of common servers, so that none closes a connection just as a request is sent on it.
 constexpr auto idle_upstream_timeout = 1s;
 constexpr auto proof_of_keep_alive = 250ms;
+constexpr auto starvation_time = 100ms;
 constexpr std::size_t max_idle_upstreams = 1024;
 constexpr auto trial_interval = 250ms;
 constexpr auto trial_timeout = 3s;
@@ -62,7 +63,7 @@ std::unique_ptr<hop_channel> upstream::dial_daemon(activity& owner) {
 }
 
 std::unique_ptr<channel> upstream::connect(activity& owner) {
-    if (!m_keys) return std::make_unique<channel>(owner, m_port != 0 ? dial(m_port) : descriptor());
+    if (!m_keys) return m_offer ? m_offer->connect(owner) : std::make_unique<channel>(owner, descriptor());
     std::unique_ptr<hop_channel> connection = dial_daemon(owner);
     connection->send_frame(hop_frame::open, m_id);
     return connection;
@@ -85,10 +86,30 @@ void upstream::keep(std::unique_ptr<channel> connection, bool was_reused) {
     m_keeps_alive |= was_reused;
     while (connection->transfer() && is_clean(*connection)) {}
     if (connection->is_withdrawn()) eject();
-    if (!is_usable() || !is_clean(*connection) || m_idle.size() >= max_idle_upstreams) return;
+    if (!is_usable() || !is_clean(*connection) || m_idle.size() >= max_idle_upstreams || should_free_thread()) return;
     connection->set_owner(*this);
     m_idle.push_back({std::move(connection), loop().now() + idle_upstream_timeout});
     wake_by(m_idle.front().expiry);
+}
+
+void upstream::add_new_connection() {
+    if (m_new_connections++ == 0) m_last_progress = loop().now();
+    if (!m_idle.empty()) wake_by(m_last_progress + starvation_time);
+}
+
+void upstream::remove_new_connection() noexcept {
+    --m_new_connections;
+    m_last_progress = loop().now();
+}
+
+/// Many servers have one thread, or a few, and give each to one connection until that closes. So while new connections get no
+/// response, kept ones are closed one by one.
+bool upstream::should_free_thread() {
+    if (m_new_connections == 0) return false;
+    const bool is_due = loop().now() >= m_last_progress + starvation_time;
+    if (is_due) m_last_progress = loop().now();
+    wake_by(m_last_progress + starvation_time);
+    return is_due;
 }
 
 void upstream::step() {
@@ -115,6 +136,7 @@ void upstream::check_idle() {
         return has_expired;
     });
     if (!is_usable()) close_idle();
+    if (!m_idle.empty() && should_free_thread()) m_idle.erase(m_idle.begin());
     if (!m_idle.empty()) wake_by(m_idle.front().expiry);
 }
 

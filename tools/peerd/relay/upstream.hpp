@@ -41,6 +41,10 @@ public:
     std::unique_ptr<channel> reuse(activity& owner, bool can_retry);
     /// Takes a connection whose request has been answered.
     void keep(std::unique_ptr<channel> connection, bool was_reused);
+    /// Count the requests on new connections that have no byte of a response yet. @{
+    void add_new_connection();
+    void remove_new_connection() noexcept;
+    /// @}
     void close_idle() noexcept {
         m_idle.clear();
         m_keeps_alive = false;
@@ -55,6 +59,7 @@ private:
     void step() override;
     void on_exception() noexcept override {}
     void check_idle();
+    bool should_free_thread();
     void try_to_readmit();
     void exchange_heartbeats();
     std::unique_ptr<hop_channel> dial_daemon(activity& owner);
@@ -64,6 +69,8 @@ private:
     std::list<activity*> m_requests;
     std::uint64_t m_total_requests = 0;
     std::vector<idle_connection> m_idle;  // the oldest first
+    std::size_t m_new_connections = 0;
+    clock::time_point m_last_progress;  // of those
     bool m_keeps_alive = false;
     bool m_is_ejected = false;
     std::unique_ptr<channel> m_trial;

@@ -1,0 +1,43 @@
+#include <peerd/relay/replica_channel.hpp>
+
+#include <peerd/relay/sockets.hpp>
+
+#include <covey/util/backoff.hpp>
+
+namespace peerd::relaying {
+
+namespace {
+
+/// On loopback, a handshake that is not dropped is over long before the first pause.
+constexpr covey::util::backoff redial_backoff{4ms, 32ms};
+
+}  // namespace
+
+replica_channel::replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<queue> waiting)
+    : channel(owner), m_port(port), m_queue(std::move(waiting)), m_entry(m_queue->insert(m_queue->end(), &owner)) {}
+
+bool replica_channel::is_established() {
+    if (!m_entry) return true;
+    if (*m_entry != m_queue->begin() || has_failed()) return false;
+    activity& owner = ***m_entry;
+    if (owner.loop().now() >= m_next_attempt && (m_attempts == 0 || !channel::is_established())) {
+        set_socket(dial(m_port));
+        m_next_attempt = owner.loop().now() + redial_backoff.at(m_attempts++);
+    }
+    if (channel::is_established()) {
+        leave_queue();
+        return true;
+    }
+    has_failed() ? owner.wake() : owner.wake_by(m_next_attempt);
+    return false;
+}
+
+void replica_channel::leave_queue() noexcept {
+    if (!m_entry) return;
+    const bool was_first = *m_entry == m_queue->begin();
+    m_queue->erase(*m_entry);
+    m_entry.reset();
+    if (was_first && !m_queue->empty()) m_queue->front()->wake();
+}
+
+}  // namespace peerd::relaying

@@ -1,0 +1,32 @@
+// A connection to a replica on this machine, which waits for its turn while the replica's listen backlog is full.
+//
+// The kernel would repeat the dropped handshakes of a burst at the same moments, after 1, 2, 4... seconds. That is slow, and some
+// then look established although the replica never gets them, so their requests are lost.
+#pragma once
+
+#include <peerd/relay/channel.hpp>
+
+namespace peerd::relaying {
+
+class replica_channel final : public channel {
+public:
+    /// The owners of the channels to one replica that are not established yet. Only the first dials.
+    using queue = std::list<activity*>;
+
+    /// Call `is_established` at each step until it returns true.
+    replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<queue> waiting = std::make_shared<queue>());
+    ~replica_channel() override { leave_queue(); }
+
+    bool is_established() override;
+
+private:
+    void leave_queue() noexcept;
+
+    std::uint16_t m_port;
+    std::shared_ptr<queue> m_queue;
+    std::optional<queue::iterator> m_entry;
+    unsigned m_attempts = 0;
+    clock::time_point m_next_attempt;
+};
+
+}  // namespace peerd::relaying
