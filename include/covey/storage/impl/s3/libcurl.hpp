@@ -7,7 +7,19 @@
 
 namespace covey::storage::detail::s3 {
 
-class libcurl : shared_library {
+/// A base class, so that an old version is reported before a function that it lacks.
+class initialized_libcurl : public shared_library {
+protected:
+    initialized_libcurl() : shared_library("libcurl.so.4", "libcurl (Debian: libcurl4)") {
+        COVEY_LOADED_FUNCTION(version, curl_version_info);
+        COVEY_LOADED_FUNCTION(global_init, curl_global_init);
+        // Older versions cannot sign an upload.
+        if (version(CURLVERSION_NOW)->version_num < 0x075800) throw storage_error("S3 needs libcurl 7.88 or later");
+        if (global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) throw storage_error("libcurl cannot be initialized");
+    }
+};
+
+class libcurl : initialized_libcurl {
 public:
     /// Throws storage_error if the library is missing or too old.
     static const libcurl& get() {
@@ -15,37 +27,16 @@ public:
         return instance;
     }
 
-    decltype(&curl_easy_init) init = nullptr;
-    decltype(&curl_easy_cleanup) cleanup = nullptr;
-    decltype(&curl_easy_reset) reset = nullptr;
-    decltype(&curl_easy_setopt) set_option = nullptr;
-    decltype(&curl_easy_perform) perform = nullptr;
-    decltype(&curl_easy_getinfo) get_info = nullptr;
-    decltype(&curl_easy_header) header = nullptr;
-    decltype(&curl_easy_strerror) describe = nullptr;
-    decltype(&curl_slist_append) append = nullptr;
-    decltype(&curl_slist_free_all) free_list = nullptr;
-
-private:
-    libcurl() : shared_library("libcurl.so.4", "libcurl (Debian: libcurl4)") {
-        decltype(&curl_version_info) version = nullptr;
-        decltype(&curl_global_init) global_init = nullptr;
-        load(version, "curl_version_info");
-        load(global_init, "curl_global_init");
-        // Older versions cannot sign an upload.
-        if (version(CURLVERSION_NOW)->version_num < 0x075800) throw storage_error("S3 needs libcurl 7.88 or later");
-        if (global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) throw storage_error("libcurl cannot be initialized");
-        load(init, "curl_easy_init");
-        load(cleanup, "curl_easy_cleanup");
-        load(reset, "curl_easy_reset");
-        load(set_option, "curl_easy_setopt");
-        load(perform, "curl_easy_perform");
-        load(get_info, "curl_easy_getinfo");
-        load(header, "curl_easy_header");
-        load(describe, "curl_easy_strerror");
-        load(append, "curl_slist_append");
-        load(free_list, "curl_slist_free_all");
-    }
+    COVEY_LOADED_FUNCTION(init, curl_easy_init);
+    COVEY_LOADED_FUNCTION(cleanup, curl_easy_cleanup);
+    COVEY_LOADED_FUNCTION(reset, curl_easy_reset);
+    COVEY_LOADED_FUNCTION(set_option, curl_easy_setopt);
+    COVEY_LOADED_FUNCTION(perform, curl_easy_perform);
+    COVEY_LOADED_FUNCTION(get_info, curl_easy_getinfo);
+    COVEY_LOADED_FUNCTION(header, curl_easy_header);
+    COVEY_LOADED_FUNCTION(describe, curl_easy_strerror);
+    COVEY_LOADED_FUNCTION(append, curl_slist_append);
+    COVEY_LOADED_FUNCTION(free_list, curl_slist_free_all);
 };
 
 }  // namespace covey::storage::detail::s3

@@ -7,6 +7,9 @@
 
 #include <string>
 
+/// Declares a member of a class derived from shared_library that points to the function.
+#define COVEY_LOADED_FUNCTION(member, function) decltype(&(function)) member = load<decltype(function)>(#function)
+
 namespace covey::storage::detail::s3 {
 
 /// Never unloaded. Throws storage_error if the library or a function is missing.
@@ -17,9 +20,10 @@ public:
     }
 
     template <class Function>
-    void load(Function*& function, const char* name) const {
-        function = reinterpret_cast<Function*>(::dlsym(m_handle, name));
+    Function* load(const char* name) const {
+        auto* const function = reinterpret_cast<Function*>(::dlsym(m_handle, name));
         if (function == nullptr) throw storage_error(std::string(m_title) + " has no function " + name);
+        return function;
     }
 
 private:

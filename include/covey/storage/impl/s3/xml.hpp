@@ -21,26 +21,17 @@ public:
         return instance;
     }
 
-    decltype(&XML_ParserCreate) create = nullptr;
-    decltype(&XML_ParserFree) destroy = nullptr;
-    decltype(&XML_SetUserData) set_context = nullptr;
-    decltype(&XML_SetElementHandler) on_elements = nullptr;
-    decltype(&XML_SetCharacterDataHandler) on_text = nullptr;
-    decltype(&XML_SetStartDoctypeDeclHandler) on_doctype = nullptr;
-    decltype(&XML_Parse) parse = nullptr;
-    decltype(&XML_StopParser) stop = nullptr;
+    COVEY_LOADED_FUNCTION(create, XML_ParserCreate);
+    COVEY_LOADED_FUNCTION(destroy, XML_ParserFree);
+    COVEY_LOADED_FUNCTION(set_context, XML_SetUserData);
+    COVEY_LOADED_FUNCTION(on_elements, XML_SetElementHandler);
+    COVEY_LOADED_FUNCTION(on_text, XML_SetCharacterDataHandler);
+    COVEY_LOADED_FUNCTION(on_doctype, XML_SetStartDoctypeDeclHandler);
+    COVEY_LOADED_FUNCTION(parse, XML_Parse);
+    COVEY_LOADED_FUNCTION(stop, XML_StopParser);
 
 private:
-    expat() : shared_library("libexpat.so.1", "expat (Debian: libexpat1)") {
-        load(create, "XML_ParserCreate");
-        load(destroy, "XML_ParserFree");
-        load(set_context, "XML_SetUserData");
-        load(on_elements, "XML_SetElementHandler");
-        load(on_text, "XML_SetCharacterDataHandler");
-        load(on_doctype, "XML_SetStartDoctypeDeclHandler");
-        load(parse, "XML_Parse");
-        load(stop, "XML_StopParser");
-    }
+    expat() : shared_library("libexpat.so.1", "expat (Debian: libexpat1)") {}
 };
 
 /// The texts of a document's elements by path, such as "/Error/Code". A document that is malformed, is nested deeply or has a document
