@@ -17,28 +17,8 @@ namespace covey::durable::detail {
 template <class T>
 concept unordered = wire::has_layout<T> && requires { typename T::hasher; };
 
-template <class T, class... Seen>
-consteval bool has_several_encodings();
-
-template <class... Seen, class... Ts>
-consteval bool any_has_several_encodings(wire::type_list<Ts...>) {
-    return (has_several_encodings<std::remove_cv_t<std::remove_all_extents_t<Ts>>, Seen...>() || ...);
-}
-
-/// What a serialize() function writes is invisible here.
-template <class T, class... Seen>
-consteval bool has_several_encodings() {
-    if constexpr (std::is_floating_point_v<T> || unordered<T>) {
-        return true;
-    } else if constexpr (std::is_class_v<T> && !(std::same_as<T, Seen> || ...)) {
-        if constexpr (wire::has_layout<T>) {
-            return any_has_several_encodings<T, Seen...>(typename wire::layout<T>::parts{});
-        } else if constexpr (!wire::detail::mentions_cereal<T> && wire::plain_aggregate<T>) {
-            return any_has_several_encodings<T, Seen...>(wire::member_types<T>{});
-        }
-    }
-    return false;
-}
+template <class T>
+struct has_several_encodings : std::bool_constant<std::is_floating_point_v<T> || unordered<T>> {};
 
 template <class T>
 void normalize(T& value);
@@ -68,7 +48,7 @@ void normalize_associative(Container& container) {
 /// Changes a value into the one of its equals that is compared. Constants and what shared pointers refer to stay as they are.
 template <class T>
 void normalize([[maybe_unused]] T& value) {
-    if constexpr (!std::is_const_v<T> && has_several_encodings<std::remove_cv_t<std::remove_all_extents_t<T>>>()) {
+    if constexpr (!std::is_const_v<T> && any_has_part<has_several_encodings>(wire::type_list<T>{})) {
         constexpr auto normalize_each = [](auto&... parts) { (normalize(parts), ...); };
         if constexpr (std::is_floating_point_v<T>) {
             if (value == 0) value = 0;
@@ -101,7 +81,7 @@ std::string canonical(std::string_view encoded) {
 /// Returns null if these types have one encoding for each value.
 template <class... Ts>
 constexpr canonicalizer canonicalizer_of() {
-    if constexpr (any_has_several_encodings(wire::type_list<Ts...>{})) {
+    if constexpr (any_has_part<has_several_encodings>(wire::type_list<Ts...>{})) {
         return &canonical<Ts...>;
     } else {
         return nullptr;

@@ -17,32 +17,36 @@ class object;
 
 namespace covey::durable::detail {
 
-template <class T>
-inline constexpr bool is_object_handle = false;
-template <class T>
-inline constexpr bool is_object_handle<object<T>> = true;
+template <template <class> class Trait, class T, class... Seen>
+consteval bool has_part();
 
-template <class T, class... Seen>
-consteval bool shows_handle();
-
-template <class... Seen, class... Ts>
-consteval bool any_shows_handle(wire::type_list<Ts...>) {
-    return (shows_handle<std::remove_cv_t<std::remove_all_extents_t<Ts>>, Seen...>() || ...);
+template <template <class> class Trait, class... Seen, class... Ts>
+consteval bool any_has_part(wire::type_list<Ts...>) {
+    return (has_part<Trait, std::remove_cv_t<std::remove_all_extents_t<Ts>>, Seen...>() || ...);
 }
 
-/// Handles behind a serialize() function are invisible here; encode_checked() finds them.
-template <class T, class... Seen>
-consteval bool shows_handle() {
-    if constexpr (is_object_handle<T>) {
+/// Returns true if the trait holds for T or for anything in it. What a serialize() function writes is invisible here.
+template <template <class> class Trait, class T, class... Seen>
+consteval bool has_part() {
+    if constexpr (Trait<T>::value) {
         return true;
     } else if constexpr (std::is_class_v<T> && !(std::same_as<T, Seen> || ...)) {
         if constexpr (wire::has_layout<T>) {
-            return any_shows_handle<T, Seen...>(typename wire::layout<T>::parts{});
-        } else if constexpr (wire::plain_aggregate<T>) {
-            return any_shows_handle<T, Seen...>(wire::member_types<T>{});
+            return any_has_part<Trait, T, Seen...>(typename wire::layout<T>::parts{});
+        } else if constexpr (!wire::detail::mentions_cereal<T> && wire::plain_aggregate<T>) {
+            return any_has_part<Trait, T, Seen...>(wire::member_types<T>{});
         }
     }
     return false;
+}
+
+template <class T>
+struct is_object_handle : std::bool_constant<wire::detail::is_a<T, object>> {};
+
+/// Handles behind a serialize() function are left to encode_checked().
+template <class T>
+consteval bool shows_handle() {
+    return has_part<is_object_handle, T>();
 }
 
 /// Returns what `write` appends. Throws errc::bad_argument if that holds a handle or is too large to record.

@@ -11,6 +11,7 @@
 #include <covey/task/semaphore.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/util/backoff.hpp>
+#include <covey/util/text.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -82,8 +83,7 @@ call_options step_request::for_call() const {
 class steps::reservation {
 public:
     reservation(steps& owner, const std::string& name) : m_owner(&owner), m_name(name) {
-        const auto is_control = [](char c) { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; };
-        if (name.empty() || name.size() > 1000 || std::any_of(name.begin(), name.end(), is_control)) {
+        if (name.empty() || name.size() > 1000 || util::has_control(name)) {
             throw error(errc::bad_argument, "invalid step name: use 1 to 1000 bytes without control characters");
         }
         const std::lock_guard lock(owner.m_mutex);
@@ -203,11 +203,7 @@ task<std::string> steps::execute(const step_request* request, std::optional<std:
         } catch (const std::exception& e) {
             if (attempt == options.retries || (options.retry_if != nullptr && !options.retry_if(e))) {
                 std::string message = index ? "input " + std::to_string(*index) + " of the step \"" : "the step \"";
-                message.append(request->name)
-                    .append("\" failed in attempt ")
-                    .append(std::to_string(attempt + 1))
-                    .append(": ")
-                    .append(e.what());
+                message.append(request->name).append("\" failed in attempt " + std::to_string(attempt + 1) + ": ").append(e.what());
                 if (!options.record_failure) std::throw_with_nested(step_failed(message));
                 co_return failed + message;
             }
