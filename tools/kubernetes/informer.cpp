@@ -12,14 +12,14 @@ namespace kubernetes {
 using namespace std::chrono_literals;
 
 informer::informer(connection to, resource type, selection which, handlers handle)
-    : m_api(std::move(to)), m_type(type), m_which(std::move(which)), m_handle(std::move(handle)), m_thread([this] { run(); }) {}
+    : m_api(std::move(to)),
+      m_type(type),
+      m_which(std::move(which)),
+      m_handle(std::move(handle)),
+      m_thread(&informer::run, this, m_end.get_future()) {}
 
 informer::~informer() {
-    {
-        const std::lock_guard lock(m_mutex);
-        m_is_stopping = true;
-    }
-    m_stopping.notify_all();
+    m_end.set_value();
     m_api.close();
     m_thread.join();
 }
@@ -102,7 +102,7 @@ void informer::watch(std::string& version) {
     });
 }
 
-void informer::run() {
+void informer::run(const std::future<void>& ending) {
     constexpr covey::util::backoff pauses{100ms, 30s};
     std::string version;
     for (covey::duration pause = pauses.min;; pause = pauses.after(pause)) {
@@ -120,9 +120,7 @@ void informer::run() {
             failure = e.what();
         }
         if (std::chrono::steady_clock::now() - began > pauses.max) pause = pauses.min;
-        std::unique_lock lock(m_mutex);
-        if (m_stopping.wait_for(lock, pause, [this] { return m_is_stopping; })) return;
-        lock.unlock();
+        if (ending.wait_for(pause) == std::future_status::ready) return;
         if (!failure.empty()) m_handle.on_error(failure);
     }
 }

@@ -3,7 +3,7 @@
 
 #include <kubernetes/client.hpp>
 
-#include <condition_variable>
+#include <future>
 #include <map>
 #include <mutex>
 #include <set>
@@ -29,7 +29,7 @@ public:
     std::vector<json> select(const std::function<bool(const json&)>& is_wanted) const;
 
 private:
-    void run();
+    void run(const std::future<void>& ending);
     std::string list();
     void watch(std::string& version);
     json store(const std::string& uid, json object);
@@ -38,12 +38,11 @@ private:
     const resource m_type;
     const selection m_which;
     const handlers m_handle;
-    mutable std::mutex m_mutex;  // guards the rest
-    std::condition_variable m_stopping;
+    std::promise<void> m_end;
+    mutable std::mutex m_mutex;             // guards the rest
     std::map<std::string, json> m_objects;  // by uid
     std::map<std::string, std::set<std::string>> m_by_owner;
     bool m_is_synced = false;
-    bool m_is_stopping = false;
     std::thread m_thread;
 };
 

@@ -36,10 +36,10 @@ TEST_CASE("version 1 schedules and apps open") {
     CHECK(peerd::encode_schedule(schedule) == sample("schedule-v1"));
     CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 
-    const peerd::app_record app = peerd::decode_app(sample("app-v1"));
+    const peerd::app_record app = record_of(peerd::decode_app_definition(sample("app-v1")));
     CHECK(app.builds.at(0).secrets == words{"TOKEN"});
-    CHECK(peerd::encode_app(app) == sample("app-v1"));
-    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), " 1\n", " 3\n")), Contains("upgrade"));
+    CHECK(peerd::encode_app_definition(definition_of(app)) == sample("app-v1"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 3\n")), Contains("upgrade"));
 }
 
 TEST_CASE("a version 2 app and a version 1 rollout open") {
@@ -47,8 +47,8 @@ TEST_CASE("a version 2 app and a version 1 rollout open") {
     CHECK(app.gateways.at(1).listen == "[::]:8001");
     CHECK(app.versions.at(0).options.max == 6);
     CHECK(peerd::encode_app_definition(app) == sample("app-v2"));
-    CHECK(peerd::decode_app(sample("app-v2")).machine == "a");
-    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v2"), R"("max":6)", R"("max":1)")), Contains("damaged"));
+    CHECK(record_of(peerd::decode_app_definition(sample("app-v2"))).machine == "a");
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v2"), R"("max":6)", R"("max":1)")), Contains("damaged"));
 
     const peerd::app_rollout rollout = peerd::decode_rollout(sample("rollout-v1"));
     CHECK(rollout.failure == "bad\nbuild");
@@ -59,7 +59,7 @@ TEST_CASE("a version 2 app and a version 1 rollout open") {
 
 TEST_CASE("a schedule or app with a number that does not fit its field is damaged") {
     const std::string number = GENERATE(as<std::string>(), "1e30", "1.5", "18446744073709551615");
-    CHECK_THROWS_WITH(peerd::decode_app(replaced(sample("app-v1"), "300", number)), Contains("damaged"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), "300", number)), Contains("damaged"));
     CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), "1774661400", number)), Contains("damaged"));
     CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), R"("missed":1)", R"("missed":)" + number)),
                       Contains("damaged"));

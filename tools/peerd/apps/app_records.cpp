@@ -2,6 +2,7 @@
 
 #include <peerd/jobs/job_files.hpp>
 #include <peerd/records/record_changes.hpp>
+#include <peerd/records/record_database.hpp>
 
 namespace peerd {
 
@@ -80,6 +81,20 @@ covey::task<bool> write_app(record_store& records, std::string name, const app_e
 covey::task<bool> erase_app(record_store& records, const std::string& name) {
     check_record_name(name);
     return overwrite_records(records, {{app_key(name), {}}, {rollout_key(name), {}}, {pinned_files_prefix + app_key(name), {}}});
+}
+
+void move_gateways_to_backup(const std::string& directory) {
+    record_database database(directory + "/state.db", 0);
+    std::vector<record_change> changes;
+    for (const auto& [key, stored] : database.load_records()) {
+        if (key.starts_with(rollouts_prefix)) changes.push_back({key, 0, {}});
+        if (!key.starts_with(apps_prefix)) continue;
+        app_definition app = decode_app_definition(stored.value);
+        app.gateways = {{database.id(), "restored", app.gateways.at(0).listen}};
+        changes.push_back({key, stored.version, encode_app_definition(app)});
+    }
+    if (!database.save(database.load_header(), changes, false))
+        throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
 }
 
 }  // namespace peerd

@@ -31,6 +31,10 @@ covey::task<bool> write_app(record_store& records, std::string name, const app_e
 /// Returns false if there were no records.
 covey::task<bool> erase_app(record_store& records, const std::string& name);
 
+/// The daemons of a restored cluster have new ids. Makes the one that starts from this backup the gateway of every app, at the address
+/// of its first one, and drops unfinished rollouts. Throws std::runtime_error.
+void move_gateways_to_backup(const std::string& directory);
+
 std::vector<std::string> files_of(const app_build& build);
 
 }  // namespace peerd

@@ -87,7 +87,7 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
         try {
             const std::string& value = each.second.value;
             const std::vector<std::string> names = each.first.starts_with(apps_prefix)
-                                                       ? decode_app(value).builds.front().secrets
+                                                       ? decode_app_definition(value).versions.front().build.secrets
                                                        : secrets_of(decode_job(decode_schedule(value).job).spec);
             if (std::find(names.begin(), names.end(), name) != names.end()) users.emplace_back(each.first).at(each.first.find('/')) = ' ';
         } catch (const std::exception&) {

@@ -177,10 +177,6 @@ app_definition definition_of(const app_record& app) {
     return whole;
 }
 
-std::string encode_app(const app_record& app) { return encode_app_definition(definition_of(app)); }
-
-app_record decode_app(std::string_view value) { return record_of(decode_app_definition(value)); }
-
 std::string encode_app_definition(const app_definition& app) {
     try {
         if (app.has_first_format()) return format_line("app") + nlohmann::json(record_of(app)).dump();

@@ -53,8 +53,6 @@ struct app_record {
     std::string listen;             ///< "HOST:PORT"
     std::vector<app_build> builds;  ///< the current one, then the previous one if there is any
 };
-std::string encode_app(const app_record& app);
-app_record decode_app(std::string_view value);
 
 inline constexpr std::uint32_t max_replicas = 256;
 inline constexpr const char* no_health_check = "none";

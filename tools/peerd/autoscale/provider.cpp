@@ -13,7 +13,7 @@ namespace peerd {
 
 namespace {
 
-/// Read once, because the link changes when the file is replaced.
+/// Read once, because the link names when the file is replaced.
 const std::string& own_executable() {
     static const std::string path = std::filesystem::read_symlink("/proc/self/exe");
     return path;
@@ -79,26 +79,26 @@ std::string shell_line(const std::vector<std::string>& words) {
     return line;
 }
 
-std::vector<std::string> without_covey_variables() {
-    std::vector<std::string> changes;
+std::vector<std::string> variables_named(std::string_view prefix) {
+    std::vector<std::string> names;
     for (char** entry = environ; *entry != nullptr; ++entry) {
         const std::string_view text = *entry;
-        if (text.starts_with("COVEY_")) changes.emplace_back(text.substr(0, text.find('=')));
+        if (text.starts_with(prefix)) names.emplace_back(text.substr(0, text.find('=')));
     }
-    return changes;
+    return names;
 }
 
-std::string run_provider_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed) {
+std::string provider::run_command(std::vector<std::string> argv) const {
     program what;
     what.argv = std::move(argv);
-    what.directory = config.folder;
-    what.environment = without_covey_variables();
+    what.directory = m_config.folder;
+    what.environment = variables_named("COVEY_");
     const std::string failure = what.argv.at(0) + " failed";
-    return run_tool(std::move(what), failure, std::chrono::ceil<std::chrono::seconds>(config.timeout), &is_closed);
+    return run_tool(std::move(what), failure, std::chrono::ceil<std::chrono::seconds>(m_config.timeout), &m_is_closed);
 }
 
-std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed) {
-    const std::string output = run_provider_tool(std::move(argv), config, is_closed);
+std::vector<std::string> provider::run_list_command(std::vector<std::string> argv) const {
+    const std::string output = run_command(std::move(argv));
     // Nodes that were cut off would seem to be gone, and be started again.
     if (output.size() >= tool_output_bytes_max) throw std::runtime_error("the list is longer than 1 MiB; print only the nodes' names");
     return names_in(output);

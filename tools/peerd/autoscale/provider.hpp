@@ -26,9 +26,7 @@ struct node_order {
 /// Thread-safe. The operations block, for at most the configured timeout, and throw std::exception with a message for people.
 class provider {
 public:
-    provider() = default;
-    provider(const provider&) = delete;
-    provider& operator=(const provider&) = delete;
+    explicit provider(provider_config config) : m_config(std::move(config)) {}
     virtual ~provider() = default;
 
     /// Returns the names of the nodes that are pending, running or ending. Other names do no harm.
@@ -39,7 +37,18 @@ public:
     /// Returns an addition to the message about a node that has ended by itself, or an empty text.
     virtual std::string explain_end(const std::string& /*name*/) { return ""; }
     /// Makes running and later operations end soon.
-    virtual void close() = 0;
+    virtual void close() { m_is_closed = true; }
+
+protected:
+    /// Runs a command in the folder of the configuration, and returns its output.
+    std::string run_command(std::vector<std::string> argv) const;
+    /// The same for a command that prints the names of machines.
+    std::vector<std::string> run_list_command(std::vector<std::string> argv) const;
+
+    const provider_config m_config;
+
+private:
+    std::atomic<bool> m_is_closed{false};
 };
 
 /// Throws std::exception if the configuration cannot work here. It starts and changes nothing.
@@ -58,11 +67,7 @@ std::vector<std::string> node_command(const provider_config& config, const node_
 std::vector<std::string> machine_command(const provider_config& config, const node_order& order);
 /// Returns one line that a POSIX shell splits into exactly these words.
 std::string shell_line(const std::vector<std::string>& words);
-/// Returns the changes that remove the autoscaler's own COVEY_ variables from an environment.
-std::vector<std::string> without_covey_variables();
-/// Runs a command in the folder of the configuration, and returns its output.
-std::string run_provider_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
-/// The same for a command that prints the names of machines.
-std::vector<std::string> run_list_tool(std::vector<std::string> argv, const provider_config& config, const std::atomic<bool>& is_closed);
+/// Returns the names of this process's variables that have the prefix. As a program's `environment`, they remove those.
+std::vector<std::string> variables_named(std::string_view prefix);
 
 }  // namespace peerd

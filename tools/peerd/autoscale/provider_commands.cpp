@@ -7,9 +7,9 @@ namespace {
 
 class commands_provider final : public provider {
 public:
-    explicit commands_provider(provider_config config) : m_config(std::move(config)) {}
+    using provider::provider;
 
-    std::vector<std::string> list() override { return run_list_tool(m_config.list, m_config, m_is_closed); }
+    std::vector<std::string> list() override { return run_list_command(m_config.list); }
 
     void start(const node_order& order) override {
         const std::string& type = order.rule.type.name;
@@ -19,14 +19,10 @@ public:
         }
         const std::vector<std::string>& options = m_config.type_options.at(type);
         argv.insert(argv.end(), options.begin(), options.end());
-        run_provider_tool(std::move(argv), m_config, m_is_closed);
+        run_command(std::move(argv));
     }
 
-    void stop(const std::string& name, const std::string& type) override {
-        run_provider_tool(filled_in(m_config.stop, name, type), m_config, m_is_closed);
-    }
-
-    void close() override { m_is_closed = true; }
+    void stop(const std::string& name, const std::string& type) override { run_command(filled_in(m_config.stop, name, type)); }
 
 private:
     /// Names and types have no braces, and nothing that a shell would interpret.
@@ -41,9 +37,6 @@ private:
         }
         return words;
     }
-
-    const provider_config m_config;
-    std::atomic<bool> m_is_closed{false};
 };
 
 }  // namespace

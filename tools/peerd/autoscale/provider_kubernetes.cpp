@@ -32,7 +32,7 @@ std::vector<std::string> without_expansion(std::vector<std::string> words) {
 class kubernetes_provider final : public provider {
 public:
     kubernetes_provider(provider_config config, std::string owner)
-        : m_config(std::move(config)),
+        : provider(std::move(config)),
           m_owner(std::move(owner)),
           m_space(m_config.space.empty() ? kubernetes::own_namespace() : m_config.space),
           m_api(connection_of(m_config)) {
@@ -91,7 +91,6 @@ private:
         return pod;
     }
 
-    const provider_config m_config;
     const std::string m_owner;
     const std::string m_space;
     kubernetes::client m_api;

@@ -71,7 +71,7 @@ bool become_node(const char* folder) {
 
 class local_provider final : public provider {
 public:
-    explicit local_provider(provider_config config) : m_config(std::move(config)), m_directory(m_config.directory) {}
+    using provider::provider;
 
     std::vector<std::string> list() override {
         const std::lock_guard lock(m_mutex);
@@ -99,7 +99,7 @@ public:
         program node;
         node.argv = node_command(m_config, order, true);
         node.argv.push_back("--state-dir=" + (folder / "state").string());
-        node.environment = without_covey_variables();
+        node.environment = variables_named("COVEY_");
         try {
             waitpid(spawn(node, [&folder] { return become_node(folder.c_str()); }), nullptr, 0);
         } catch (const start_failure& failure) {
@@ -124,8 +124,6 @@ public:
         return found != m_failures.end() ? "; see " + (m_directory / failure_log_name).string() + ": " + found->second : "";
     }
 
-    void close() override {}
-
 private:
     /// The output of the last node that ended by itself is kept, because it says why.
     void remove_ended() {
@@ -145,8 +143,7 @@ private:
         }
     }
 
-    const provider_config m_config;
-    const std::filesystem::path m_directory;
+    const std::filesystem::path m_directory = m_config.directory;
     std::mutex m_mutex;               // also keeps a list from seeing a folder before its lock
     std::set<std::string> m_started;  // also by others
     std::set<std::string> m_stopped;

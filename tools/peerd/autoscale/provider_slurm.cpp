@@ -11,14 +11,14 @@ namespace {
 
 class slurm_provider final : public provider {
 public:
-    explicit slurm_provider(provider_config config) : m_config(std::move(config)) {}
+    using provider::provider;
 
     /// squeue's variables, such as SQUEUE_PARTITION, would hide nodes.
     std::vector<std::string> list() override {
         constexpr const char* states = "--states=PENDING,CONFIGURING,RUNNING,SUSPENDED,STOPPED,COMPLETING";
         std::vector<std::string> argv = without_filters("SQUEUE_");
         argv.insert(argv.end(), {"squeue", "--noheader", "--all", own_user(), states, "--format=%j"});
-        return run_list_tool(std::move(argv), m_config, m_is_closed);
+        return run_list_command(std::move(argv));
     }
 
     void start(const node_order& order) override {
@@ -36,27 +36,22 @@ public:
         argv.insert(argv.end(), m_config.options.begin(), m_config.options.end());
         argv.insert(argv.end(), options.begin(), options.end());
         argv.insert(argv.end(), {"--job-name=" + order.name, "--wrap=" + script_of(order)});
-        run_provider_tool(std::move(argv), m_config, m_is_closed);
+        run_command(std::move(argv));
     }
 
     void stop(const std::string& name, const std::string&) override {
         std::vector<std::string> argv = without_filters("SCANCEL_");
         argv.insert(argv.end(), {"scancel", own_user(), "--name=" + name});
-        run_provider_tool(std::move(argv), m_config, m_is_closed);
+        run_command(std::move(argv));
     }
-
-    void close() override { m_is_closed = true; }
 
 private:
     static std::string own_user() { return "--user=" + std::to_string(getuid()); }
 
     /// Returns the words that run a command without the variables that have this prefix.
     static std::vector<std::string> without_filters(std::string_view prefix) {
-        std::vector<std::string> words;
-        for (char** entry = environ; *entry != nullptr; ++entry) {
-            const std::string_view text = *entry;
-            if (text.starts_with(prefix)) words.push_back("--unset=" + std::string(text.substr(0, text.find('='))));
-        }
+        std::vector<std::string> words = variables_named(prefix);
+        for (std::string& word : words) word.insert(0, "--unset=");
         if (!words.empty()) words.insert(words.begin(), "env");
         return words;
     }
@@ -67,9 +62,6 @@ private:
         return "trap : TERM; state=$(mktemp -d -p " + parent + " covey-XXXXXXXX) || exit; " +
                shell_line(node_command(m_config, order, true)) + R"( --state-dir="$state"; code=$?; rm -rf "$state"; exit $code)";
     }
-
-    const provider_config m_config;
-    std::atomic<bool> m_is_closed{false};
 };
 
 }  // namespace

@@ -243,8 +243,7 @@ app_details details_of_app(app_directory& mesh, const std::string& name, const s
 int run_app_list(const mesh_options& options) {
     app_directory mesh(options);
     const std::vector<job_record> jobs = list_submitted(mesh.looking, false);
-    std::vector<std::vector<std::string>> rows{{"APP", "STATE", "MACHINE", "URL", "BUILD", "PROGRAM", "REPLICAS"}};
-    nlohmann::json all = nlohmann::json::array();
+    result_table all({"APP", "STATE", "MACHINE", "URL", "BUILD", "PROGRAM", "REPLICAS"});
     for (const auto& [name, app] : mesh.apps) {
         const app_details details = details_of_app(mesh, name, jobs);
         const app_status& status = details.status;
@@ -259,26 +258,22 @@ int run_app_list(const mesh_options& options) {
                                 {"pid", each.pid},
                                 {"reason", each.reason}});
         }
-        all.push_back(app_json(name, app));
-        all.back().update({{"state", status.state},
-                           {"pid", status.pid},
-                           {"starts", status.starts},
-                           {"failure", status.failure},
-                           {"load", details.load},
-                           {"replicas", replicas}});
+        all.objects.push_back(app_json(name, app));
+        all.objects.back().update({{"state", status.state},
+                                   {"pid", status.pid},
+                                   {"starts", status.starts},
+                                   {"failure", status.failure},
+                                   {"load", details.load},
+                                   {"replicas", replicas}});
         std::string summary, machines;
         for (const auto& [state, count] : counts)
             summary.append(summary.empty() ? "" : ", ").append(std::to_string(count)).append(" ").append(state_name(state));
         for (const gateway_address& each : app.gateways) machines.append(machines.empty() ? "" : ",").append(each.machine);
         const app_build& build = app.versions[0].build;
-        rows.push_back({name, status.state, printable(machines), "http://" + app.gateways[0].listen, std::to_string(build.number),
-                        printable(build.argv[0]), summary.empty() ? "-" : summary});
+        all.rows.push_back({name, status.state, printable(machines), "http://" + app.gateways[0].listen, std::to_string(build.number),
+                            printable(build.argv[0]), summary.empty() ? "-" : summary});
     }
-    if (options.json) {
-        print_json(all);
-    } else {
-        print_columns(rows);
-    }
+    all.print(options.json);
     return worked;
 }
 
@@ -310,25 +305,19 @@ void add_replica_options(CLI::App& command, app_options& options) {
     add_count("--cpus", replicas.cpus, "CPUs to reserve for each process", 0, 1024);
     add_count("--gpus", replicas.gpus, "GPUs for each process", 0, 1024);
     add_count("--memory-mib", replicas.memory_mib, "Memory to reserve for each process", 0, 1U << 30)->transform(as_mib());
-    command.add_option("--resource", options.job.resources, "Custom resource for each process; may be repeated")
-        ->type_name("NAME=COUNT")
+    add_value(command, "--resource", "NAME=COUNT", options.job.resources, "Custom resource for each process; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    command.add_option("--where", options.job.where, "Label that the daemons of its replicas must have; may be repeated")
-        ->type_name("NAME=VALUE")
+    add_value(command, "--where", "NAME=VALUE", options.job.where, "Label that the daemons of its replicas must have; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
-    command
-        .add_option("--health", replicas.health, "Path at which a healthy replica answers GET with 2xx or 3xx; none: listening is enough")
-        ->type_name("PATH")
+    add_value(command, "--health", "PATH", replicas.health,
+              "Path at which a healthy replica answers GET with 2xx or 3xx; none: listening is enough")
         ->check(check_by(check_health_path));
-    add_count("--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced", 1, 86400)
-        ->transform(as_seconds())
-        ->type_name("S")
-        ->capture_default_str();
-    command
-        .add_option("--route-by", replicas.route_by, "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path or client")
-        ->type_name("KEY")
+    add_seconds(command, "--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced",
+                {1U, 86400U});
+    add_value(command, "--route-by", "KEY", replicas.route_by,
+              "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path or client")
         ->check(check_by(check_route_key));
 }
 
@@ -340,29 +329,21 @@ void add_deploy_command(command_line& line) {
         "The program follows the options, and listens at 127.0.0.1 on {port} or $PORT:\n  peerd deploy --name echo --listen 8000 "
         "./serve_echo --port '{port}'");
     command.prefix_command();
-    command.add_option("--name", options.name, "Name of the app")->type_name("NAME")->required()->check(check_by(check_record_name));
-    command.add_option("--listen", options.listen, "The app's address (default: a free loopback port)")
-        ->type_name("[IP:]PORT")
+    add_value(command, "--name", "NAME", options.name, "Name of the app")->required()->check(check_by(check_record_name));
+    add_value(command, "--listen", "[IP:]PORT", options.listen, "The app's address (default: a free loopback port)")
         ->transform(normalize_listen);
-    command.add_option("--on", options.machines, "The gateways: daemons that serve the port, or `all` (default: the one at --address)")
-        ->type_name("MACHINE[=[IP:]PORT],...")
+    add_value(command, "--on", "MACHINE[=[IP:]PORT],...", options.machines,
+              "The gateways: daemons that serve the port, or `all` (default: the one at --address)")
         ->delimiter(',')
         ->allow_extra_args(false)
         ->transform(normalize_gateway);
     add_replica_options(command, options);
-    command.add_option("--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never")
-        ->transform(as_seconds())
-        ->check(CLI::Range(0, 31'536'000))
-        ->type_name("S")
-        ->capture_default_str();
-    command.add_option("--ready-limit", options.build.ready_limit_s, "Seconds to wait for a replica to become healthy")
-        ->transform(as_seconds())
-        ->check(CLI::Range(1, 3600))
-        ->type_name("S")
-        ->capture_default_str();
+    add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
+                {0, 31'536'000});
+    add_seconds(command, "--ready-limit", options.build.ready_limit_s, "Seconds to wait for a replica to become healthy", {1, 3600});
     command.add_flag("--allow-unauthenticated", options.allow_unauthenticated, "Listen beyond loopback without --secret COVEY_HTTP_TOKEN");
-    command.add_option("--env", options.job.environment, "Environment variable; NAME alone copies the local value; may be repeated")
-        ->type_name("NAME=VALUE")
+    add_value(command, "--env", "NAME=VALUE", options.job.environment,
+              "Environment variable; NAME alone copies the local value; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);

@@ -34,7 +34,8 @@ cluster_load wait_for_load(scaled_cluster& cluster, const std::vector<covey::nod
 }
 
 /// Plans as if all delays were over.
-nlohmann::json plan_without_acting(const autoscale_config& config, provider& nodes, scaled_cluster& cluster) {
+nlohmann::json plan_without_acting(const autoscale_config& config, provider& nodes, const mesh_options& mesh) {
+    scaled_cluster cluster(mesh, nullptr);
     scaling_rules rules = config.rules;
     rules.idle_timeout = rules.start_delay = 0s;
     rules.parallel = SIZE_MAX;
@@ -85,7 +86,7 @@ void print_dry_run(const nlohmann::json& plan) {
 /// Needs no daemon, so that nodes can be removed after the cluster is gone.
 int stop_all_nodes(const autoscale_config& config, provider& nodes, const autoscale_options& options) {
     std::set<std::string> stopped;
-    const scaling_time give_up = scaling_now() + 5min;
+    const scaling_time give_up = steady_ms() + 5min;
     for (bool is_first_list = true;; is_first_list = false) {
         std::size_t left = 0;
         std::deque<std::future<void>> running;
@@ -101,7 +102,7 @@ int stop_all_nodes(const autoscale_config& config, provider& nodes, const autosc
         }
         for (std::future<void>& each : running) each.get();
         if (left == 0 || options.is_dry_run) return worked;
-        if (scaling_now() > give_up) throw std::runtime_error(std::to_string(left) + " nodes are still listed after five minutes");
+        if (steady_ms() > give_up) throw std::runtime_error(std::to_string(left) + " nodes are still listed after five minutes");
         std::this_thread::sleep_for(config.provider.list_interval);
     }
 }
@@ -112,7 +113,7 @@ int run_autoscale(const autoscale_options& options) {
         const autoscale_config config = read_autoscale_config(options.config_file);
         const std::unique_ptr<provider> nodes = make_provider(config);
         if (options.stops_all) return stop_all_nodes(config, *nodes, options);
-        const nlohmann::json plan = plan_without_acting(config, *nodes, *connect_to_cluster(options.mesh, nullptr));
+        const nlohmann::json plan = plan_without_acting(config, *nodes, options.mesh);
         options.mesh.json ? print_json(plan) : print_dry_run(plan);
         return worked;
     }

@@ -16,7 +16,6 @@
 namespace peerd {
 
 using covey::call_counts;
-using covey::errc;
 
 namespace {
 
@@ -47,8 +46,6 @@ nlohmann::json json_of(const call_counts& counts) {
             {"longest_ns", counts.latency.longest().count()}};
 }
 
-}  // namespace
-
 int run_calls(const mesh_options& options) {
     observer looking(options, "peerd-calls");
     const covey::peer_id id = looking.view().members.front().id();
@@ -56,13 +53,10 @@ int run_calls(const mesh_options& options) {
     looking.wait_for(id);
     const covey::call_statistics seen = self.run(self.call_statistics_of(id));
     if (options.json) {
-        nlohmann::json functions = nlohmann::json::array(), refused = nlohmann::json::object();
+        nlohmann::json functions = nlohmann::json::array();
         for (const covey::function_statistics& f : seen.functions)
             functions.push_back({{"name", f.name}, {"made", json_of(f.made)}, {"served", json_of(f.served)}});
-        for (std::size_t i = 1; i < seen.refused.size(); ++i) {
-            if (seen.refused[i] != 0) refused[name_of(static_cast<errc>(i))] = seen.refused[i];
-        }
-        print_json({{"functions", std::move(functions)}, {"refused", std::move(refused)}});
+        print_json({{"functions", std::move(functions)}, {"refused", refusals_json(seen.refused)}});
         return 0;
     }
     std::vector<std::vector<std::string>> rows{{"CALLS", "NUMBER", "ERRORS", "P50", "P99", "LONGEST", "BYTES-IN", "BYTES-OUT", "FUNCTION"}};
@@ -73,80 +67,52 @@ int run_calls(const mesh_options& options) {
     print_columns(rows);
     for (std::size_t i = 1; i < seen.refused.size(); ++i) {
         if (seen.refused[i] != 0)
-            std::printf("refused: %llu (%s)\n", static_cast<unsigned long long>(seen.refused[i]), name_of(static_cast<errc>(i)));
+            std::printf("refused: %llu (%s)\n", static_cast<unsigned long long>(seen.refused[i]), name_of(static_cast<covey::errc>(i)));
     }
     return 0;
 }
 
-namespace {
-
-/// The waiting calls, as a table and as JSON.
-class wait_listing {
-public:
-    /// `job` is empty for a member of the mesh itself.
-    void add(const std::string& job, const std::string& member, const std::vector<covey::waiting_calls>& waits) {
-        for (const covey::waiting_calls& each : waits) {
-            if (each.function.starts_with("peerd::")) continue;
-            m_rows.push_back({job.empty() ? "-" : job, member, std::to_string(each.count),
-                              each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", each.function, each.text});
-            m_json.push_back({{"member", member},
-                              {"function", each.function},
-                              {"calls", each.count},
-                              {"longest_ns", each.longest_ns},
-                              {"why", each.text}});
-            if (!job.empty()) m_json.back()["job"] = job;
-            m_has_jobs = m_has_jobs || !job.empty();
-        }
+/// `job` is empty for a member of the mesh itself.
+void add_waits(result_table& all, const std::string& job, const std::string& member, const std::vector<covey::waiting_calls>& waits) {
+    for (const covey::waiting_calls& each : waits) {
+        if (each.function.starts_with("peerd::")) continue;
+        all.rows.push_back({job.empty() ? "-" : job, member, std::to_string(each.count),
+                            each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", each.function, each.text});
+        all.objects.push_back(
+            {{"member", member}, {"function", each.function}, {"calls", each.count}, {"longest_ns", each.longest_ns}, {"why", each.text}});
+        if (!job.empty()) all.objects.back()["job"] = job;
     }
-    void add_job(const std::string& job, const mesh_sample& sample) {
+}
+
+int run_why(const view_options& options) {
+    one_look look(options, "peerd-why");
+    result_table all({"JOB", "MEMBER", "CALLS", "LONGEST", "FUNCTION", "WAIT"});
+    look.for_each_member(
+        [&all](covey::peer& self, const covey::member& m) { add_waits(all, {}, m.name(), self.run(self.why_at(m.id()))); });
+    const std::size_t of_mesh = all.objects.size();
+    look.for_each_job([&all](const std::string& job, job_reader&, const mesh_sample& sample) {
         for (const member_record& m : sample.members) {
             const auto news = std::find_if(sample.news.begin(), sample.news.end(), [&m](const auto& each) { return each.from == m.id; });
             if (news != sample.news.end()) {
-                add(job, m.what.name, news->waiting);
+                add_waits(all, job, m.what.name, news->waiting);
             } else {
                 std::fprintf(stderr, "peerd: job %s: %s does not answer\n", printable(job).c_str(), printable(m.what.name).c_str());
             }
         }
-    }
-    void print(bool as_json) {
-        if (as_json) return print_json(m_json);
-        if (m_json.empty()) {
-            std::puts("no calls are waiting");
-            return;
-        }
-        for (std::vector<std::string>& row : m_rows) {
-            if (!m_has_jobs) row.erase(row.begin());
-        }
-        print_columns(m_rows);
-    }
-
-private:
-    std::vector<std::vector<std::string>> m_rows{{"JOB", "MEMBER", "CALLS", "LONGEST", "FUNCTION", "WAIT"}};
-    nlohmann::json m_json = nlohmann::json::array();
-    bool m_has_jobs = false;
-};
-
-int run_why(const view_options& options) {
-    one_look look(options, "peerd-why");
-    wait_listing listing;
-    for (const covey::member& m : look.members()) {
-        covey::peer& self = look.client()->self();
-        try {
-            listing.add({}, m.name(), self.run(self.why_at(m.id())));
-        } catch (const covey::error& e) {
-            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
-        }
-    }
-    look.for_each_job([&listing](const std::string& job, job_reader&, const mesh_sample& sample) { listing.add_job(job, sample); });
+    });
     for (const auto& [id, job] : look.jobs()) {
         if (!job.queued_for) continue;
         covey::waiting_calls queued;
         queued.function = "(queued job)";
         queued.count = job.queued_peers.count;
         queued.text = *job.queued_for;
-        listing.add(id, "-", {queued});
+        add_waits(all, id, "-", {queued});
     }
-    listing.print(options.mesh.json);
+    if (all.objects.size() == of_mesh) {
+        for (std::vector<std::string>& row : all.rows) row.erase(row.begin());
+    }
+    if (all.objects.empty()) all.rows = {{"no calls are waiting"}};
+    all.print(options.mesh.json);
     return 0;
 }
 
@@ -167,14 +133,7 @@ int run_trace(const view_options& options) {
         }
         if (!has_spans) std::fprintf(stderr, "peerd: job %s has recorded no spans; start it with COVEY_TRACE=FILE\n", shown.c_str());
     });
-    for (const covey::member& m : look.members()) {
-        covey::peer& self = look.client()->self();
-        try {
-            all.push_back(self.run(self.spans_of(m.id())));
-        } catch (const covey::error& e) {
-            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
-        }
-    }
+    look.for_each_member([&all](covey::peer& self, const covey::member& m) { all.push_back(self.run(self.spans_of(m.id()))); });
     std::fputs(covey::chrome_trace(all).c_str(), stdout);
     return 0;
 }
@@ -184,12 +143,10 @@ int run_trace(const view_options& options) {
 void add_calls(command_line& line) {
     auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
     add_mesh_options(command, mesh, "an object");
-}
 
-void add_why(command_line& line) {
-    auto [command, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);
-    add_view_options(command, view);
-    add_json_option(command, view.mesh.json, "an array");
+    auto [why, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);
+    add_view_options(why, view);
+    add_json_option(why, view.mesh.json, "an array");
 }
 
 void add_trace(command_line& line) {

@@ -36,13 +36,6 @@ void make_directory(const std::string& path) {
     if (why) throw covey::error(covey::errc::bad_argument, "directory " + path + ": " + why.message());
 }
 
-/// The secret one first: it is what must not be overwritten.
-void write_files(const authority::texts& made, const std::string& stem) {
-    const std::string key = stem + ".key", certificate = stem + ".crt";
-    files::write_new_file({"private key file", key, {}}, made.private_key, files::read_by::owner_only);
-    files::write_new_file({"certificate file", certificate, {}}, made.certificate, files::read_by::anybody);
-}
-
 /// As `openssl x509 -fingerprint -sha256` has it, without the colons.
 std::string hash_of(const std::string& pem) {
     const std::unique_ptr<BIO, int (*)(BIO*)> text(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
@@ -53,8 +46,17 @@ std::string hash_of(const std::string& pem) {
     return to_hex(std::as_bytes(std::span(digest, size)));
 }
 
-nlohmann::json json_of(const authority::texts& made, const std::string& stem) {
-    return {{"certificate", stem + ".crt"}, {"private_key", stem + ".key"}, {"sha256", hash_of(made.certificate)}};
+/// Writes the key first, which must not be overwritten. Then prints `message` or JSON.
+int write_and_report(const authority::texts& made, const std::string& stem, bool json, const std::string& message) {
+    const std::string key = stem + ".key", certificate = stem + ".crt";
+    files::write_new_file({"private key file", key, {}}, made.private_key, files::read_by::owner_only);
+    files::write_new_file({"certificate file", certificate, {}}, made.certificate, files::read_by::anybody);
+    if (json) {
+        print_json({{"certificate", certificate}, {"private_key", key}, {"sha256", hash_of(made.certificate)}});
+    } else {
+        std::puts(message.c_str());
+    }
+    return worked;
 }
 
 covey::net::validity valid_for(int days, int days_usual) { return {.until = std::chrono::hours(24) * (days != 0 ? days : days_usual)}; }
@@ -64,16 +66,11 @@ covey::net::validity valid_for(int days, int days_usual) { return {.until = std:
 int make_authority(const certs_options& options) {
     make_directory(options.directory);
     const authority::texts made = authority::create("covey authority", valid_for(options.days, 3650)).own();
-    write_files(made, options.directory + "/authority");
-    if (options.json) {
-        print_json(json_of(made, options.directory + "/authority"));
-        return 0;
-    }
-    std::printf(
-        "wrote %s/authority.crt, for every peer, and %s/authority.key: keep it private, it can issue certificates\n"
-        "next: peerd certs issue %s NAME, for each machine\n",
-        options.directory.c_str(), options.directory.c_str(), options.directory.c_str());
-    return 0;
+    const std::string stem = options.directory + "/authority";
+    return write_and_report(made, stem, options.json,
+                            "wrote " + stem + ".crt, for every peer, and " + stem +
+                                ".key: keep it private, it can issue certificates\nnext: peerd certs issue " + options.directory +
+                                " NAME, for each machine");
 }
 
 int issue_certificate(const certs_options& options) {
@@ -84,14 +81,10 @@ int issue_certificate(const certs_options& options) {
     const authority::texts made = by.issue(who, valid_for(options.days, 365));
     const std::string out = options.out.empty() ? options.directory : options.out;
     make_directory(out);
-    write_files(made, out + "/" + options.name);
-    if (options.json) {
-        print_json(json_of(made, out + "/" + options.name));
-        return 0;
-    }
-    std::printf("wrote %s/%s.crt and %s/%s.key for %s; copy them to its machine, with %s/authority.crt\n", out.c_str(),
-                options.name.c_str(), out.c_str(), options.name.c_str(), covey::net::to_string(who).c_str(), options.directory.c_str());
-    return 0;
+    const std::string stem = out + "/" + options.name;
+    return write_and_report(made, stem, options.json,
+                            "wrote " + stem + ".crt and " + stem + ".key for " + covey::net::to_string(who) +
+                                "; copy them to its machine, with " + options.directory + "/authority.crt");
 }
 
 void add_certs(command_line& line) {

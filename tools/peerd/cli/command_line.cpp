@@ -49,42 +49,29 @@ void add_json_option(CLI::App& command, bool& json, const char* what) {
 }
 
 void add_certificate_options(CLI::App& command, mesh_options& options) {
-    command
-        .add_option("--certificate", options.certificates.certificate,
-                    "Authenticate with this certificate instead of the key (peerd certs)")
-        ->envname("COVEY_CERTIFICATE_FILE")
-        ->type_name("FILE");
-    command.add_option("--private-key", options.certificates.private_key, "The certificate's private key")
-        ->envname("COVEY_PRIVATE_KEY_FILE")
-        ->type_name("FILE");
-    command.add_option("--authority", options.certificates.authority, "Trusted authority certificates")
-        ->envname("COVEY_AUTHORITY_FILE")
-        ->type_name("FILE");
-    command.add_option("--cluster", options.cluster, "The cluster's name")
-        ->envname("COVEY_CLUSTER")
-        ->type_name("NAME")
-        ->capture_default_str();
+    add_value(command, "--certificate", "FILE", options.certificates.certificate,
+              "Authenticate with this certificate instead of the key (peerd certs)", "COVEY_CERTIFICATE_FILE");
+    add_value(command, "--private-key", "FILE", options.certificates.private_key, "The certificate's private key",
+              "COVEY_PRIVATE_KEY_FILE");
+    add_value(command, "--authority", "FILE", options.certificates.authority, "Trusted authority certificates", "COVEY_AUTHORITY_FILE");
+    add_value(command, "--cluster", "NAME", options.cluster, "The cluster's name", "COVEY_CLUSTER")->capture_default_str();
 }
 
 void add_trust_options(CLI::App& command, mesh_options& options) {
-    command.add_option("--key-file", options.key_file, "The cluster key; required for non-loopback addresses")
-        ->envname("COVEY_KEY_FILE")
-        ->type_name("FILE");
+    add_value(command, "--key-file", "FILE", options.key_file, "The cluster key; required for non-loopback addresses", "COVEY_KEY_FILE");
     add_certificate_options(command, options);
 }
 
 void add_mesh_options(CLI::App& command, mesh_options& options, const char* json) {
     if (json != nullptr) add_json_option(command, options.json, json);
-    command.add_option("--address", options.address, "The member to ask")
-        ->envname("COVEY_ADDRESS")
-        ->type_name("HOST:PORT")
+    add_value(command, "--address", "HOST:PORT", options.address, "The member to ask", "COVEY_ADDRESS")
         ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, options);
 }
 
 void add_view_options(CLI::App& command, view_options& options) {
-    command.add_option("--job", options.job, "Only this job")->type_name("ID");
+    add_value(command, "--job", "ID", options.job, "Only this job");
     add_mesh_options(command, options.mesh);
     command.get_option("--address")->each([&options](const std::string&) { options.has_address = true; });
 }

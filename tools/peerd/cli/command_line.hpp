@@ -2,10 +2,12 @@
 #pragma once
 
 #include <peerd/common/options.hpp>
+#include <peerd/common/text.hpp>
 
 #include <covey/core/detail/setting_text.hpp>
 
 #include <CLI/CLI.hpp>
+#include <nlohmann/json.hpp>
 
 #include <functional>
 #include <memory>
@@ -49,6 +51,15 @@ struct command_line {
     }
 };
 
+/// What a command lists, as a table for people and as an array for --json.
+struct result_table {
+    explicit result_table(std::vector<std::string> headings) : rows(1, std::move(headings)) {}
+    void print(bool as_json) const { as_json ? print_json(objects) : print_columns(rows); }
+
+    std::vector<std::vector<std::string>> rows;
+    nlohmann::json objects = nlohmann::json::array();
+};
+
 /// --json. `what`: "a JSON array".
 void add_json_option(CLI::App& command, bool& json, const char* what);
 /// Certificates and the cluster's name.
@@ -78,21 +89,29 @@ std::function<std::string(const std::string&)> check_by(F f) {
     };
 }
 
+/// Adds an option whose value --help calls `type`. If it is not given, it comes from the environment `variable`, if any.
+template <class T>
+CLI::Option* add_value(CLI::App& command, const char* name, const char* type, T& value, const char* help, const char* variable = "") {
+    return command.add_option(name, value, help)->type_name(type)->envname(variable);
+}
+/// Adds one for a duration in that range of seconds, whose default --help shows.
+inline CLI::Option* add_seconds(CLI::App& command, const char* name, unsigned& value, const char* help, const CLI::Range& range) {
+    return add_value(command, name, "S", value, help)->transform(as_seconds())->check(range)->capture_default_str();
+}
+
 /// Each adds a command, or a few that belong together.
 using command_adder = void(command_line& line);
 command_adder add_run, add_submit, add_ps, add_jobs;
 command_adder add_apps, add_schedules, add_secrets;
 command_adder add_volumes, add_journals;
 command_adder add_up, add_autoscale, add_drain, add_members, add_state;
-command_adder add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace;
+command_adder add_top, add_calls, add_stack, add_names, add_dashboard, add_trace;
 command_adder add_keys, add_certs;
 command_adder add_fabric, add_settings, add_doctor, add_completion;
 
-/// Whether a shell asks, by `peerd __complete WORD...`.
-bool is_asked_for_words(int argc, const char* const* argv) noexcept;
 /// What the last of `words`, those of a command line behind `peerd`, may become. A line is a word, or word, tab and help, or one of
 ///   :files   :directories   :programs   any of these
 ///   :command N                          it is the command line of another program, that begins with words[N]
-int print_words(const CLI::App& app, const std::vector<std::string>& words);
+void print_words(const CLI::App& app, const std::vector<std::string>& words);
 
 }  // namespace peerd

@@ -4,8 +4,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <cstring>
-#include <string_view>
 
 namespace peerd {
 
@@ -93,67 +91,45 @@ place find_place(const CLI::App& app, const std::vector<std::string>& words) {
     return at;
 }
 
-struct completion_options {
-    std::string shell;
-};
-
-int run_completion(const completion_options& options) {
-    std::fputs(options.shell == "bash" ? bash_completion : options.shell == "zsh" ? zsh_completion : fish_completion, stdout);
+int run_completion(const std::string& shell) {
+    std::fputs(shell == "bash" ? bash_completion : shell == "zsh" ? zsh_completion : fish_completion, stdout);
     return 0;
 }
 
 }  // namespace
 
-bool is_asked_for_words(int argc, const char* const* argv) noexcept { return argc > 2 && std::strcmp(argv[1], "__complete") == 0; }
-
-int print_words(const CLI::App& app, const std::vector<std::string>& words) {
+void print_words(const CLI::App& app, const std::vector<std::string>& words) {
     const place at = find_place(app, words);
     const std::string& last = words.back();
-    if (at.program != 0) {
-        print(":command " + std::to_string(at.program));
-        return 0;
-    }
-    if (at.wants_value != nullptr) {
-        print_values(*at.wants_value, last, {});
-        return 0;
-    }
+    if (at.program != 0) return print(":command " + std::to_string(at.program));
+    if (at.wants_value != nullptr) return print_values(*at.wants_value, last, {});
     if (last.starts_with("-") && !at.has_no_options) {
         const std::size_t equals = last.find('=');
         const CLI::Option* const option = equals == std::string::npos ? nullptr : find_option(*at.command, last);
-        if (option != nullptr) {
-            print_values(*option, last.substr(equals + 1), last.substr(0, equals + 1));
-        } else {
-            print_options(*at.command, last);
-        }
-        return 0;
+        if (option == nullptr) return print_options(*at.command, last);
+        return print_values(*option, last.substr(equals + 1), last.substr(0, equals + 1));
     }
-    if (at.command->get_prefix_command()) {
-        print(":programs");
-        return 0;
-    }
+    if (at.command->get_prefix_command()) return print(":programs");
     const std::vector<const CLI::App*> commands = commands_of(*at.command);
     for (const CLI::App* const each : commands) {
         if (each->get_name().starts_with(last)) print(each->get_name(), each->get_description());
     }
-    if (!commands.empty()) return 0;
+    if (!commands.empty()) return;
     std::size_t arguments = 0;
     for (const CLI::Option* const option : at.command->get_options()) {
-        if (!option->get_positional() || arguments++ != at.arguments) continue;
-        print_values(*option, last, {});
-        return 0;
+        if (option->get_positional() && arguments++ == at.arguments) return print_values(*option, last, {});
     }
     print_options(*at.command, last);
-    return 0;
 }
 
 void add_completion(command_line& line) {
-    auto [command, options] = line.add<completion_options>("completion", "Print a shell completion script", run_completion);
+    auto [command, shell] = line.add<std::string>("completion", "Print a shell completion script", run_completion);
     command.footer(
         "bash: source <(peerd completion bash)    in ~/.bashrc\n"
         "zsh:  source <(peerd completion zsh)     in ~/.zshrc, after compinit\n"
         "fish: peerd completion fish | source     in ~/.config/fish/config.fish\n"
         "Packages and cmake --install set this up already.");
-    command.add_option("SHELL", options.shell, "The shell")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+    command.add_option("SHELL", shell, "The shell")->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
 }
 
 }  // namespace peerd

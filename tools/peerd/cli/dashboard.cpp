@@ -1,6 +1,7 @@
 // `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
+#include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 
 #include <covey/core/endpoint.hpp>
@@ -16,13 +17,11 @@
 #include <cstddef>
 #include <cstdio>
 #include <cstring>
-#include <deque>
 #include <functional>
 #include <mutex>
 #include <string_view>
 #include <thread>
 #include <utility>
-#include <vector>
 
 #include <arpa/inet.h>
 #include <sys/socket.h>
@@ -35,52 +34,28 @@ namespace {
 /// Answers are at hand, so a few threads do for many who look. So many connections are served at a time and as many more wait; for others there is
 /// the system's queue, which is short too.
 class few_threads final : public httplib::TaskQueue {
-    // Of what type it is depends on the version.
-    using taken = decltype(std::declval<httplib::TaskQueue&>().enqueue(nullptr));
-
 public:
-    static constexpr std::size_t threads = 8;
-
-    few_threads() {
-        for (std::size_t i = 0; i < threads; ++i) m_threads.emplace_back([this] { run(); });
-    }
-
-    taken enqueue(std::function<void()> connection) override {
+    /// The type of the result depends on the version.
+    auto enqueue(std::function<void()> connection) -> decltype(std::declval<httplib::TaskQueue&>().enqueue(nullptr)) override {
         std::unique_lock lock(m_mutex);
-        m_changed.wait(lock, [this] { return m_waiting.size() < threads; });
-        m_waiting.push_back(std::move(connection));
-        m_changed.notify_all();
-        return static_cast<taken>(true);
+        m_has_ended.wait(lock, [this] { return m_open < 2 * threads; });
+        ++m_open;
+        return m_pool.enqueue([this, serve = std::move(connection)] {
+            serve();
+            const std::lock_guard ending(m_mutex);
+            --m_open;
+            m_has_ended.notify_one();
+        });
     }
-
-    void shutdown() override {
-        {
-            const std::lock_guard lock(m_mutex);
-            m_is_ending = true;
-        }
-        m_changed.notify_all();
-        for (std::thread& t : m_threads) t.join();
-    }
+    void shutdown() override { m_pool.shutdown(); }
 
 private:
-    void run() {
-        for (;;) {
-            std::unique_lock lock(m_mutex);
-            m_changed.wait(lock, [this] { return m_is_ending || !m_waiting.empty(); });
-            if (m_waiting.empty()) return;
-            const std::function<void()> next = std::move(m_waiting.front());
-            m_waiting.pop_front();
-            lock.unlock();
-            m_changed.notify_all();
-            next();
-        }
-    }
+    static constexpr std::size_t threads = 8;
 
     std::mutex m_mutex;
-    std::condition_variable m_changed;
-    std::deque<std::function<void()>> m_waiting;
-    bool m_is_ending = false;
-    std::vector<std::thread> m_threads;
+    std::condition_variable m_has_ended;
+    std::size_t m_open = 0;
+    httplib::ThreadPool m_pool{threads};
 };
 
 /// Of "host:port" or "[host]:port".
@@ -146,12 +121,7 @@ struct dashboard_options {
 int run_dashboard(const dashboard_options& options) {
     const std::string& listen = options.listen;
     covey::endpoint at = covey::endpoint::parse(listen);
-    // Before there are threads, which inherit the mask: only the wait below takes these signals.
-    sigset_t heeded;
-    sigemptyset(&heeded);
-    sigaddset(&heeded, SIGINT);
-    sigaddset(&heeded, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    block_stop_signals();
     std::setvbuf(stdout, nullptr, _IOLBF, 0);
 
     httplib::Server server;
@@ -184,8 +154,7 @@ int run_dashboard(const dashboard_options& options) {
                      "(read-only)\n",
                      to_string(at).c_str());
     }
-    int number = 0;
-    sigwait(&heeded, &number);
+    wait_for_stop_signal();
     const bool is_broken = has_ended;
     server.stop();
     serving.join();
@@ -201,8 +170,7 @@ void add_dashboard(command_line& line) {
     command.footer(
         "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
         "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
-    command.add_option("--listen", options.listen, "HTTP listen address; port 0 picks a free port")
-        ->type_name("ADDRESS:PORT")
+    add_value(command, "--listen", "ADDRESS:PORT", options.listen, "HTTP listen address; port 0 picks a free port")
         ->transform(as_address(7480))
         ->capture_default_str();
     command.add_flag("--publish-logs", options.publishes_logs, "Show the logs of jobs even if --listen is not a loopback address");

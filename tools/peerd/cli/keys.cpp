@@ -41,31 +41,16 @@ key_change change_of(key_operation what, const std::string& key) {
     return key_change::list();
 }
 
-std::string keys_of(const member_keys& m) {
-    if (!m.failure.empty()) return "failed: " + m.failure;
-    std::string text;
-    for (const covey::net::key_fingerprint key : m.keys)
-        text += (text.empty() ? "" : " ") + covey::net::to_string(key) + (text.empty() ? "*" : "");
-    return text;
-}
-
-void print_table(const std::vector<member_keys>& answers) {
-    std::vector<std::vector<std::string>> rows{{"ID", "NAME", "ADDRESS", "KEYS (* IN USE)"}};
-    for (const member_keys& m : answers)
-        rows.push_back({covey::to_string(m.who.id()), m.who.name(), covey::to_string(m.who.address()), keys_of(m)});
-    print_columns(rows);
-}
-
-nlohmann::json json_of(const std::vector<member_keys>& answers) {
-    nlohmann::json all = nlohmann::json::array();
+result_table table_of(const std::vector<member_keys>& answers) {
+    result_table all({"ID", "NAME", "ADDRESS", "KEYS (* IN USE)"});
     for (const member_keys& m : answers) {
-        nlohmann::json keys = nlohmann::json::array();
+        const std::string id = covey::to_string(m.who.id()), address = covey::to_string(m.who.address());
+        std::vector<std::string> keys;  // the one in use first
+        keys.reserve(m.keys.size());
         for (const covey::net::key_fingerprint key : m.keys) keys.push_back(covey::net::to_string(key));
-        all.push_back({{"id", covey::to_string(m.who.id())},
-                       {"name", m.who.name()},
-                       {"address", covey::to_string(m.who.address())},
-                       {"keys", std::move(keys)},  // the one in use first
-                       {"failure", m.failure}});
+        all.objects.push_back({{"id", id}, {"name", m.who.name()}, {"address", address}, {"keys", keys}, {"failure", m.failure}});
+        if (!keys.empty()) keys[0] += '*';
+        all.rows.push_back({id, m.who.name(), address, m.failure.empty() ? CLI::detail::join(keys, " ") : "failed: " + m.failure});
     }
     return all;
 }
@@ -120,11 +105,7 @@ int run_keys(const mesh_options& options, key_operation what, const std::string&
     std::sort(answers.begin(), answers.end(), [](const member_keys& a, const member_keys& b) {
         return std::pair(a.who.name(), a.who.id()) < std::pair(b.who.name(), b.who.id());
     });
-    if (options.json) {
-        print_json(json_of(answers));
-    } else {
-        print_table(answers);
-    }
+    table_of(answers).print(options.json);
     const auto failed = std::count_if(answers.begin(), answers.end(), [](const member_keys& m) { return !m.failure.empty(); });
     if (failed > 0) {
         std::fprintf(stderr, "peerd: %lld of %zu members failed for the reasons above; fix them and run the same command again\n",

@@ -98,11 +98,14 @@ int run(int argc, char** argv) {
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
     add_group(line, "Storage", {add_volumes, add_journals});
     add_group(line, "Cluster", {add_up, add_autoscale, add_drain, add_members, add_state});
-    add_group(line, "Monitoring", {add_top, add_calls, add_why, add_stack, add_names, add_dashboard, add_trace});
+    add_group(line, "Monitoring", {add_top, add_calls, add_stack, add_names, add_dashboard, add_trace});
     add_group(line, "Security", {add_keys, add_certs});
     add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
 
-    if (peerd::is_asked_for_words(argc, argv)) return peerd::print_words(line.app, {argv + 2, argv + argc});
+    if (argc > 2 && argv[1] == std::string_view("__complete")) {  // a shell asks
+        print_words(line.app, {argv + 2, argv + argc});
+        return worked;
+    }
     if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);
     try {
         line.app.parse(argc, argv);

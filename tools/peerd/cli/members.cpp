@@ -1,7 +1,7 @@
 // `peerd members` and `peerd settings`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/common/text.hpp>
+#include <peerd/observe/picture.hpp>
 
 #include <covey/mesh/settings.hpp>
 
@@ -37,56 +37,21 @@ std::string labels_of(const covey::member& m) {
     return text.empty() ? "-" : text;
 }
 
-void print_table(const std::vector<covey::member>& members) {
-    std::vector<std::vector<std::string>> rows{{"ID", "NAME", "ADDRESS", "ROLE", "STATE", "LOAD", "RESOURCES", "LABELS", "BUILD", "TABLE"}};
-    for (const covey::member& m : members) {
-        rows.push_back({covey::to_string(m.id()), m.name(), covey::to_string(m.address()), std::string(to_string(m.role())), state_of(m),
-                        load_of(m), resources_of(m), labels_of(m), to_hex(m.build_hash()).substr(0, 8),
-                        to_hex(m.table_digest()).substr(0, 8)});
-    }
-    print_columns(rows);
-}
-
-nlohmann::json json_of(const std::vector<covey::member>& members) {
-    nlohmann::json all = nlohmann::json::array();
-    for (const covey::member& m : members) {
-        nlohmann::json labels = nlohmann::json::object(), resources = nlohmann::json::object();
-        for (const auto& [name, value] : m.labels()) labels[name] = value;
-        for (const auto& [name, count] : m.resources()) resources[name] = count;
-        const covey::mesh::load load = m.load();
-        all.push_back({{"id", covey::to_string(m.id())},
-                       {"name", m.name()},
-                       {"address", covey::to_string(m.address())},
-                       {"role", to_string(m.role())},
-                       {"state", to_string(m.state())},
-                       {"flaky", m.is_flaky()},
-                       {"unreachable", m.is_unreachable()},
-                       {"threads", m.threads()},
-                       {"memory_mib", m.memory_mib()},
-                       {"gpus", m.gpus()},
-                       {"resources", std::move(resources)},
-                       {"labels", std::move(labels)},
-                       // Of 15.
-                       {"load", {{"cores", load.cores}, {"queue", load.queue}, {"memory", load.memory}, {"gpus", load.gpus}}},
-                       {"build", to_hex(m.build_hash())},
-                       {"table", to_hex(m.table_digest())},
-                       {"epoch", m.epoch()},
-                       {"incarnation", m.incarnation()}});
-    }
-    return all;
-}
-
 int run_members(const mesh_options& options) {
     observer looking(options, "peerd-members");
     const covey::mesh::view view = looking.view();
     std::vector<covey::member> members = view.members;
     std::sort(members.begin(), members.end(),
               [](const covey::member& a, const covey::member& b) { return std::pair(a.name(), a.id()) < std::pair(b.name(), b.id()); });
-    if (options.json) {
-        print_json(json_of(members));
-    } else {
-        print_table(members);
+    result_table all({"ID", "NAME", "ADDRESS", "ROLE", "STATE", "LOAD", "RESOURCES", "LABELS", "BUILD", "TABLE"});
+    for (const covey::member& m : members) {
+        const std::string build = to_hex(m.build_hash()), table = to_hex(m.table_digest());
+        all.rows.push_back({covey::to_string(m.id()), m.name(), covey::to_string(m.address()), std::string(to_string(m.role())),
+                            state_of(m), load_of(m), resources_of(m), labels_of(m), build.substr(0, 8), table.substr(0, 8)});
+        all.objects.push_back(member_json(m, m.load()));
+        all.objects.back().update({{"build", build}, {"table", table}, {"epoch", m.epoch()}, {"incarnation", m.incarnation()}});
     }
+    all.print(options.json);
     if (view.is_split_suspected) {
         std::fprintf(stderr, "peerd: network partition suspected: %s sees %zu of %zu members\n", view.members.front().name().c_str(),
                      members.size(), view.members_at_most);
@@ -97,19 +62,15 @@ int run_members(const mesh_options& options) {
 int run_settings(bool json) {
     using covey::mesh::text_of;
     namespace profile = covey::mesh::profile;
-    std::vector<std::vector<std::string>> rows{{"SETTING", "LOCAL", "LAN", "WAN", "ALLOWED", "MEANING"}};
-    nlohmann::json all = nlohmann::json::array();
+    result_table all({"SETTING", "LOCAL", "LAN", "WAN", "ALLOWED", "MEANING"});
     for (const covey::mesh::setting& s : covey::mesh::settings()) {
-        rows.push_back({std::string(s.name), text_of(s, profile::local()), text_of(s, profile::lan()), text_of(s, profile::wan()),
-                        allowed(s), std::string(s.meaning)});
-        const std::vector<std::string>& row = rows.back();
-        all.push_back({{"setting", row[0]}, {"local", row[1]}, {"lan", row[2]}, {"wan", row[3]}, {"allowed", row[4]}, {"meaning", row[5]}});
+        all.rows.push_back({std::string(s.name), text_of(s, profile::local()), text_of(s, profile::lan()), text_of(s, profile::wan()),
+                            allowed(s), std::string(s.meaning)});
+        const std::vector<std::string>& row = all.rows.back();
+        all.objects.push_back(
+            {{"setting", row[0]}, {"local", row[1]}, {"lan", row[2]}, {"wan", row[3]}, {"allowed", row[4]}, {"meaning", row[5]}});
     }
-    if (json) {
-        print_json(all);
-    } else {
-        print_columns(rows);
-    }
+    all.print(json);
     return 0;
 }
 

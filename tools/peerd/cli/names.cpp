@@ -15,8 +15,7 @@ namespace peerd {
 
 int run_names(const mesh_options& options) {
     observer looking(options, "peerd-names");
-    std::vector<std::vector<std::string>> rows{{"NAME", "CLASS", "PEER", "STARTS", "REPLICAS", "KEEPERS"}};
-    nlohmann::json all = nlohmann::json::array();
+    result_table all({"NAME", "CLASS", "PEER", "STARTS", "REPLICAS", "KEEPERS"});
     for (const covey::member& m : looking.view().members) {
         if (m.role() == covey::member_role::observer) continue;
         std::vector<covey::name_info> here;
@@ -28,24 +27,20 @@ int run_names(const mesh_options& options) {
         }
         for (const covey::name_info& each : here) {
             const std::string peer = to_string(m.id());
-            rows.push_back({each.name, each.type, m.name().empty() ? peer : m.name(), std::to_string(each.starts),
-                            std::to_string(each.replicas), std::to_string(each.keepers.size())});
+            all.rows.push_back({each.name, each.type, m.name().empty() ? peer : m.name(), std::to_string(each.starts),
+                                std::to_string(each.replicas), std::to_string(each.keepers.size())});
             nlohmann::json keepers = nlohmann::json::array();
             for (const covey::peer_id who : each.keepers) keepers.push_back(to_string(who));
-            all.push_back({{"name", each.name},
-                           {"class", each.type},
-                           {"peer", peer},
-                           {"peer_name", m.name()},
-                           {"starts", each.starts},
-                           {"replicas", each.replicas},
-                           {"keepers", std::move(keepers)}});
+            all.objects.push_back({{"name", each.name},
+                                   {"class", each.type},
+                                   {"peer", peer},
+                                   {"peer_name", m.name()},
+                                   {"starts", each.starts},
+                                   {"replicas", each.replicas},
+                                   {"keepers", std::move(keepers)}});
         }
     }
-    if (options.json) {
-        print_json(all);
-    } else {
-        print_columns(rows);
-    }
+    all.print(options.json);
     return 0;
 }
 

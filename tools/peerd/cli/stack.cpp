@@ -19,63 +19,25 @@ struct stack_options {
     int pid = 0;
 };
 
-/// The answers of the members, as a table and as JSON.
-class stack_listing {
-public:
-    /// Throws as `observer` does.
-    void add_mesh(const mesh_options& mesh) {
-        observer client(mesh, "peerd-stack");
-        const covey::mesh::view view = client.view();
-        std::vector<covey::member> members = view.members;
-        std::sort(members.begin(), members.end(), [](const auto& a, const auto& b) { return a.name() < b.name(); });
-        for (const covey::member& each : members) {
-            if (each.role() == covey::member_role::observer) continue;
-            try {
-                client.wait_for(each.id());
-                add_member(each, client.self().run(client.self().running_at(each.id())), view);
-            } catch (const covey::error& e) {
-                add_failure(each.name(), e);
-            }
-        }
+void add_running_calls(result_table& all, const covey::member& member, const std::vector<covey::running_call>& calls,
+                       const covey::mesh::view& view) {
+    constexpr std::size_t max_suspended_rows = 10;
+    const std::string name = printable(member.name());
+    nlohmann::json listed = nlohmann::json::array();
+    std::size_t suspended = 0;
+    for (const covey::running_call& call : calls) {
+        const covey::member* const from = view.find(call.caller);
+        const std::string caller = from != nullptr ? from->name() : to_string(call.caller);
+        const char* const state = call.is_on_thread ? "running" : "suspended";
+        listed.push_back({{"function", call.function}, {"state", state}, {"elapsed_ns", call.elapsed_ns}, {"caller", caller}});
+        if (!call.is_on_thread && ++suspended > max_suspended_rows) continue;
+        all.rows.push_back({name, state, time_text(covey::duration(call.elapsed_ns)), printable(caller), printable(call.function)});
     }
-    void add_failure(const std::string& who, const covey::error& failure) {
-        std::fprintf(stderr, "peerd: %s: %s\n", printable(who).c_str(), printable(failure.what()).c_str());
-        m_code = failed;
-    }
-    int print(bool as_json) const {
-        if (as_json) {
-            print_json(m_json);
-        } else {
-            print_columns(m_rows);
-        }
-        return m_code;
-    }
-
-private:
-    static constexpr std::size_t max_suspended_rows = 10;  // of one member
-
-    void add_member(const covey::member& member, const std::vector<covey::running_call>& calls, const covey::mesh::view& view) {
-        const std::string name = printable(member.name());
-        nlohmann::json listed = nlohmann::json::array();
-        std::size_t suspended = 0;
-        for (const covey::running_call& call : calls) {
-            const covey::member* const from = view.find(call.caller);
-            const std::string caller = from != nullptr ? from->name() : to_string(call.caller);
-            const char* const state = call.is_on_thread ? "running" : "suspended";
-            listed.push_back({{"function", call.function}, {"state", state}, {"elapsed_ns", call.elapsed_ns}, {"caller", caller}});
-            if (!call.is_on_thread && ++suspended > max_suspended_rows) continue;
-            m_rows.push_back({name, state, time_text(covey::duration(call.elapsed_ns)), printable(caller), printable(call.function)});
-        }
-        if (suspended > max_suspended_rows)
-            m_rows.push_back({name, "suspended", "-", "-", std::to_string(suspended - max_suspended_rows) + " more; see --json"});
-        if (calls.empty()) m_rows.push_back({name, "idle", "-", "-", "-"});
-        m_json.push_back({{"member", member.name()}, {"id", to_string(member.id())}, {"calls", std::move(listed)}});
-    }
-
-    std::vector<std::vector<std::string>> m_rows{{"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"}};
-    nlohmann::json m_json = nlohmann::json::array();
-    int m_code = worked;
-};
+    if (suspended > max_suspended_rows)
+        all.rows.push_back({name, "suspended", "-", "-", std::to_string(suspended - max_suspended_rows) + " more; see --json"});
+    if (calls.empty()) all.rows.push_back({name, "idle", "-", "-", "-"});
+    all.objects.push_back({{"member", member.name()}, {"id", to_string(member.id())}, {"calls", std::move(listed)}});
+}
 
 int run_stack(const stack_options& options, bool has_address) {
     std::vector<local_job> jobs;
@@ -84,16 +46,37 @@ int run_stack(const stack_options& options, bool has_address) {
         std::erase_if(jobs, [&options](const local_job& job) { return job.pid != options.pid; });
         if (jobs.empty()) throw std::runtime_error("process " + std::to_string(options.pid) + " is not a `peerd run` of this user");
     }
-    stack_listing listing;
-    if (jobs.empty()) listing.add_mesh(options.mesh);
+    result_table all({"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"});
+    int code = worked;
+    const auto report = [&code](const std::string& who, const covey::error& failure) {
+        std::fprintf(stderr, "peerd: %s: %s\n", printable(who).c_str(), printable(failure.what()).c_str());
+        code = failed;
+    };
+    const auto add_mesh = [&](const mesh_options& mesh) {
+        observer client(mesh, "peerd-stack");
+        const covey::mesh::view view = client.view();
+        std::vector<covey::member> members = view.members;
+        std::sort(members.begin(), members.end(), [](const auto& a, const auto& b) { return a.name() < b.name(); });
+        for (const covey::member& each : members) {
+            if (each.role() == covey::member_role::observer) continue;
+            try {
+                client.wait_for(each.id());
+                add_running_calls(all, each, client.self().run(client.self().running_at(each.id())), view);
+            } catch (const covey::error& e) {
+                report(each.name(), e);
+            }
+        }
+    };
+    if (jobs.empty()) add_mesh(options.mesh);
     for (const local_job& job : jobs) {
         try {
-            listing.add_mesh(job.mesh);
+            add_mesh(job.mesh);
         } catch (const covey::error& e) {
-            listing.add_failure("the job of process " + std::to_string(job.pid), e);
+            report("the job of process " + std::to_string(job.pid), e);
         }
     }
-    return listing.print(options.mesh.json);
+    all.print(options.mesh.json);
+    return code;
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
 // `peerd state` and `backup`.
-#include <peerd/apps/app_backup.hpp>
+#include <peerd/apps/app_records.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/backup.hpp>
@@ -41,9 +41,8 @@ struct daemon_census {
 
 int run_state(const mesh_options& options) {
     observer looking(options, "peerd-state");
-    std::vector<std::vector<std::string>> rows{{"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE", "FAULT"}};
+    result_table all({"DAEMON", "NAME", "ROLE", "STORE", "TERM", "VOTERS", "STORAGE", "FAULT"});
     daemon_census census;
-    nlohmann::json all = nlohmann::json::array();
     for (const covey::member& m : state_daemons(looking)) {
         std::string role = "unreachable";
         store_status status;
@@ -65,18 +64,15 @@ int run_state(const mesh_options& options) {
         std::transform(status.voters.begin(), status.voters.end(), voters.begin(), [](daemon_id id) { return to_hex(id); });
         const std::string id = to_hex(daemon_id_of(m));
         const std::string store = status.store == 0 ? "-" : to_hex(status.store);
-        rows.push_back({id, m.name(), role, store, std::to_string(status.term), CLI::detail::join(voters, ",")});
-        all.push_back({{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
-        rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
-        all.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
-        rows.back().push_back(fault.empty() ? "-" : printable(fault));
-        all.back()["fault"] = fault.empty() ? nlohmann::json() : nlohmann::json(fault);
+        all.rows.push_back({id, m.name(), role, store, std::to_string(status.term), CLI::detail::join(voters, ",")});
+        all.rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
+        all.rows.back().push_back(fault.empty() ? "-" : printable(fault));
+        all.objects.push_back(
+            {{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
+        all.objects.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
+        all.objects.back()["fault"] = fault.empty() ? nlohmann::json() : nlohmann::json(fault);
     }
-    if (options.json) {
-        print_json(all);
-    } else {
-        print_columns(rows);
-    }
+    all.print(options.json);
     std::fflush(stdout);
     census.print_warnings();
     return worked;

@@ -24,11 +24,10 @@ void add_deploy_options(CLI::App& up, deploy_options& options) {
     up.add_flag(
         "--deploy", options.takes_programs,
         "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
-    up.add_option("--programs", options.directory, "Program cache directory (default: ~/.cache/covey/programs)")->type_name("DIRECTORY");
-    up.add_option("--programs-mib", options.directory_mib, "Program cache size; the least recently used are evicted")
+    add_value(up, "--programs", "DIRECTORY", options.directory, "Program cache directory (default: ~/.cache/covey/programs)");
+    add_value(up, "--programs-mib", "N", options.directory_mib, "Program cache size; the least recently used are evicted")
         ->transform(as_mib())
         ->check(CLI::Range(1u, 1u << 30))
-        ->type_name("N")
         ->capture_default_str();
 }
 
@@ -43,14 +42,10 @@ void add_state_options(CLI::App& up, state_options& options) {
     add("--storage", options.storage, "Where jobs keep durable data; the same for all daemons (default: in --state-dir)",
         "DIRECTORY|s3://...");
     add("--cpus", options.cpus, "CPUs that submitted jobs may reserve (default: all)", "N")->check(CLI::Range(1, 65535));
-    add("--job-lease", options.lease_s, "Seconds without a majority after which this daemon kills its jobs", "S")
-        ->transform(as_seconds())
-        ->check(CLI::Range(2, 86400))
-        ->capture_default_str();
-    add("--replace-after", options.replace_after_s, "Seconds after which a spare daemon replaces a silent voter", "S")
-        ->transform(as_seconds())
-        ->check(CLI::Range(2, 1 << 30))
-        ->capture_default_str();
+    add_seconds(up, "--job-lease", options.lease_s, "Seconds without a majority after which this daemon kills its jobs", {2, 86400})
+        ->needs(directory);
+    add_seconds(up, "--replace-after", options.replace_after_s, "Seconds after which a spare daemon replaces a silent voter", {2, 1 << 30})
+        ->needs(directory);
     add("--trust-daemon", options.trusted, "With certificates: the name of a daemon that may share records and assign jobs", "NAME")
         ->delimiter(',');
     up.add_flag("--create-store", options.creates_store, "Be the first daemon although it has --join; give it to one daemon only")
@@ -63,12 +58,10 @@ void add_scaling_options(CLI::App& up, scaling_options& options) {
     up.add_flag("--worker", options.is_worker, "Run jobs, but never keep the records; listens toward --join unless --bind is given")
         ->needs("--state-dir", "--join")
         ->excludes("--create-store", "--recover");
-    up.add_option("--price", options.price, "What this machine costs per hour, for the cost of jobs")
-        ->type_name("NUMBER")
+    add_value(up, "--price", "NUMBER", options.price, "What this machine costs per hour, for the cost of jobs")
         ->needs("--state-dir")
         ->check(check_by(check_price));
-    up.add_option("--autoscale", options.config_file, "Also run `peerd autoscale` with this configuration")
-        ->type_name("FILE")
+    add_value(up, "--autoscale", "FILE", options.config_file, "Also run `peerd autoscale` with this configuration")
         ->needs("--state-dir")
         ->excludes("--worker");
 }
@@ -80,12 +73,12 @@ up_options with_scaling_defaults(up_options options, bool has_bind) {
         setenv("COVEY_LABELS", CLI::detail::join(options.labels, ",").c_str(), 1);  // for jobs
     if (scaling.is_worker) options.labels.push_back(std::string(worker_label) + "=yes");
     if (!scaling.price.empty()) options.labels.push_back(price_label + ("=" + scaling.price));
-    for (std::size_t i = 0; scaling.is_worker && !has_bind && i < options.join.size(); ++i) {
+    for (std::size_t i = 0; scaling.is_worker && !has_bind && i < options.peer.join.size(); ++i) {
         try {
-            options.mesh.address = address_toward(options.join[i]);
+            options.mesh.address = address_toward(options.peer.join[i]);
             break;
         } catch (const covey::error&) {
-            if (i + 1 == options.join.size()) throw;
+            if (i + 1 == options.peer.join.size()) throw;
         }
     }
     return options;
@@ -98,41 +91,28 @@ void add_up(command_line& line) {
         return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
     };
     auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
-    command.add_option("--bind", up.mesh.address, "Listen address; port 0 picks a free port")
-        ->envname("COVEY_BIND")
-        ->type_name("ADDRESS:PORT")
+    add_value(command, "--bind", "ADDRESS:PORT", up.mesh.address, "Listen address; port 0 picks a free port", "COVEY_BIND")
         ->transform(as_address())
         ->capture_default_str();
-    command
-        .add_option("--advertise", up.advertise, "Address that others are told, behind NAT or port mapping; default: the listen address")
-        ->envname("COVEY_ADVERTISE")
-        ->type_name("ADDRESS[:PORT]");
-    command.add_option("--join", up.join, "Seed address of the mesh to join; may be repeated")
-        ->envname("COVEY_JOIN")
-        ->type_name("HOST:PORT")
+    add_value(command, "--advertise", "ADDRESS[:PORT]", up.peer.advertise,
+              "Address that others are told, behind NAT or port mapping; default: the listen address", "COVEY_ADVERTISE");
+    add_value(command, "--join", "HOST:PORT", up.peer.join, "Seed address of the mesh to join; may be repeated", "COVEY_JOIN")
         ->delimiter(',')
         ->transform(as_address());
-    command.add_option("--name", up.name, "Display name")->type_name("NAME");
-    command.add_option("--label", up.labels, "Placement label; may be repeated")
-        ->type_name("NAME=VALUE")
+    add_value(command, "--name", "NAME", up.peer.name, "Display name");
+    add_value(command, "--label", "NAME=VALUE", up.labels, "Placement label; may be repeated", "COVEY_LABELS")
         ->delimiter(',')
-        ->envname("COVEY_LABELS")
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
-    command.add_option("--resource", up.resources, "Custom resource and its count; may be repeated")
-        ->type_name("NAME=COUNT")
+    add_value(command, "--resource", "NAME=COUNT", up.resources, "Custom resource and its count; may be repeated", "COVEY_RESOURCES")
         ->delimiter(',')
-        ->envname("COVEY_RESOURCES")
         ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    command.add_option("--gpus", up.gpus, "GPUs to offer")->check(CLI::Range(0, 65535))->type_name("N")->envname("COVEY_GPUS");
-    command.add_option("--memory-mib", up.memory_mib, "Memory to offer")->transform(as_mib())->type_name("N")->envname("COVEY_MEMORY_MIB");
-    command.add_option("--profile", up.profile, "Membership timing (default: local on loopback, else lan)")
-        ->type_name("PROFILE")
-        ->check(CLI::Validator(check_by([](const std::string& text) { covey::mesh::profile::named(text); }), "{local,lan,wan}"))
-        ->envname("COVEY_PROFILE");
-    command.add_option("--set", up.settings, "One membership setting, e.g. probe_interval=200ms; may be repeated; see peerd settings")
-        ->type_name("SETTING=VALUE")
+    add_value(command, "--gpus", "N", up.gpus, "GPUs to offer", "COVEY_GPUS")->check(CLI::Range(0, 65535));
+    add_value(command, "--memory-mib", "N", up.peer.memory_mib, "Memory to offer", "COVEY_MEMORY_MIB")->transform(as_mib());
+    add_value(command, "--profile", "PROFILE", up.peer.profile, "Membership timing (default: local on loopback, else lan)", "COVEY_PROFILE")
+        ->check(CLI::Validator(check_by([](const std::string& text) { covey::mesh::profile::named(text); }), "{local,lan,wan}"));
+    add_value(command, "--set", "SETTING=VALUE", up.peer.settings,
+              "One membership setting, e.g. probe_interval=200ms; may be repeated; see peerd settings", "COVEY_MEMBERSHIP")
         ->delimiter(',')
-        ->envname("COVEY_MEMBERSHIP")
         ->check(check_by([](const std::string& text) {
             covey::mesh::config numbers;
             covey::mesh::change(numbers, text);
@@ -143,16 +123,14 @@ void add_up(command_line& line) {
     command.add_flag("--no-jobs", up.refuses_jobs, "Keep the records, but leave submitted jobs to other daemons")
         ->needs("--state-dir")
         ->excludes("--worker");
-    command.add_option("--secrets-key", up.secrets_key_file, "Key that encrypts secrets, from peerd keygen; the same on all daemons")
-        ->type_name("FILE");
-    command.add_option("--drain-timeout", up.drain_timeout_s, "Time that workers have to move their work after SIGTERM (default 25s)")
-        ->type_name("DURATION")
-        ->envname(covey::detail::drain_timeout_variable)
+    add_value(command, "--secrets-key", "FILE", up.secrets_key_file,
+              "Key that encrypts secrets, from peerd keygen; the same on all daemons");
+    add_value(command, "--drain-timeout", "DURATION", up.drain_timeout_s,
+              "Time that workers have to move their work after SIGTERM (default 25s)", covey::detail::drain_timeout_variable)
         ->transform(as_seconds())
         ->check(CLI::Range(1U, max_drain_timeout_s));
-    command.add_option("--node-types", up.node_types, "Machines that an external autoscaler can add, e.g. gpu:cpus=8,gpus=1")
-        ->type_name("TYPES")
-        ->envname(covey::detail::node_types_variable)
+    add_value(command, "--node-types", "TYPES", up.node_types, "Machines that an external autoscaler can add, e.g. gpu:cpus=8,gpus=1",
+              covey::detail::node_types_variable)
         ->check(check_by([](const std::string& text) { covey::detail::parse_node_types(text); }));
     add_trust_options(command, up.mesh);
     add_json_option(command, up.mesh.json, "one object per line");

@@ -26,13 +26,6 @@ constexpr auto answer_limit = 3s;
 /// The table has arrived when it did not grow for so long.
 constexpr auto settled_after = 200ms;
 
-struct resolved {
-    addrinfo* first = nullptr;
-    ~resolved() {
-        if (first != nullptr) freeaddrinfo(first);
-    }
-};
-
 }  // namespace
 
 std::string words_of(const std::exception& e) {
@@ -50,12 +43,13 @@ std::string address_toward(const std::string& host_and_port) {
     if (host.size() > 2 && host.front() == '[' && host.back() == ']') host = host.substr(1, host.size() - 2);
     addrinfo hints{};
     hints.ai_socktype = SOCK_DGRAM;
-    resolved found;
-    if (const int error = getaddrinfo(host.c_str(), host_and_port.c_str() + colon + 1, &hints, &found.first); error != 0) {
+    addrinfo* first = nullptr;
+    if (const int error = getaddrinfo(host.c_str(), host_and_port.c_str() + colon + 1, &hints, &first); error != 0) {
         throw covey::error(covey::errc::unreachable, "\"" + host_and_port + "\" cannot be looked up: " + gai_strerror(error) +
                                                          "; check the name, or use a numeric address");
     }
-    for (const addrinfo* a = found.first; a != nullptr; a = a->ai_next) {
+    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
+    for (const addrinfo* a = first; a != nullptr; a = a->ai_next) {
         const int fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC, a->ai_protocol);
         if (fd < 0) continue;
         sockaddr_storage local{};

@@ -78,13 +78,9 @@ covey::task<void> repeat(task_maker step, covey::event& woken, covey::duration i
     }
 }
 
-covey::task<void> watch_lease(job_runner& runner) {
-    runner.check_lease();
-    co_return;
-}
-
-covey::task<void> update_apps(app_service& apps) {
-    apps.update();
+/// Makes a step of a function that does not suspend.
+covey::task<void> as_task(std::function<void()> step) {
+    step();
     co_return;
 }
 
@@ -107,7 +103,7 @@ host_report identity_of(const up_options& options, const record_store& records, 
     if (!options.state.storage.empty()) report.storage = storage_of(options.state);
     report.lease_ms = options.state.lease_s * 1000;
     report.capacity.cpus = options.state.cpus != 0 ? options.state.cpus : self.threads();
-    report.capacity.memory_mib = options.memory_mib != 0 ? options.memory_mib : covey::machine_memory_mib();
+    report.capacity.memory_mib = options.peer.memory_mib != 0 ? options.peer.memory_mib : covey::machine_memory_mib();
     report.capacity.custom.insert(own.resources().begin(), own.resources().end());
     report.labels.insert(own.labels().begin(), own.labels().end());
     report.labels[replicas_label] = "yes";
@@ -157,7 +153,7 @@ public:
                               [this](const std::string& id, std::uint64_t first) { return copy_job_log(m_jobs, id, first); },
                               {m_options.state.directory, m_host.programs().directory()}});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
-        const std::string& bound = m_options.advertise.empty() ? address : m_options.mesh.address;
+        const std::string& bound = m_options.peer.advertise.empty() ? address : m_options.mesh.address;
         const std::filesystem::path addresses_file = std::filesystem::absolute(m_options.state.directory + app_addresses_file);
         std::error_code full_disk;  // which the daemon reports itself
         std::filesystem::create_directory(addresses_file.parent_path(), full_disk);
@@ -169,14 +165,14 @@ public:
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
         tasks.spawn(repeat([&agent] { return agent.report(); }, m_report_now, std::min<covey::duration>(1s, lease / 10)));
-        tasks.spawn(repeat([&runner] { return watch_lease(runner); }, m_never, lease / 20));
+        tasks.spawn(repeat([&runner] { return as_task([&runner] { runner.check_lease(); }); }, m_never, lease / 20));
         tasks.spawn(repeat([&runner] { return runner.check_disks(); }, m_never, 1s));
         tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
         tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
-        tasks.spawn(repeat([this] { return update_apps(*m_apps); }, m_apps_changed, 250ms));
+        tasks.spawn(repeat([this] { return as_task([this] { m_apps->update(); }); }, m_apps_changed, 250ms));
         tasks.spawn(repeat([this] { return m_apps->synchronize(false); }, m_app_records_changed, 250ms));
         tasks.spawn(keep_running([this] { return report_activity(m_records, m_host); }));
     }
@@ -257,20 +253,14 @@ private:
 };
 
 covey::peer_config config_of(const up_options& options) {
-    covey::peer_config config;
+    covey::peer_config config = options.peer;
     config.bind = options.mesh.address;
-    config.advertise = options.advertise;
-    config.join = options.join;
     set_trust(config, options.mesh);
-    config.name = options.name;
     config.role = covey::member_role::serve;
     config.rdma_device = "none";  // a daemon holds no objects
     for (const std::string& label : options.labels) config.add_label(label);
     for (const std::string& resource : options.resources) config.add_resource(resource);
     config.gpus = static_cast<std::uint16_t>(options.gpus);
-    config.memory_mib = options.memory_mib;
-    config.profile = options.profile;
-    config.settings = options.settings;
     return config;
 }
 
@@ -317,8 +307,7 @@ int run_up(const up_options& options) {
     job_relay relay(reports);
     covey::peer self(config, [&](covey::peer& joining) {
         if (host != nullptr) provide(joining.services(), *host);
-        provide(joining.services(), reports);
-        relay.serve(joining.services());
+        provide(joining.services(), reports, relay);
         set_default_node_types(joining.services(), node_types);
     });
     std::optional<autoscaler> scaler;

@@ -4,6 +4,8 @@
 #include <peerd/common/options.hpp>
 #include <peerd/remote/drain.hpp>
 
+#include <covey/peer_config.hpp>
+
 #include <string>
 #include <vector>
 
@@ -17,21 +19,16 @@ struct scaling_options {
 
 struct up_options {
     mesh_options mesh;                   ///< with the address to bind to
-    std::vector<std::string> join;       ///< other members, "host:port"
-    std::string name;                    ///< for people; empty: the library chooses
+    covey::peer_config peer;             ///< the fields that an option sets as it is given
     std::vector<std::string> labels;     ///< "name=value"
     std::vector<std::string> resources;  ///< "name=count"
     unsigned gpus = 0;
-    std::uint32_t memory_mib = 0;       ///< 0: not said
-    std::string profile;                ///< of the membership; empty: by the address
-    std::vector<std::string> settings;  ///< of the membership, "name=value"
     deploy_options deploying;
     state_options state;
     scaling_options scaling;
     std::string secrets_key_file;
     std::string node_types;  ///< of an external autoscaler
     unsigned drain_timeout_s = default_drain_timeout_s;
-    std::string advertise;  ///< empty: the bound address
     bool refuses_jobs = false;
 };
 

@@ -2,6 +2,8 @@
 
 #include <peerd/common/text.hpp>
 
+#include <covey/core/detail/concat.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
@@ -12,56 +14,29 @@ namespace peerd {
 
 namespace {
 
-std::string line_of(const covey::member& m) { return m.name() + " (" + covey::to_string(m.id()) + ") at " + covey::to_string(m.address()); }
+struct event_text {
+    const char* name;   ///< in JSON
+    const char* words;  ///< for people, after the member
+};
 
-/// What a change means for a person; nullptr: nothing of note.
-const char* words_for(covey::membership_event::what kind) {
+event_text text_of(covey::membership_event::what kind) {
     using what = covey::membership_event::what;
     switch (kind) {
-        case what::joined: return "joined";
-        case what::rejoined: return "is back";
-        case what::suspected: return "does not answer";
-        case what::alive_again: return "answers again";
-        case what::dead: return "is gone (declared dead)";
-        case what::left: return "is gone";
-        case what::unreachable: return "is reachable by TCP only";
-        case what::flaky: return "is flaky: it fails and recovers repeatedly";
-        case what::steady: return "is steady again";
-        case what::partition_suspected: return "suspects a network partition";
-        case what::healed: return "sees the partition healed";
-        case what::updated: return "updated its metadata";
+        case what::joined: return {"joined", "joined"};
+        case what::rejoined: return {"rejoined", "is back"};
+        case what::suspected: return {"suspected", "does not answer"};
+        case what::alive_again: return {"alive_again", "answers again"};
+        case what::dead: return {"dead", "is gone (declared dead)"};
+        case what::left: return {"left", "is gone"};
+        case what::unreachable: return {"unreachable", "is reachable by TCP only"};
+        case what::flaky: return {"flaky", "is flaky: it fails and recovers repeatedly"};
+        case what::steady: return {"steady", "is steady again"};
+        case what::partition_suspected: return {"partition_suspected", "suspects a network partition"};
+        case what::healed: return {"healed", "sees the partition healed"};
+        case what::updated: return {"updated", "updated its metadata"};
         case what::missed: break;
     }
-    return nullptr;
-}
-
-/// As the source has it: "joined".
-const char* name_of(covey::membership_event::what kind) {
-    using what = covey::membership_event::what;
-    switch (kind) {
-        case what::joined: return "joined";
-        case what::rejoined: return "rejoined";
-        case what::suspected: return "suspected";
-        case what::alive_again: return "alive_again";
-        case what::dead: return "dead";
-        case what::left: return "left";
-        case what::unreachable: return "unreachable";
-        case what::flaky: return "flaky";
-        case what::steady: return "steady";
-        case what::partition_suspected: return "partition_suspected";
-        case what::healed: return "healed";
-        case what::updated: return "updated";
-        case what::missed: return "missed";
-    }
-    return "unknown";
-}
-
-nlohmann::json json_of(const covey::member& m, const char* event, std::size_t members) {
-    return {{"event", event},
-            {"id", covey::to_string(m.id())},
-            {"name", m.name()},
-            {"address", covey::to_string(m.address())},
-            {"members", members}};
+    return {"missed", nullptr};
 }
 
 }  // namespace
@@ -85,12 +60,14 @@ covey::task<void> tell_changes(covey::peer& self, bool json) {
         } else {
             here.insert(m.id());
         }
+        const auto [event, words] = text_of(c->kind);
+        const std::string id = covey::to_string(m.id()), address = covey::to_string(m.address());
         if (json) {
-            print_json(json_of(m, name_of(c->kind), here.size()), -1);
+            print_json({{"event", event}, {"id", id}, {"name", m.name()}, {"address", address}, {"members", here.size()}}, -1);
             continue;
         }
-        const char* const words = words_for(c->kind);
-        const std::string line = words == nullptr ? "some events were missed" : line_of(m) + " " + words;
+        const std::string line =
+            words == nullptr ? "some events were missed" : covey::detail::concat({m.name(), " (", id, ") at ", address, " ", words});
         std::printf("%s; %zu member%s\n", line.c_str(), here.size(), here.size() == 1 ? "" : "s");
     }
 }

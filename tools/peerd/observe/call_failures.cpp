@@ -1,11 +1,10 @@
 #include <peerd/observe/call_failures.hpp>
 
+#include <peerd/observe/mesh_reader.hpp>
+
 #include <covey/call/remote.hpp>
-#include <covey/task/when_all.hpp>
 
 #include <nlohmann/json.hpp>
-
-#include <list>
 
 namespace peerd {
 
@@ -17,20 +16,15 @@ struct failure_question {
     std::vector<failed_call> answer{};
 };
 
-covey::task<void> ask_for_failures(failure_question& question) {
+covey::task<failure_question> ask_for_failures(covey::peer_id member, std::uint64_t count) {
+    failure_question question{member, count};
     try {
         question.answer = co_await covey::remote(covey::on(question.member, {.deadline = std::chrono::seconds(2)}),
                                                  covey::control_fn<covey::detail::tell_failed_calls>());
     } catch (const covey::error& e) {
         question.count = e.code() == covey::errc::unknown_function ? UINT64_MAX : 0;  // an older build is asked only once
     }
-}
-
-covey::task<void> ask_all_for_failures(std::list<failure_question>& questions) {
-    std::vector<covey::task<void>> all;
-    all.reserve(questions.size());
-    for (failure_question& each : questions) all.push_back(ask_for_failures(each));
-    co_await covey::when_all(std::move(all));
+    co_return question;
 }
 
 }  // namespace
@@ -46,13 +40,13 @@ std::uint64_t call_failures::count_in(const member_news& news) {
 void call_failures::ask(covey::peer& self, const std::vector<member_news>& news) {
     constexpr std::size_t max_asked = 32;
     if (m_counts.size() > 2 * picture::members_max) m_counts.clear();
-    std::list<failure_question> questions;
+    std::vector<covey::task<failure_question>> questions;
     for (const member_news& each : news) {
         if (const std::uint64_t count = count_in(each); count > m_counts[each.from] && questions.size() < max_asked)
-            questions.push_back({each.from, count});
+            questions.push_back(ask_for_failures(each.from, count));
     }
-    if (!questions.empty()) self.run(ask_all_for_failures(questions));
-    for (const failure_question& each : questions) {
+    if (questions.empty()) return;
+    for (const failure_question& each : run_all(self, std::move(questions))) {
         m_counts[each.member] = each.count;
         add(each.answer);
     }

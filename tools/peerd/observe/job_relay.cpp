@@ -1,7 +1,6 @@
 #include <peerd/observe/job_relay.hpp>
 
 #include <peerd/common/services.hpp>
-#include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/process_table.hpp>
 
@@ -11,25 +10,15 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
-#include <condition_variable>
-#include <map>
 #include <stdexcept>
-#include <thread>
 
 #include <malloc.h>
 #include <unistd.h>
 
 namespace peerd {
 
-namespace {
-
-using namespace std::chrono_literals;
-
-constexpr auto inspection_idle_limit = 5s;
-constexpr auto ended_job_shown_for = 10min;
-
 /// An observer in a job's mesh.
-struct inspection {
+struct job_relay::inspection {
     explicit inspection(const job_monitor::mesh_access& access)
         : key(secret_file(access.key, secret::of_one_child)),
           reader({access.address, "/proc/self/fd/" + std::to_string(key.get()), {}, access.cluster.empty() ? "covey" : access.cluster}) {}
@@ -40,130 +29,113 @@ struct inspection {
     std::atomic<std::chrono::steady_clock::time_point> last_used{std::chrono::steady_clock::now()};
 };
 
-job_relay::state& relay_here() {
-    auto* const here = find_service<job_relay::state>();
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr auto inspection_idle_limit = 5s;
+constexpr auto ended_job_shown_for = 10min;
+
+job_relay& relay_here() {
+    auto* const here = find_service<job_relay>();
     if (here == nullptr) throw std::runtime_error("this member is not a daemon; ask one that runs `peerd up`");
     return *here;
 }
 
-}  // namespace
-
-class job_relay::state {
-public:
-    explicit state(launcher_reports& offers) : m_offers(offers) {}
-
-    launcher_reports& offers() const { return m_offers; }
-
-    daemon_report describe(bool with_logs) {
-        const process_table processes;
-        daemon_report host{processes.of_process(getpid()), usable_cpus(), {}};
-        const std::int64_t oldest_end = wall_clock_ms() - std::chrono::milliseconds(ended_job_shown_for).count();
-        for (const auto& monitor : job_monitor::hosted()) {
-            job_report report = monitor->report(processes);
-            if (report.ended_ms != 0 && report.ended_ms < oldest_end) continue;
-            if (std::optional<job_report> offered = m_offers.read(report)) host.jobs.push_back(std::move(*offered));
-            host.jobs.push_back(std::move(report));
-        }
-        if (!with_logs) std::for_each(host.jobs.begin(), host.jobs.end(), withhold_log);
-        return host;
+daemon_report describe_jobs(launcher_reports& offers, bool with_logs) {
+    const process_table processes;
+    daemon_report host{processes.of_process(getpid()), usable_cpus(), {}};
+    const std::int64_t oldest_end = wall_clock_ms() - std::chrono::milliseconds(ended_job_shown_for).count();
+    for (const auto& monitor : job_monitor::hosted()) {
+        job_report report = monitor->report(processes);
+        if (report.ended_ms != 0 && report.ended_ms < oldest_end) continue;
+        if (std::optional<job_report> offered = offers.read(report)) host.jobs.push_back(std::move(*offered));
+        host.jobs.push_back(std::move(report));
     }
+    if (!with_logs) std::for_each(host.jobs.begin(), host.jobs.end(), withhold_log);
+    return host;
+}
 
-    /// Returns f(reader). It blocks.
-    template <class F>
-    auto inspect(const std::string& job, F f) {
-        const std::shared_ptr<inspection> found = inspection_of(job);
+/// Returns f(reader), which may block.
+template <class F>
+covey::task<std::invoke_result_t<F, mesh_reader&>> inspect(std::string job, F f) {
+    const auto read = [&job, &f, &relay = relay_here()] {
+        const std::shared_ptr<job_relay::inspection> found = relay.inspection_of(job);
         const std::unique_lock lock(found->in_use, 3s);
         if (!lock) throw std::runtime_error("the job's peers are slow to answer");
         auto result = f(found->reader);
         found->last_used = std::chrono::steady_clock::now();
         return result;
-    }
+    };
+    co_return co_await covey::blocking(read);
+}
 
-    void close() {
-        {
-            const std::lock_guard lock(m_mutex);
-            m_is_closed = true;
-            for (const auto& [monitor, each] : m_inspections) each->reader.stop();
-        }
+}  // namespace
+
+void job_relay::close() {
+    {
+        const std::lock_guard lock(m_mutex);
+        m_is_closed = true;
+        for (const auto& [monitor, each] : m_inspections) each->reader.stop();
+    }
+    m_changed.notify_all();
+    if (m_reaper.joinable()) m_reaper.join();
+}
+
+std::shared_ptr<job_relay::inspection> job_relay::inspection_of(const std::string& job) {
+    const auto hosted = job_monitor::hosted();
+    for (auto monitor = hosted.rbegin(); monitor != hosted.rend(); ++monitor) {
+        const std::optional<job_monitor::mesh_access> access = (*monitor)->job() == job ? (*monitor)->access() : std::nullopt;
+        if (!access) continue;
+        const std::lock_guard lock(m_mutex);
+        if (m_is_closed) throw std::runtime_error("this daemon is shutting down");
+        if (!m_reaper.joinable()) m_reaper = std::thread([this] { end_idle_inspections(); });
+        if (!m_inspections.contains(*monitor)) m_inspections.emplace(*monitor, std::make_shared<inspection>(*access));
         m_changed.notify_all();
-        if (m_reaper.joinable()) m_reaper.join();
+        return m_inspections.at(*monitor);
     }
+    throw std::runtime_error("the job does not run on this daemon");
+}
 
-private:
-    std::shared_ptr<inspection> inspection_of(const std::string& job) {
-        const auto hosted = job_monitor::hosted();
-        for (auto monitor = hosted.rbegin(); monitor != hosted.rend(); ++monitor) {
-            const std::optional<job_monitor::mesh_access> access = (*monitor)->job() == job ? (*monitor)->access() : std::nullopt;
-            if (!access) continue;
-            const std::lock_guard lock(m_mutex);
-            if (m_is_closed) throw std::runtime_error("this daemon is shutting down");
-            if (!m_reaper.joinable()) m_reaper = std::thread([this] { end_idle_inspections(); });
-            if (!m_inspections.contains(*monitor)) m_inspections.emplace(*monitor, std::make_shared<inspection>(*access));
-            m_changed.notify_all();
-            return m_inspections.at(*monitor);
+void job_relay::end_idle_inspections() {
+    std::unique_lock lock(m_mutex);
+    while (!m_is_closed) {
+        m_changed.wait(lock, [this] { return m_is_closed || !m_inspections.empty(); });
+        m_changed.wait_for(lock, 1s, [this] { return m_is_closed; });
+        std::vector<std::shared_ptr<inspection>> idle;
+        const auto unused_since = std::chrono::steady_clock::now() - inspection_idle_limit;
+        for (auto& [monitor, each] : m_inspections) {
+            if (each.use_count() == 1 && each->last_used.load() < unused_since) idle.push_back(std::move(each));
         }
-        throw std::runtime_error("the job does not run on this daemon");
-    }
-
-    void end_idle_inspections() {
-        std::unique_lock lock(m_mutex);
-        while (!m_is_closed) {
-            m_changed.wait(lock, [this] { return m_is_closed || !m_inspections.empty(); });
-            m_changed.wait_for(lock, 1s, [this] { return m_is_closed; });
-            std::vector<std::shared_ptr<inspection>> idle;
-            const auto unused_since = std::chrono::steady_clock::now() - inspection_idle_limit;
-            for (auto& [monitor, each] : m_inspections) {
-                if (each.use_count() == 1 && each->last_used.load() < unused_since) idle.push_back(std::move(each));
-            }
-            if (idle.empty()) continue;
-            std::erase_if(m_inspections, [](const auto& each) { return each.second == nullptr; });
-            lock.unlock();
-            idle.clear();
+        if (idle.empty()) continue;
+        std::erase_if(m_inspections, [](const auto& each) { return each.second == nullptr; });
+        lock.unlock();
+        idle.clear();
 #ifdef __GLIBC__
-            malloc_trim(0);
+        malloc_trim(0);
 #endif
-            lock.lock();
-        }
+        lock.lock();
     }
-
-    launcher_reports& m_offers;
-    std::mutex m_mutex;
-    std::condition_variable m_changed;
-    bool m_is_closed = false;
-    std::map<std::shared_ptr<job_monitor>, std::shared_ptr<inspection>> m_inspections;
-    std::thread m_reaper;
-};
-
-job_relay::job_relay(launcher_reports& offers) : m_state(std::make_unique<state>(offers)) {}
-job_relay::~job_relay() { close(); }
-void job_relay::serve(covey::service_host& services) { provide(services, *m_state); }
-void job_relay::close() { m_state->close(); }
+}
 
 covey::task<daemon_report> describe_host(covey::context& ctx) {
-    job_relay::state& relay = relay_here();
-    const bool with_logs = relay.offers().may_deploy(ctx);
-    const auto describe = [&relay, with_logs] { return relay.describe(with_logs); };
+    launcher_reports& offers = relay_here().offers();
+    const auto describe = [&offers, with_logs = offers.may_deploy(ctx)] { return describe_jobs(offers, with_logs); };
     co_return co_await covey::blocking(describe);
 }
 
 covey::task<mesh_sample> inspect_job(covey::context&, std::string job) {
-    const auto read = [&job, &relay = relay_here()] { return relay.inspect(job, [](mesh_reader& reader) { return reader.sample(); }); };
-    co_return co_await covey::blocking(read);
+    return inspect(std::move(job), [](mesh_reader& reader) { return reader.sample(); });
 }
 
 covey::task<covey::span_list> spans_of_job(covey::context&, std::string job, covey::peer_id member) {
-    const auto read = [&job, member, &relay = relay_here()] {
-        return relay.inspect(job, [member](mesh_reader& reader) { return reader.spans_of(member); });
-    };
-    co_return co_await covey::blocking(read);
+    return inspect(std::move(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
 }
 
 covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job) {
     if (!relay_here().offers().may_deploy(ctx)) co_return std::vector<failed_call>();
-    const auto read = [&job, &relay = relay_here()] {
-        return relay.inspect(job, [](mesh_reader& reader) { return reader.failed_calls(); });
-    };
-    co_return co_await covey::blocking(read);
+    const auto read = [](mesh_reader& reader) { return reader.failed_calls(); };
+    co_return co_await inspect(std::move(job), read);
 }
 
 }  // namespace peerd

@@ -1,32 +1,39 @@
 // A daemon's service for observers: it reports on its jobs, and inspects their meshes on demand. Keys stay on the daemon.
 #pragma once
 
+#include <peerd/launch/job_monitor.hpp>
 #include <peerd/observe/mesh_reader.hpp>
 #include <peerd/remote/launcher_reports.hpp>
 
-#include <covey/call/service_host.hpp>
-
+#include <condition_variable>
+#include <map>
 #include <memory>
+#include <thread>
 
 namespace peerd {
 
-/// It must outlive the daemon's peer.
+/// Give it to the daemon's peer with `provide`. It must outlive the peer.
 class job_relay {
 public:
-    explicit job_relay(launcher_reports& offers);
-    ~job_relay();
-    job_relay(const job_relay&) = delete;
-    job_relay& operator=(const job_relay&) = delete;
+    struct inspection;
 
-    /// Lets that peer answer the functions below.
-    void serve(covey::service_host& services);
+    explicit job_relay(launcher_reports& offers) : m_offers(offers) {}
+    ~job_relay() { close(); }
+
+    launcher_reports& offers() const { return m_offers; }
+    std::shared_ptr<inspection> inspection_of(const std::string& job);
     /// Ends the calls that wait here. Call it before the peer leaves.
     void close();
 
-    class state;
-
 private:
-    std::unique_ptr<state> m_state;
+    void end_idle_inspections();
+
+    launcher_reports& m_offers;
+    std::mutex m_mutex;
+    std::condition_variable m_changed;
+    bool m_is_closed = false;
+    std::map<std::shared_ptr<job_monitor>, std::shared_ptr<inspection>> m_inspections;
+    std::thread m_reaper;
 };
 
 // ---- Remote functions. They throw std::runtime_error.

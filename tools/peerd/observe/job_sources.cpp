@@ -6,7 +6,6 @@
 #include <peerd/observe/local_jobs.hpp>
 
 #include <covey/call/remote.hpp>
-#include <covey/task/when_all.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -43,19 +42,15 @@ covey::task<std::optional<daemon_report>> try_describe_host(covey::peer_id daemo
     co_return report;
 }
 
-covey::task<std::vector<std::optional<daemon_report>>> describe_hosts(const std::vector<covey::member>& daemons) {
-    std::vector<covey::task<std::optional<daemon_report>>> all;
-    all.reserve(daemons.size());
-    for (const covey::member& each : daemons) all.push_back(try_describe_host(each.id()));
-    co_return co_await covey::when_all(std::move(all));
-}
-
 void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {
     std::vector<covey::member> daemons;
+    std::vector<covey::task<std::optional<daemon_report>>> questions;
     for (const covey::member& m : seen.members) {
-        if (m.label(deploy_label) && daemons.size() < picture::members_max) daemons.push_back(m);
+        if (!m.label(deploy_label) || daemons.size() == picture::members_max) continue;
+        daemons.push_back(m);
+        questions.push_back(try_describe_host(m.id()));
     }
-    std::vector<std::optional<daemon_report>> answers = client.self().run(describe_hosts(daemons));
+    std::vector<std::optional<daemon_report>> answers = run_all(client.self(), std::move(questions));
     for (std::size_t i = 0; i < daemons.size(); ++i) {
         if (!answers[i]) {
             census.silent_daemons.push_back(daemons[i].name());
@@ -195,6 +190,16 @@ one_look::one_look(const view_options& options, const char* name) {
     m_census = find_jobs(options, m_client.get(), seen);
     if (!options.job.empty() && m_census.jobs.empty())
         throw std::runtime_error("no job " + printable(options.job) + " is running; `peerd top` lists the jobs");
+}
+
+void one_look::for_each_member(const std::function<void(covey::peer&, const covey::member&)>& f) {
+    for (const covey::member& m : m_members) {
+        try {
+            f(m_client->self(), m);
+        } catch (const covey::error& e) {
+            std::fprintf(stderr, "peerd: %s: %s\n", m.name().c_str(), e.what());
+        }
+    }
 }
 
 void one_look::for_each_job(const std::function<void(const std::string&, job_reader&, const mesh_sample&)>& f) {

@@ -70,9 +70,9 @@ public:
 
     /// Null if there is no mesh.
     observer* client() noexcept { return m_client.get(); }
-    /// Returns the mesh's members; none with --job.
-    const std::vector<covey::member>& members() const noexcept { return m_members; }
     const std::map<std::string, found_job>& jobs() const noexcept { return m_census.jobs; }
+    /// Calls f(own peer, member) for each of the mesh's members, none with --job, and reports failures on standard error.
+    void for_each_member(const std::function<void(covey::peer&, const covey::member&)>& f);
     /// Calls f(id, reader, sample) for each job, and reports failures on standard error.
     void for_each_job(const std::function<void(const std::string&, job_reader&, const mesh_sample&)>& f);
 

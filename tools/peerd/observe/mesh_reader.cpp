@@ -1,7 +1,6 @@
 #include <peerd/observe/mesh_reader.hpp>
 
 #include <covey/task/timeout.hpp>
-#include <covey/task/when_all.hpp>
 
 #include <algorithm>
 #include <exception>
@@ -54,15 +53,6 @@ covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id wh
         // It goes, or is busy: then its last answer stands.
     }
     co_return news;
-}
-
-covey::task<std::vector<std::optional<member_news>>> ask_some(covey::peer& self, std::vector<covey::peer_id> whom,
-                                                              const std::set<covey::peer_id>& without_actors,
-                                                              const std::set<covey::peer_id>& without_metrics) {
-    std::vector<covey::task<std::optional<member_news>>> all;
-    all.reserve(whom.size());
-    for (const covey::peer_id who : whom) all.push_back(ask(self, who, !without_actors.contains(who), !without_metrics.contains(who)));
-    co_return co_await covey::when_all(std::move(all));
 }
 
 bool can_be_asked(const covey::member& m) { return m.role() != covey::member_role::observer && m.state() == covey::member_state::alive; }
@@ -169,9 +159,10 @@ std::vector<member_news> mesh_reader::ask_all(const covey::mesh::view& seen) {
     for (auto* without : {&m_without_actors, &m_without_metrics})
         std::erase_if(*without, [&seen](covey::peer_id id) { return seen.find(id) == nullptr; });
     for (std::size_t i = 0; i < whom.size(); i += asked_at_once) {
-        const std::size_t end = std::min(i + asked_at_once, whom.size());
-        std::vector<covey::peer_id> some(whom.begin() + static_cast<std::ptrdiff_t>(i), whom.begin() + static_cast<std::ptrdiff_t>(end));
-        for (std::optional<member_news>& news : self.run(ask_some(self, std::move(some), m_without_actors, m_without_metrics))) {
+        std::vector<covey::task<std::optional<member_news>>> some;
+        for (const covey::peer_id who : std::span(whom).subspan(i, std::min(asked_at_once, whom.size() - i)))
+            some.push_back(ask(self, who, !m_without_actors.contains(who), !m_without_metrics.contains(who)));
+        for (std::optional<member_news>& news : run_all(self, std::move(some))) {
             if (!news) continue;
             if (!news->has_actors) m_without_actors.insert(news->from);
             if (!news->registered) m_without_metrics.insert(news->from);

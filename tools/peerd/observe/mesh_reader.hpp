@@ -5,6 +5,8 @@
 #include <peerd/observe/call_failures.hpp>
 #include <peerd/observe/picture.hpp>
 
+#include <covey/task/when_all.hpp>
+
 #include <chrono>
 #include <memory>
 #include <mutex>
@@ -33,6 +35,15 @@ struct mesh_sample {
     std::vector<std::pair<covey::peer_id, bool>> gone;  ///< recent members, and whether they left gracefully
     std::vector<member_news> news;                      ///< of those that answered
 };
+
+/// Runs the tasks at the same time on that peer, and blocks until it has all results.
+template <class T>
+std::vector<T> run_all(covey::peer& self, std::vector<covey::task<T>> tasks) {
+    const auto join = [](std::vector<covey::task<T>> all) -> covey::task<std::vector<T>> {
+        co_return co_await covey::when_all(std::move(all));
+    };
+    return self.run(join(std::move(tasks)));
+}
 
 /// Throws covey::error for a member that cannot exist.
 covey::mesh::view view_of(const mesh_sample& sample);

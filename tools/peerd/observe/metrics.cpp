@@ -1,6 +1,7 @@
 // What a picture of a mesh says to Prometheus. Names and units follow its conventions; gauges of members are left out while nobody answers.
 #include <peerd/observe/job_picture.hpp>
 
+#include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/metric_rules.hpp>
 #include <covey/impl/demand_metrics.hpp>
 
@@ -20,6 +21,8 @@
 #include <vector>
 
 namespace peerd {
+
+using covey::detail::concat;
 
 /// What one process has registered.
 struct metric_source {
@@ -42,9 +45,7 @@ public:
         if (!m_text->empty()) return;
         for (std::string& each : covey::detail::exported_names(m_name, std::string_view(type) == "histogram"))
             names.insert(std::move(each));
-        for (const std::string_view part : {std::string_view("# HELP "), name, std::string_view(" "), help, std::string_view("\n# TYPE "),
-                                            name, std::string_view(" "), std::string_view(type), std::string_view("\n")})
-            *m_text += part;
+        *m_text = concat({"# HELP ", name, " ", escaped(help, "\n\\"), "\n# TYPE ", name, " ", type, "\n"});
     }
     void add(const labels& with, std::uint64_t n, std::string_view suffix = {}) { add(with, std::to_string(n), suffix); }
     void add(const labels& with, double x, std::string_view suffix = {}) {
@@ -55,22 +56,9 @@ public:
 
     void add(labels with, const std::string& number, std::string_view suffix) {
         if (!job.empty()) with.emplace(with.begin(), job_label, job);
-        std::string& text = *m_text;
-        text += m_name;
-        text += suffix;
-        char before = '{';
-        for (const auto& [name, value] : with) {
-            text += before;
-            text += name;
-            text += "=\"";
-            add_value(value);
-            text += '"';
-            before = ',';
-        }
-        if (before == ',') text += '}';
-        text += ' ';
-        text += number;
-        text += '\n';
+        std::string list;
+        for (const auto& [name, value] : with) list += concat({list.empty() ? "{" : ",", name, "=\"", escaped(value, "\n\\\""), "\""});
+        *m_text += concat({m_name, suffix, list, list.empty() ? " " : "} ", number, "\n"});
     }
 
     std::string finish() const {
@@ -84,15 +72,13 @@ public:
     std::vector<metric_source> registered;  ///< to be added last
 
 private:
-    void add_value(std::string_view value) {
-        for (const char c : value) {
-            if (c == '\n') {
-                *m_text += "\\n";
-                continue;
-            }
-            if (c == '"' || c == '\\') *m_text += '\\';
-            *m_text += c;
+    static std::string escaped(std::string_view text, std::string_view special) {
+        std::string result;
+        for (const char c : text) {
+            if (special.find(c) != std::string_view::npos) result += '\\';
+            result += c == '\n' ? 'n' : c;
         }
+        return result;
     }
 
     std::map<std::string, std::string> m_families;
@@ -146,10 +132,8 @@ bool begin_family(exposition& out, const covey::metrics::family& f) {
     for (const std::string& name : covey::detail::exported_names(f.name, f.type == covey::metrics::kind::histogram)) {
         if (out.names.contains(name)) return false;
     }
-    std::string help;
-    for (const char c : clean(f.help.empty() ? f.name : f.help)) help += c == '\n' ? "\\n" : c == '\\' ? "\\\\" : std::string(1, c);
     constexpr const char* types[] = {"counter", "gauge", "histogram"};
-    out.begin(f.name, types[static_cast<std::size_t>(f.type)], help);
+    out.begin(f.name, types[static_cast<std::size_t>(f.type)], clean(f.help.empty() ? f.name : f.help));
     return true;
 }
 

@@ -94,6 +94,33 @@ const char* name_of(covey::waiting_calls::reason why) {
     return "unknown";
 }
 
+nlohmann::json member_json(const covey::member& m, covey::mesh::load load) {
+    nlohmann::json labels = nlohmann::json::object(), resources = nlohmann::json::object();
+    for (const auto& [name, value] : m.labels()) labels[name] = value;
+    for (const auto& [name, count] : m.resources()) resources[name] = count;
+    return {{"id", to_string(m.id())},
+            {"name", m.name()},
+            {"address", to_string(m.address())},
+            {"role", to_string(m.role())},
+            {"state", to_string(m.state())},
+            {"flaky", m.is_flaky()},
+            {"unreachable", m.is_unreachable()},
+            {"threads", m.threads()},
+            {"memory_mib", m.memory_mib()},
+            {"gpus", m.gpus()},
+            {"resources", std::move(resources)},
+            {"labels", std::move(labels)},
+            {"load", {{"cores", load.cores}, {"queue", load.queue}, {"memory", load.memory}, {"gpus", load.gpus}}}};  // of 15
+}
+
+nlohmann::json refusals_json(std::span<const std::uint64_t> refused) {
+    nlohmann::json counts = nlohmann::json::object();
+    for (std::size_t i = 1; i < refused.size(); ++i) {
+        if (refused[i] != 0) counts[name_of(static_cast<covey::errc>(i))] = refused[i];
+    }
+    return counts;
+}
+
 picture::picture(std::string cluster, std::string address, time_point now)
     : m_cluster(std::move(cluster)),
       m_address(std::move(address)),
@@ -315,11 +342,6 @@ void picture::take_samples(time_point now) {
     }
 }
 
-std::size_t picture::count(fate what) const {
-    return static_cast<std::size_t>(
-        std::count_if(m_members.begin(), m_members.end(), [what](const auto& each) { return each.second.is == what; }));
-}
-
 std::string picture::name_of_peer(covey::peer_id id) const {
     const auto at = m_members.find(id);
     return at == m_members.end() || at->second.what.name().empty() ? to_string(id) : at->second.what.name();
@@ -328,40 +350,19 @@ std::string picture::name_of_peer(covey::peer_id id) const {
 nlohmann::json picture::members_json(time_point now) const {
     nlohmann::json all = nlohmann::json::array();
     for (const auto& [id, m] : m_members) {
-        nlohmann::json labels = nlohmann::json::object(), resources = nlohmann::json::object();
-        for (const auto& [name, value] : m.what.labels()) labels[name] = value;
-        for (const auto& [name, n] : m.what.resources()) resources[name] = n;
-        const covey::mesh::load load = load_of(m);
-        std::string state(to_string(m.what.state()));
-        if (m.is == fate::missing) state = "suspect";
-        if (m.is == fate::lost) state = "lost";
-        if (m.is == fate::left) state = "left";
-        nlohmann::json use;
-        if (m.use) {
-            use = {{"host", m.use->host},
-                   {"pid", m.use->pid},
-                   {"cpu_cores", m.use->cores ? nlohmann::json(*m.use->cores) : nlohmann::json()},
-                   {"resident_bytes", m.use->usage.resident_bytes + m.use->hosted_bytes},
-                   {"object_bytes", m.use->usage.object_bytes}};
-        }
-        all.push_back({{"id", to_string(id)},
-                       {"use", std::move(use)},
-                       {"name", m.what.name()},
-                       {"address", to_string(m.what.address())},
-                       {"role", to_string(m.what.role())},
-                       {"state", std::move(state)},
+        nlohmann::json& fields = all.emplace_back(member_json(m.what, load_of(m)));
+        if (m.is != fate::here) fields["state"] = m.is == fate::missing ? "suspect" : m.is == fate::lost ? "lost" : "left";
+        fields.update({{"use", nullptr},
                        {"state_ms", duration_cast<milliseconds>(now - m.since).count()},
-                       {"flaky", m.what.is_flaky()},
-                       {"unreachable", m.what.is_unreachable()},
-                       {"threads", m.what.threads()},
-                       {"memory_mib", m.what.memory_mib()},
-                       {"gpus", m.what.gpus()},
-                       {"resources", std::move(resources)},
-                       {"labels", std::move(labels)},
-                       {"load", {{"cores", load.cores}, {"queue", load.queue}, {"memory", load.memory}, {"gpus", load.gpus}}},
                        {"load_curve", m.load},
                        {"queue_curve", m.queue},
                        {"calls_per_second", m.served.per_second}});
+        if (!m.use) continue;
+        fields["use"] = {{"host", m.use->host},
+                         {"pid", m.use->pid},
+                         {"cpu_cores", m.use->cores ? nlohmann::json(*m.use->cores) : nlohmann::json()},
+                         {"resident_bytes", m.use->usage.resident_bytes + m.use->hosted_bytes},
+                         {"object_bytes", m.use->usage.object_bytes}};
     }
     return all;
 }
@@ -432,12 +433,9 @@ nlohmann::json picture::actors_json() const {
 }
 
 nlohmann::json picture::state(time_point now, std::int64_t wall_ms) const {
-    nlohmann::json events = nlohmann::json::array(), refused = nlohmann::json::object();
+    nlohmann::json events = nlohmann::json::array();
     for (const event& e : m_events)
         events.push_back({{"at_ms", wall_ms - duration_cast<milliseconds>(now - e.at).count()}, {"what", e.what}, {"name", e.name}});
-    for (std::size_t i = 1; i < m_refused.size(); ++i) {
-        if (m_refused[i] != 0) refused[name_of(static_cast<covey::errc>(i))] = m_refused[i];
-    }
     return {{"at_ms", wall_ms},
             {"cluster", m_cluster},
             {"address", m_address},
@@ -455,7 +453,7 @@ nlohmann::json picture::state(time_point now, std::int64_t wall_ms) const {
             {"calls_curve", m_served_samples},
             {"members", members_json(now)},
             {"calls", calls_json()},
-            {"refused", std::move(refused)},
+            {"refused", refusals_json(m_refused)},
             {"waiting", waiting_json()},
             {"actors", actors_json()},
             {"deployments", m_deployments.to_json()},

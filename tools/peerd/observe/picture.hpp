@@ -21,6 +21,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -39,6 +40,11 @@ struct error_count {
     std::uint64_t n;
 };
 std::vector<error_count> errors_of(const covey::call_counts& counts);
+
+/// The fields that a command's --json and the dashboard's state have in common. @{
+nlohmann::json member_json(const covey::member& m, covey::mesh::load load);
+nlohmann::json refusals_json(std::span<const std::uint64_t> refused);
+/// @}
 
 /// What a member said of itself.
 struct member_news {
@@ -145,7 +151,6 @@ private:
     void end(one_member& m, fate how, time_point now);
     void forget(time_point now);
     void take_samples(time_point now);
-    std::size_t count(fate what) const;
     std::string name_of_peer(covey::peer_id id) const;
     nlohmann::json members_json(time_point now) const;
     nlohmann::json calls_json() const;

@@ -29,16 +29,12 @@ watch::watch(const view_options& options, std::string log_refusal, bool with_det
       m_picture(options.mesh.cluster, options.mesh.address, clock::now()),
       m_reader(options.mesh) {
     publish();
-    m_thread = std::thread([this] { run(); });
+    m_thread = std::thread(&watch::run, this, m_end.get_future());
 }
 
 watch::~watch() {
-    {
-        const std::lock_guard lock(m_mutex);
-        m_is_ending = true;
-    }
+    m_end.set_value();
     m_reader.stop();
-    m_end.notify_all();
     m_thread.join();
 }
 
@@ -52,14 +48,9 @@ watch::text watch::metrics() const {
     return m_metrics;
 }
 
-bool watch::is_ending() const {
-    const std::lock_guard lock(m_mutex);
-    return m_is_ending;
-}
-
-void watch::run() {
-    while (!is_ending()) {
-        const clock::time_point begun = clock::now();
+void watch::run(const std::future<void>& ending) {
+    for (clock::time_point next = clock::now(); ending.wait_until(next) == std::future_status::timeout;) {
+        next = clock::now() + between_looks;
         try {
             look_at_jobs(look_at_mesh());
         } catch (const std::exception& e) {
@@ -68,8 +59,6 @@ void watch::run() {
             // The watch is ending.
         }
         publish();
-        std::unique_lock lock(m_mutex);
-        m_end.wait_until(lock, begun + between_looks, [this] { return m_is_ending; });
     }
 }
 

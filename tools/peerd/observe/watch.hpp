@@ -5,7 +5,6 @@
 #include <peerd/observe/records_reader.hpp>
 
 #include <chrono>
-#include <condition_variable>
 #include <future>
 #include <map>
 #include <memory>
@@ -51,7 +50,7 @@ private:
         std::future<std::pair<mesh_sample, std::vector<failed_call>>> pending;
     };
 
-    void run();
+    void run(const std::future<void>& ending);
     covey::mesh::view look_at_mesh();
     void look_at_jobs(const covey::mesh::view& seen);
     void measure_daemons(const job_census& census);
@@ -60,7 +59,6 @@ private:
     void read_records(std::vector<covey::member> daemons);
     nlohmann::json state_of(const followed_job& job, time_point now, std::int64_t wall_ms) const;
     void publish();
-    bool is_ending() const;
 
     const view_options m_options;
     const std::string m_log_refusal;
@@ -77,10 +75,9 @@ private:
     nlohmann::json m_records = nlohmann::json::object();
     std::future<nlohmann::json> m_pending_records;
 
-    mutable std::mutex m_mutex;  // guards what follows
-    std::condition_variable m_end;
-    bool m_is_ending = false;
+    mutable std::mutex m_mutex;  // guards the texts
     text m_state, m_metrics;
+    std::promise<void> m_end;
     std::thread m_thread;
 };
 
