@@ -1,6 +1,7 @@
 """A replica for the tests: replica_app.py TEXT FOLDER
 
 It answers with JSON about itself. /hold waits while FOLDER/hold exists. Its health check fails while FOLDER/sick-TEXT or FOLDER/sick-PID does.
+It does not start while FOLDER/broken exists.
 """
 
 import http.server
@@ -32,6 +33,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
+    do_POST = do_GET
+
     def log_message(self, *_):
         pass
 
@@ -41,5 +44,7 @@ class Server(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
 
+if (FOLDER / "broken").exists():
+    sys.exit("cannot load the model")
 print("started", TEXT, flush=True)
 Server(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()

@@ -1,9 +1,12 @@
 """Replicated apps on daemons at loopback: replicas.py CASE"""
 
+import http.client
 import json
 import os
 import signal
+import subprocess
 import sys
+import time
 from pathlib import Path
 
 from app_clients import Load, addresses, app, deploy, deploy_arguments, get, settled
@@ -51,6 +54,38 @@ def health():
     until(lambda: json.loads(peerd("ps", "--all", "--json")), lambda jobs: len(jobs) == 2)
 
 
+def draining():
+    """Scaling down lets a request finish, however long it takes. A roll gives it --drain-timeout."""
+    start("a")
+    options = "--min 1 --max 2 --concurrency 2 --max-requests 1 --idle 1 --drain-timeout 1"
+    deploy("one", options)
+    [address] = addresses()
+    Path("hold").touch()
+    clients = [http.client.HTTPConnection(address, timeout=200) for _ in range(4)]
+    for count, each in enumerate(clients, 1):
+        each.request("POST", "/hold")
+        until(lambda count=count: app()["load"] == count)
+    until(lambda: len(list(Path().glob("holding-*"))) == 2)
+    for each in clients[2:]:  # they still wait
+        each.close()
+    stopping = until(lambda: [each["pid"] for each in app()["replicas"] if each["state"] == "stopping"], pause=0.5)
+    time.sleep(3)
+    assert [each["pid"] for each in app()["replicas"] if each["state"] == "stopping"] == stopping
+    deploy("two", options)
+    until(lambda: peerd("app", "logs", "web"), lambda log: log.count("stopped with requests in progress") >= 2)
+    assert [each.getresponse().status for each in clients[:2]] == [502, 502]
+
+    deploy("three", "--min 1 --health-timeout 4")  # a local app, which otherwise only has to listen
+    [replica] = settled(1)
+    os.kill(replica["pid"], signal.SIGSTOP)
+    successor = get(address)["pid"]
+    assert successor != replica["pid"]
+    Path("broken").touch()
+    os.kill(successor, signal.SIGKILL)
+    until(lambda: subprocess.run([PEERD, "app", "list"], capture_output=True, text=True, timeout=200, check=False).stderr,
+          lambda text: "app web: " in text and "cannot load the model" in text, pause=0.5)
+
+
 def resources():
     start("ab", "--gpus", "1")
     deploy("one", "--min 2 --gpus 1")
@@ -79,7 +114,8 @@ def changes():
     assert "use peerd app remove" in deploy("two", "--on b", code=1)
     assert "each daemon once" in deploy("two", "--on a,a", code=1)
     assert "COVEY_HTTP_TOKEN" in deploy("two", "--on a,b=0.0.0.0:0", code=1)
-    for options in ("--min 3 --max 2", "--health healthz", "--route-by nothing", "--max 0"):
+    for options in ("--min 3 --max 2", "--health healthz", "--route-by nothing", "--max 0", "--drain-timeout 0",
+                    "--health none --health-timeout 5"):
         assert options.split()[-2] in deploy("two", options, code=2)
     deploy("two", "--on a,b=0 --min 3 --route-by query:user")
     assert load.texts() == {"two"}
@@ -137,4 +173,4 @@ def restored():
 
 
 if __name__ == "__main__":
-    run_case({each.__name__: each for each in (health, resources, changes, peers, restored)}[sys.argv[1]])
+    run_case({each.__name__: each for each in (health, draining, resources, changes, peers, restored)}[sys.argv[1]])

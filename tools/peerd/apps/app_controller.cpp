@@ -96,8 +96,21 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         m_failure = decided.failure;
     }
     changes made;
+    const auto is_ready = [](const auto& each) { return each.state == replica_state::ready; };
+    const auto is_blocked = [](const auto& each) { return each.state == replica_state::queued && !each.reason.empty(); };
+    const bool lacks_room = std::none_of(seen.replicas.begin(), seen.replicas.end(), is_ready) &&
+                            std::any_of(seen.replicas.begin(), seen.replicas.end(), is_blocked);
+    const auto is_steady = [&](const auto& each) {
+        return !seen.next && !lacks_room && seen.current && seen.current->version == each.version;
+    };
     for (const std::size_t i : decided.stops) {
-        if (own.contains(i)) made.stops.insert(seen.replicas[i].id);
+        const replica_policy::replica& each = seen.replicas[i];
+        const bool is_surplus = is_steady(each) && is_ready(each) && !each.is_leaving && !each.is_degraded;
+        if (own.contains(i)) made.stops[each.id] = is_surplus ? stopped_by_scaling : stopped_by_app;
+    }
+    // A roll, a removal or an outage does not wait long for a replica that scaling has stopped earlier.
+    for (std::size_t i = 0; i < jobs.size(); ++i) {
+        if (jobs[i].stopped_by == stopped_by_scaling && !is_steady(seen.replicas[i])) made.stops[jobs[i].spec.id] = stopped_by_app;
     }
     // The lowest free slots are used again, which bounds the number of logs.
     const std::string stem = std::string(app_job_prefix) + m_name + (m_home != 0 ? ":local" : ":");

@@ -16,7 +16,7 @@ public:
 
     struct changes {
         std::vector<job_spec> starts;
-        std::set<std::string> stops;  ///< ids
+        std::map<std::string, const char*> stops;  ///< job_record::stopped_by, by id
     };
 
     /// `home`: the daemon whose local replicas it controls, or 0 for the scheduled ones.

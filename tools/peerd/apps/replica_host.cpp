@@ -25,14 +25,13 @@ constexpr const char* rollout_extra = "app/rollout";
 constexpr const char* local_extra = "app/local";
 constexpr const char* ready_limit_extra = "app/ready_limit";
 constexpr const char* health_extra = "app/health";
-constexpr const char* health_timeout_extra = "app/health_timeout";
 /// @}
 
 /// Checked without --health. A program that does not have it shows that it is alive by saying so.
 constexpr const char* implicit_health_path = "/v2/health/ready";
 constexpr std::chrono::milliseconds health_period = 1s;
 constexpr std::chrono::milliseconds max_check_time = 5s;
-constexpr auto replica_drain_limit = 60s;
+constexpr std::chrono::milliseconds surplus_drain_timeout = 1h;
 constexpr auto failure_report_time = 10s;
 
 /// Sockets with SO_REUSEADDR share a port as long as only one of them listens.
@@ -98,7 +97,8 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.extras[ready_limit_extra] = std::to_string(build.ready_limit_s);
     spec.extras[health_timeout_extra] = std::to_string(options.health_timeout_s);
     if (app.is_local()) spec.extras[local_extra] = "1";
-    if (app.is_local() || !options.health.empty()) spec.extras[health_extra] = options.health == no_health_check ? "" : options.health;
+    const bool need_only_listen = app.is_local() && !options.extras.contains(health_timeout_extra);
+    if (need_only_listen || !options.health.empty()) spec.extras[health_extra] = options.health == no_health_check ? "" : options.health;
     return spec;
 }
 
@@ -116,6 +116,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->lacks_mesh = spec.peers > 1;
     each->ready_limit = std::chrono::seconds(number_extra(spec, ready_limit_extra));
     each->health_timeout = std::chrono::seconds(number_extra(spec, health_timeout_extra));
+    each->drain_timeout = std::chrono::seconds(number_extra(spec, drain_timeout_extra, default_replica_drain_s));
     each->is_check_implicit = !spec.extras.contains(health_extra);
     each->check.path = each->is_check_implicit ? implicit_health_path : spec.extras.at(health_extra);
     each->check.timeout = std::min(max_check_time, each->health_timeout);
@@ -220,9 +221,7 @@ void replica_host::enter(replica& each, replica_state state) {
         each.deadline = time::max();
     } else if (state == replica_state::unhealthy) {
         each.deadline += each.health_timeout;
-    } else if (state == replica_state::stopping) {
-        each.deadline += replica_drain_limit;
-    } else {
+    } else if (state != replica_state::stopping) {
         each.reservation.reset();
         if (!each.report.failure.empty()) each.deadline += failure_report_time;
     }
@@ -259,8 +258,13 @@ void replica_host::follow(replica& each, const replica_attempt& attempt, bool is
     }
     if (attempt.is_over) return enter(each, replica_state::ended);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
-    each.is_ending = !cause.empty() || m_relay.users(report.address()) == 0 || (now >= each.deadline && !is_leaving);
-    if (each.is_ending) m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);
+    const time limit = attempt.stopped_by == stopped_by_scaling ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
+    if (cause.empty() && m_relay.users(report.address()) != 0) {
+        if (now - each.deadline < limit || is_leaving) return;
+        cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
+    }
+    each.is_ending = true;
+    m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);
 }
 
 std::vector<replica_report> replica_host::update(bool is_leaving) {

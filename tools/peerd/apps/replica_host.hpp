@@ -1,6 +1,7 @@
 // The replicas on this daemon. The job runner supervises their processes; this adds their ports, health checks and draining.
 #pragma once
 
+#include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_reports.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/jobs/job_runner.hpp>
@@ -8,6 +9,11 @@
 namespace peerd {
 
 class workspace;
+
+/// Values of job_record::stopped_by. The second means that nothing waits for the replica to end. @{
+inline constexpr const char* stopped_by_app = "its app";
+inline constexpr const char* stopped_by_scaling = "its app's scaling";
+/// @}
 
 /// Returns the job that runs a replica of the app's first version. `rollout`: the one that tries that version, or 0.
 job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t rollout);
@@ -42,7 +48,8 @@ private:
         std::string complaint;  // of the last check
         time ready_limit{};
         time health_timeout{};
-        time deadline = time::max();  // of its state
+        time drain_timeout{};
+        time deadline = time::max();  // of its state; while stopping, when that began
         bool lacks_mesh = false;      // its workers have nothing to join yet
         bool is_ending = false;
     };

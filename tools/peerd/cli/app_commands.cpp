@@ -27,6 +27,7 @@ struct app_options {
     std::vector<std::string> machines;  // "NAME" or "NAME=IP:PORT"
     app_build build;
     replica_options replicas;
+    std::uint32_t drain_timeout_s = default_replica_drain_s;
     bool allow_unauthenticated = false;
 };
 
@@ -164,6 +165,10 @@ int run_deploy(const app_options& options, const CLI::App& command) {
         std::fputs("peerd: --max must be at least --min\n", stderr);
         return misused;
     }
+    if (replicas.health == no_health_check && command.count("--health-timeout") != 0) {
+        std::fputs("peerd: --health-timeout has no effect with --health none; leave out one of them\n", stderr);
+        return misused;
+    }
     app_directory mesh(options.job.mesh);
     app_request request{options.name, options.listen, chosen_gateways(mesh, options), {}, options.allow_unauthenticated};
     covey::peer_id daemon = mesh.first;
@@ -184,6 +189,8 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     replicas.resources = spec.needs.custom;
     replicas.where = spec.where;
     replicas.extras = spec.extras;
+    if (command.count("--drain-timeout") != 0) replicas.extras[drain_timeout_extra] = std::to_string(options.drain_timeout_s);
+    if (command.count("--health-timeout") != 0) replicas.extras[health_timeout_extra] = std::to_string(replicas.health_timeout_s);
     request.version = app_version{std::move(build), std::move(replicas)};
     return roll_and_report(mesh, daemon, options, request);
 }
@@ -272,6 +279,8 @@ int run_app_list(const mesh_options& options) {
         const app_build& build = app.versions[0].build;
         all.rows.push_back({name, status.state, printable(machines), "http://" + app.gateways[0].listen, std::to_string(build.number),
                             printable(build.argv[0]), summary.empty() ? "-" : summary});
+        if (!options.json && (status.state == "down" || status.state == "failed"))
+            std::fprintf(stderr, "peerd: app %s: %s\n", name.c_str(), printable(status.failure).c_str());
     }
     all.print(options.json);
     return worked;
@@ -315,6 +324,8 @@ void add_replica_options(CLI::App& command, app_options& options) {
               "Path at which a healthy replica answers GET with 2xx or 3xx; none: listening is enough")
         ->check(check_by(check_health_path));
     add_seconds(command, "--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced",
+                {1U, 86400U});
+    add_seconds(command, "--drain-timeout", options.drain_timeout_s, "Seconds for the requests of a replica that is replaced",
                 {1U, 86400U});
     add_value(command, "--route-by", "KEY", replicas.route_by,
               "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path or client")

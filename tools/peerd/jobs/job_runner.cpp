@@ -115,7 +115,7 @@ std::vector<replica_attempt> job_runner::poll_replicas() {
         if (!each->is_replica() || std::exchange(each->is_polled_over, each->is_over)) continue;
         all.push_back({std::shared_ptr<const job_assignment>(each, &each->assignment), each->report,
                        each->processes ? each->processes->main_pid() : 0, each->is_dropped || each->is_stopping, each->is_over,
-                       each->last_errors});
+                       each->last_errors, each->stopped_by});
     }
     std::erase_if(m_attempts, [](const auto& each) { return each->is_local && each->is_polled_over; });
     return all;
@@ -233,6 +233,7 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
         if (each->is_replica() && (each->has_main() || found != assigned.end())) {
             each->is_dropped = each->is_dropped || found == assigned.end();
             each->is_stopping = each->is_dropped || !found->stopped_by.empty();
+            each->stopped_by = each->is_dropped ? "" : found->stopped_by;
         } else if (found == assigned.end()) {
             each->is_dropped = true;
             end(*each, each->has_main());

@@ -23,6 +23,7 @@ struct replica_attempt {
     bool is_unwanted = false;  ///< the scheduler has stopped it, or given it up
     bool is_over = false;
     std::string last_errors;  ///< the end of the main peer's error output
+    std::string stopped_by;   ///< as its record last said
 };
 
 /// Thread-safe.
@@ -77,6 +78,7 @@ private:
         bool is_over = false;                      // it has no processes, and will start none
         bool is_dropped = false;                   // it is forgotten once it is over
         bool is_stopping = false;
+        std::string stopped_by;  // only of a replica
         bool has_timed_out = false;
         bool is_saving_log = false;  // its outcome is reported afterwards
         std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
