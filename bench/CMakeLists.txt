@@ -1,11 +1,12 @@
 # bench/<name>.cpp is the program bin/bench_<name>, bench/<room>/<name>.cpp is bin/bench_<room>_<name>, and so is a folder
 # bench/<room>/<name>/ that has a main.cpp. Each is a driver of its own with bench/support/report.hpp, but for files that include
 # <benchmark/benchmark.h>: those use Google Benchmark. A file that includes that or oneTBB is left out where it is missing.
-# gRPC and CAF, which one each can be compared with, are used where they are. A folder with .cu files needs nvcc.
+# gRPC, CAF and Open MPI, which one each can be compared with, are used where they are. A folder with .cu files needs nvcc.
 find_package(TBB QUIET CONFIG)
 find_package(PkgConfig QUIET)
 if(PkgConfig_FOUND)
   pkg_check_modules(GRPC QUIET IMPORTED_TARGET grpc++)
+  pkg_check_modules(OPENMPI QUIET IMPORTED_TARGET ompi-c)
 endif()
 
 find_path(CAF_INCLUDE_DIR caf/all.hpp)
@@ -77,6 +78,10 @@ foreach(source IN LISTS sources)
     target_include_directories(${name} SYSTEM PRIVATE ${CAF_INCLUDE_DIR})
     target_link_libraries(${name} PRIVATE ${CAF_CORE_LIBRARY})
     target_compile_definitions(${name} PRIVATE COVEY_BENCH_CAF)
+  endif()
+  if(source STREQUAL "group/collectives" AND TARGET PkgConfig::OPENMPI)
+    target_link_libraries(${name} PRIVATE PkgConfig::OPENMPI)
+    set_source_files_properties(${parts} PROPERTIES COMPILE_DEFINITIONS COVEY_BENCH_MPI)
   endif()
   if(source STREQUAL "fabric.cpp")
     target_link_libraries(${name} PRIVATE covey::fabric)

@@ -90,10 +90,14 @@
 #include <covey/core/impl/progress_bar.ipp>
 #include <covey/core/impl/progress_format.ipp>
 #include <covey/group/impl/collectives.ipp>
+#include <covey/group/impl/combination.ipp>
 #include <covey/group/impl/formation.ipp>
 #include <covey/group/impl/group_state.ipp>
 #include <covey/group/impl/mailbox.ipp>
 #include <covey/group/impl/operation.ipp>
+#include <covey/group/impl/plan.ipp>
+#include <covey/group/impl/shared_rings.ipp>
+#include <covey/group/impl/transport.ipp>
 #include <covey/impl/limits.ipp>
 #include <covey/impl/peer.ipp>
 #include <covey/impl/peer_config.ipp>

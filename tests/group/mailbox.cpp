@@ -1,167 +1,166 @@
-// Two halves that meet by their key, on a scheduler that the test turns by hand.
+// Where parcels wait: the mailbox, and the rings in shared memory.
+#include <covey/core/random.hpp>
 #include <covey/group/detail/mailbox.hpp>
+#include <covey/group/detail/shared_rings.hpp>
 
 #include <task/stage.hpp>
 
-#include <covey/task/when_all.hpp>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
-#include <string>
+#include <algorithm>
+#include <deque>
+#include <system_error>
+#include <vector>
 
 namespace covey_test_group_mailbox {
 
 using namespace covey;
-using namespace covey::detail;
+using namespace covey::detail::group_ops;
 using covey_test::stage;
 
-namespace {
-
-constexpr parcel_key key{.from = 1, .operation = 5, .part = 0};
-const operation message = operation_on<char>(collective::message, 3);
-
-task<void> send(mailbox& box, parcel_key to, operation of, std::string text) {
-    mailbox::departure all(box, to, of, as_bytes_view(text));
-    co_await all.wait();
-    all.check();
+parcel parcel_for(const operation_key& key, std::uint32_t step, parcel_kind kind = parcel_kind::data) {
+    parcel result{{.kind = kind, .step = step}};
+    result.header.address(key);
+    return result;
 }
-task<std::string> receive(mailbox& box, parcel_key from, operation of) {
-    mailbox::arrival all(box, from, of);
-    std::string text;
-    do {
-        co_await all.wait();
-    } while (!all.read([&](bytes_view bytes) { text = std::string(as_text(bytes)); }));
-    co_return text;
-}
-std::string failure_of(const auto& outcome) {
-    try {
-        outcome->rethrow();
-    } catch (const error& e) {
-        return e.what();
-    }
-    return outcome->stopped ? "stopped" : "no failure";
-}
-ending_ptr gone() { return std::make_shared<const ending>(ending{errc::group_broken, "rank 1 is gone", peer_id()}); }
 
-}  // namespace
+task<void> sleep_on(mailbox::reader* reader, bool wants_room = false) {
+    reader->begin_sleep(wants_room);
+    co_await reader->wait();
+    reader->end_sleep();
+}
 
-TEST_CASE("whoever comes first waits for the other", "[group][mailbox]") {
-    mailbox box(3);
+TEST_CASE("parcels wait for the operation with their key, and wake only that", "[group][mailbox]") {
+    using role = operation_key::role;
+    const std::vector<operation_key> keys{{0}, {1}, {0, 0, 0, role::sender}, {0, 0, 0, role::receiver}, {0, 1, 0, role::sender}, {0, 0, 1, role::sender}};
+    mailbox box;
     stage s;
-    SECTION("the sender") {
-        const auto sent = s.start(send(box, key, message, "abc"));
-        CHECK(sent->waiting());
-        const auto received = s.start(receive(box, key, message));
-        CHECK(received->value == "abc");
-        CHECK(sent->value);
-    }
-    SECTION("the receiver") {
-        const auto received = s.start(receive(box, key, message));
-        CHECK(received->waiting());
-        const auto sent = s.start(send(box, key, message, "abc"));
-        CHECK(received->value == "abc");
-        CHECK(sent->value);
-    }
-}
-
-TEST_CASE("parts are told apart by sender, operation and number", "[group][mailbox]") {
-    mailbox box(3);
-    stage s;
-    std::vector<std::shared_ptr<covey_test::outcome<std::string>>> all;
-    const std::vector<parcel_key> keys{{0, 0, 0}, {1, 0, 0}, {0, 1, 0}, {0, 0, 1}};
-    for (const parcel_key& k : keys) all.push_back(s.start(receive(box, k, message)));
-    for (std::size_t i = keys.size(); i-- > 0;) s.start(send(box, keys[i], message, std::to_string(i)));
-    for (std::size_t i = 0; i < keys.size(); ++i) CHECK(all[i]->value == std::to_string(i));
-}
-
-TEST_CASE("two that are at different operations are both told so", "[group][mailbox]") {
-    mailbox box(3);
-    stage s;
-    const auto received = s.start(receive(box, key, message));
-    const auto sent = s.start(send(box, key, operation_on<float, sum_t>(collective::all_reduce, 9), "abc"));
-    for (const std::string& text : {failure_of(received), failure_of(sent)}) {
-        CHECK_THAT(text, Catch::Contains("one is at a message of 3") && Catch::Contains("all_reduce of 9 real numbers"));
-    }
-}
-
-TEST_CASE("a half that gives up leaves nothing behind", "[group][mailbox]") {
-    mailbox box(3);
-    stage s;
-    SECTION("the sender, before the receiver comes: that one waits for another") {
-        stop_source stop;
-        const auto sent = s.start(send(box, key, message, "abc"), stop.get_token());
-        stop.request_stop();
+    for (std::uint32_t i = 0; i < keys.size(); ++i) box.deliver(parcel_for(keys[i], i));
+    for (std::uint32_t i = 0; i < keys.size(); ++i) {
+        mailbox::reader reader(box, keys[i]);
+        CHECK(reader.has_mail());
+        const std::vector<parcel> early = reader.take();
+        REQUIRE(early.size() == 1);
+        CHECK(early[0].header.step == i);
+        const auto sleeper = s.start(sleep_on(&reader));
+        box.deliver(parcel_for({99}, 0));
         s.settle();
-        CHECK(sent->stopped);
-        const auto received = s.start(receive(box, key, message));
-        CHECK(received->waiting());
-        s.start(send(box, key, message, "new"));
-        CHECK(received->value == "new");
-    }
-    SECTION("the receiver, before the sender comes") {
-        stop_source stop;
-        const auto received = s.start(receive(box, key, message), stop.get_token());
-        stop.request_stop();
+        CHECK(sleeper->waiting());
+        box.deliver(parcel_for(keys[i], 7));
         s.settle();
-        CHECK(received->stopped);
-        const auto sent = s.start(send(box, key, message, "abc"));
-        CHECK(sent->waiting());
-        CHECK(s.start(receive(box, key, message))->value == "abc");
+        CHECK_FALSE(sleeper->waiting());
+        CHECK(reader.take().size() == 1);
     }
+    CHECK(box.sleepers() == 0);
 }
 
-TEST_CASE("a half that gives up after they met leaves the other one waiting, for the reason or for another", "[group][mailbox]") {
-    mailbox box(3);
-    stage s;
-    SECTION("the receiver") {
-        auto received = std::make_unique<mailbox::arrival>(box, key, message);
-        const auto sent = s.start(send(box, key, message, "abc"));
-        received.reset();
-        s.settle();
-        CHECK(sent->waiting());
-        SECTION("and another one comes") {
-            CHECK(s.start(receive(box, key, message))->value == "abc");
-            CHECK(sent->value);
-        }
-        SECTION("and it all ends") {
-            box.close(gone());
-            s.settle();
-            CHECK_THAT(failure_of(sent), Catch::Contains("rank 1 is gone"));
-        }
-    }
-    SECTION("the sender") {
-        const std::string text = "abc";
-        mailbox::arrival received(box, key, message);
-        { const mailbox::departure sent(box, key, message, as_bytes_view(text)); }
-        CHECK_FALSE(received.read([](bytes_view) {}));
-        SECTION("and another one comes") {
-            s.start(send(box, key, message, "new"));
-            std::string read;
-            CHECK(received.read([&](bytes_view bytes) { read = std::string(as_text(bytes)); }));
-            CHECK(read == "new");
-        }
-        SECTION("and it all ends") {
-            box.close(gone());
-            CHECK_THROWS_AS(received.read([](bytes_view) {}), error);
-        }
-    }
+TEST_CASE("a credit for an operation that has ended is dropped", "[group][mailbox]") {
+    mailbox box;
+    box.deliver(parcel_for({5}, 0, parcel_kind::credit));
+    CHECK_FALSE(box.is_running({5}));
+    const mailbox::reader reader(box, {5});
+    CHECK(box.is_running({5}));
+    CHECK_FALSE(reader.has_mail());
 }
 
-TEST_CASE("a rank that is lost ends what waits for it, now and later", "[group][mailbox]") {
-    mailbox box(3);
+TEST_CASE("the doorbell wakes one sleeper and those that want room, and a failure wakes all", "[group][mailbox]") {
+    mailbox box;
     stage s;
-    const auto from_1 = s.start(receive(box, key, message));
-    const auto from_2 = s.start(receive(box, {2, 5, 0}, message));
-    box.lose(1, gone());
+    mailbox::reader a(box, {0}), b(box, {1}), c(box, {2});
+    const auto first = s.start(sleep_on(&a));
+    const auto second = s.start(sleep_on(&b));
+    const auto writer = s.start(sleep_on(&c, true));
+    box.ring_doorbell();
     s.settle();
-    CHECK_THAT(failure_of(from_1), Catch::Contains("rank 1 is gone"));
-    CHECK(from_2->waiting());
-    CHECK_THAT(failure_of(s.start(receive(box, {1, 6, 0}, message))), Catch::Contains("rank 1 is gone"));
-    CHECK_THAT(failure_of(s.start(send(box, {1, 7, 0}, message, "abc"))), Catch::Contains("rank 1 is gone"));
-
-    box.close(std::make_shared<const ending>(ending{errc::group_broken, "all over", peer_id()}));
+    CHECK_FALSE(first->waiting());
+    CHECK(second->waiting());
+    CHECK_FALSE(writer->waiting());
+    box.wake_all();
     s.settle();
-    CHECK_THAT(failure_of(from_2), Catch::Contains("all over"));
-    // The first reason stays.
-    CHECK_THAT(failure_of(s.start(receive(box, {1, 8, 0}, message))), Catch::Contains("rank 1 is gone"));
+    CHECK_FALSE(second->waiting());
+}
+
+struct two_members {
+    std::unique_ptr<shared_rings> first = shared_rings::create(2);
+    std::unique_ptr<shared_rings> second = shared_rings::open(getpid(), first->address(), 2, 1);
+};
+
+TEST_CASE("a ring behaves as a queue, and says whom to wake", "[group][mailbox]") {
+    const two_members ends;
+    random_source random(1);
+    std::deque<std::vector<std::byte>> expected;
+    bool is_reader_asleep = false, is_writer_asleep = false;
+    int times_full = 0;
+    for (int i = 0; i < 5000; ++i) {
+        if (random.chance(0.1)) {
+            ends.second->announce_sleep();
+            is_reader_asleep = true;
+        }
+        if (random.chance(i / 500 % 2 == 0 ? 0.7 : 0.3)) {
+            std::vector<std::byte> payload(random.below(random.chance(0.5) ? 130 : ends.first->max_payload() + 1), static_cast<std::byte>(i));
+            const auto result = ends.first->write(1, {.bytes = static_cast<std::uint32_t>(payload.size())}, payload, true);
+            if (result == shared_rings::write_result::full) {
+                REQUIRE(expected.size() > 4);
+                is_writer_asleep = true;
+                ++times_full;
+                continue;
+            }
+            REQUIRE((result == shared_rings::write_result::must_wake) == std::exchange(is_reader_asleep, false));
+            expected.push_back(std::move(payload));
+            continue;
+        }
+        shared_rings::oldest head(*ends.second, 0);
+        REQUIRE(static_cast<bool>(head) == !expected.empty());
+        if (!head) continue;
+        REQUIRE(std::vector(head.payload().begin(), head.payload().end()) == expected.front());
+        expected.pop_front();
+        const bool must_wake = head.pop();
+        if (std::exchange(is_writer_asleep, false)) REQUIRE(must_wake);
+    }
+    CHECK(times_full > 0);
+}
+
+TEST_CASE("a corrupt ring is refused, and never read beyond its end", "[group][mailbox]") {
+    random_source random(1);
+    int refused = 0;
+    for (int round = 0; round < 200; ++round) {
+        const two_members ends;
+        const std::vector<std::byte> payload(100);
+        for (int i = 0; i < 3; ++i) ends.first->write(1, {.bytes = 100}, payload, false);
+        // The flags, the positions and the first records all lie in the first 1,400 bytes.
+        for (int i = 0; i < 60; ++i) {
+            const auto garbage = static_cast<std::uint8_t>(random.chance(0.3) ? random.below(4) : random.next());
+            REQUIRE(pwrite(static_cast<int>(ends.first->address().descriptor), &garbage, 1, static_cast<off_t>(random.below(1400))) == 1);
+        }
+        try {
+            for (int i = 0; i < 10; ++i) {
+                shared_rings::oldest head(*ends.second, 0);
+                if (!head) break;
+                REQUIRE(std::vector(head.payload().begin(), head.payload().end()).size() < 8 * ends.first->max_payload());
+                static_cast<void>(head.pop());
+            }
+        } catch (const error& e) {
+            CHECK(e.code() == errc::bad_message);
+            ++refused;
+        }
+    }
+    CHECK(refused > 20);
+}
+
+TEST_CASE("a segment is private to its user, and nothing else is mapped in its place", "[group][mailbox]") {
+    const auto rings = shared_rings::create(3);
+    const segment_address address = rings->address();
+    struct stat about{};
+    REQUIRE(fstat(static_cast<int>(address.descriptor), &about) == 0);
+    CHECK((about.st_mode & 0777) == 0600);
+    CHECK(about.st_nlink == 0);
+    CHECK_THROWS_AS(shared_rings::open(getpid(), {address.descriptor, address.inode + 1}, 3, 1), std::system_error);
+    CHECK_THROWS_AS(shared_rings::open(getpid(), address, 4, 1), std::system_error);
+    CHECK_THROWS_AS(shared_rings::open(getpid(), {STDERR_FILENO, address.inode}, 3, 1), std::system_error);
+    rings->close_file();
+    CHECK_THROWS_AS(shared_rings::open(getpid(), address, 3, 1), std::system_error);
 }
 
 }  // namespace covey_test_group_mailbox

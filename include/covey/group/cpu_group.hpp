@@ -2,17 +2,21 @@
 #pragma once
 
 #include <covey/core/detail/process_limits.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/reduction.hpp>
 #include <covey/task/moved.hpp>
 
+#include <concepts>
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <span>
 #include <string>
 #include <type_traits>
 #include <utility>
+#include <vector>
 
 namespace covey {
 
@@ -20,6 +24,13 @@ namespace detail {
 /// Vectors, arrays, spans: elements in one piece.
 template <class R>
 concept contiguous = requires(std::remove_reference_t<R>& r) { std::span(r); };
+
+template <contiguous R>
+using element_of = std::remove_const_t<typename decltype(std::span(std::declval<std::remove_reference_t<R>&>()))::element_type>;
+
+/// A contiguous range with the element type of another.
+template <class R, class Other>
+concept contiguous_like = contiguous<R> && contiguous<Other> && std::same_as<element_of<R>, element_of<Other>>;
 }  // namespace detail
 
 /// `cpu_group g = co_await cpu_group::join("train", 4);  co_await g.all_reduce(gradient, sum);`
@@ -34,6 +45,11 @@ class cpu_group {
     using element = typename decltype(std::span(std::declval<std::remove_reference_t<R>&>()))::element_type;
 
 public:
+    /// The number of elements for each rank, in the order of ranks. Operations copy it when they are called.
+    using counts = std::span<const std::size_t>;
+    /// Tags of messages range from 0 to this.
+    static constexpr std::size_t max_tag = 65535;
+
     /// Waits until so many peers of this program have joined the group of this name, each once. Throws errc::timed_out after `limit`,
     /// errc::bad_argument if others want another number of ranks.
     static task<cpu_group> join(std::string name, std::size_t ranks, duration limit = std::chrono::seconds(30)) {
@@ -73,7 +89,7 @@ public:
     template <detail::contiguous R, class Reduction>
     task<void> all_reduce(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return reduce<element<R>>(detail::collective::all_reduce, &detail::all_reduce, span_of(all), std::forward<Reduction>(how));
+        return start_reduction(detail::collective::all_reduce, span_of(all), std::forward<Reduction>(how));
     }
     /// The part of `all` that belongs to this rank: all parts have the same size, or differ by one element.
     template <detail::contiguous R>
@@ -86,46 +102,103 @@ public:
     template <detail::contiguous R, class Reduction>
     task<void> reduce_scatter(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return reduce<element<R>>(detail::collective::reduce_scatter, &detail::reduce_scatter, span_of(all), std::forward<Reduction>(how));
+        return start_reduction(detail::collective::reduce_scatter, span_of(all), std::forward<Reduction>(how));
+    }
+    /// The same with parts of the given sizes, which follow each other in `all`. All ranks give the same counts.
+    template <detail::contiguous R, class Reduction>
+    task<void> reduce_scatter(R&& all, counts sizes, Reduction&& how) const {
+        static_assert(check_closure<Reduction>());
+        return start_reduction(detail::collective::reduce_scatter, span_of(all), std::forward<Reduction>(how), 0, &sizes);
+    }
+    /// As all_reduce, but only `root` gets the result. The other ranks' elements stay unchanged.
+    template <detail::contiguous R, class Reduction>
+    task<void> reduce(R&& all, Reduction&& how, std::size_t root = 0) const {
+        static_assert(check_closure<Reduction>());
+        return start_reduction(detail::collective::reduce, span_of(all), std::forward<Reduction>(how), check_rank(root));
+    }
+    /// Rank r gets the element-wise reduction of ranks 0 to r. Operands keep that order, so `how` need only be associative.
+    template <detail::contiguous R, class Reduction>
+    task<void> scan(R&& all, Reduction&& how) const {
+        static_assert(check_closure<Reduction>());
+        return start_reduction(detail::collective::scan, span_of(all), std::forward<Reduction>(how));
     }
     /// Each rank gives its `part(all)`, and has all parts.
     template <detail::contiguous R>
     task<void> all_gather(R&& all) const {
-        const std::span<element<R>> s = span_of(all);
-        const detail::operation of = detail::operation_on<element<R>>(detail::collective::all_gather, s.size());
-        return m_state->run(of, detail::all_gather(*m_state, m_state->next_collective(), of, elements_of(s)));
+        return start(in_place(detail::collective::all_gather, span_of(all)));
+    }
+    /// Every rank gets the concatenation of each rank's `mine` in `all`. All ranks give the same counts. `mine` may be a part of `all`.
+    template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
+    task<void> all_gather(const Mine& mine, All&& all, counts sizes) const {
+        detail::group_request request = in_place(detail::collective::all_gather, span_of(all));
+        request.source = bytes_of(mine);
+        set_common_counts(request, sizes);
+        return start(std::move(request));
     }
     /// All ranks have what `root` had.
     template <detail::contiguous R>
     task<void> broadcast(R&& all, std::size_t root = 0) const {
-        const std::span<element<R>> s = span_of(all);
-        const auto from = static_cast<std::uint32_t>(check_rank(root));
-        const detail::operation of = detail::operation_on<element<R>>(detail::collective::broadcast, s.size(), from);
-        return m_state->run(of, detail::broadcast(*m_state, m_state->next_collective(), of, elements_of(s), from));
+        return start(in_place(detail::collective::broadcast, span_of(all), check_rank(root)));
     }
-    /// Ends once rank `to` has received it. Messages between two ranks are received in the order in which they were sent.
-    template <detail::contiguous R>
-    task<void> send(const R& all, std::size_t to) const {
-        using T = std::remove_const_t<element<const R>>;
-        const std::span<const T> s(all);
-        const detail::operation of = detail::operation_on<T>(detail::collective::message, s.size());
-        const auto there = static_cast<std::uint32_t>(check_rank(to));
-        return m_state->run(of, detail::send_message(*m_state, m_state->next_message_to(there), of,
-                                                     elements_of(std::span<T>(const_cast<T*>(s.data()), s.size())), there));
+    /// `root` gets the concatenation of each rank's `mine` in `all`, which must be `size()` times as long. Other ranks ignore `all`.
+    template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
+    task<void> gather(const Mine& mine, All&& all, std::size_t root = 0) const {
+        return start(between(detail::collective::gather, mine, span_of(all), std::span(mine).size(), check_rank(root)));
     }
-    /// As many elements as `from` sends, or errc::bad_argument at one of the two.
+    /// The same for parts of different sizes. Only the root needs the counts.
+    template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
+    task<void> gather(const Mine& mine, All&& all, counts sizes, std::size_t root = 0) const {
+        return start(with_counts(between(detail::collective::gather, mine, span_of(all), 0, check_rank(root)), {}, sizes));
+    }
+    /// Each rank gets its part of the root's `all` in `mine`. `all` must be `size()` times as long; other ranks ignore it.
+    template <detail::contiguous All, detail::contiguous_like<All> Mine>
+    task<void> scatter(const All& all, Mine&& mine, std::size_t root = 0) const {
+        return start(between(detail::collective::scatter, all, span_of(mine), span_of(mine).size(), check_rank(root)));
+    }
+    /// The same for parts of different sizes. Only the root needs the counts.
+    template <detail::contiguous All, detail::contiguous_like<All> Mine>
+    task<void> scatter(const All& all, counts sizes, Mine&& mine, std::size_t root = 0) const {
+        return start(with_counts(between(detail::collective::scatter, all, span_of(mine), 0, check_rank(root)), sizes, {}));
+    }
+    /// Part j of rank i's `out` becomes part i of rank j's `in`. Both have the same length, a multiple of `size()`, and must not overlap.
+    template <detail::contiguous Out, detail::contiguous_like<Out> In>
+    task<void> all_to_all(const Out& out, In&& in) const {
+        return start(between(detail::collective::all_to_all, out, span_of(in), std::span(out).size()));
+    }
+    /// The same for parts of different sizes. Rank i's `out_sizes[j]` must equal rank j's `in_sizes[i]`.
+    template <detail::contiguous Out, detail::contiguous_like<Out> In>
+    task<void> all_to_all(const Out& out, counts out_sizes, In&& in, counts in_sizes) const {
+        return start(with_counts(between(detail::collective::all_to_all, out, span_of(in), 0), out_sizes, in_sizes));
+    }
+    /// Ends once rank `to` has received it. Messages between two ranks that have the same tag are received in the order in which they were sent.
     template <detail::contiguous R>
-    task<void> receive(R&& all, std::size_t from) const {
-        const std::span<element<R>> s = span_of(all);
-        const detail::operation of = detail::operation_on<element<R>>(detail::collective::message, s.size());
-        const auto there = static_cast<std::uint32_t>(check_rank(from));
-        return m_state->run(of, detail::receive_message(*m_state, m_state->next_message_from(there), of, elements_of(s), there));
+    task<void> send(const R& all, std::size_t to, std::size_t tag = 0) const {
+        const detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, std::span(all).size());
+        detail::group_request request{.of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
+        detail::place_in_line place = m_state->next_message_to(request.partner, request.tag);
+        return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
+    }
+    /// The next message with this tag. As many elements as `from` sends, or errc::bad_argument at one of the two.
+    template <detail::contiguous R>
+    task<void> receive(R&& all, std::size_t from, std::size_t tag = 0) const {
+        detail::group_request request = in_place(detail::collective::message, span_of(all));
+        request.partner = check_rank(from);
+        request.tag = check_tag(tag);
+        const detail::operation of = request.of;
+        detail::place_in_line place = m_state->next_message_from(request.partner, request.tag);
+        return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
     }
     /// Ends once all ranks are here.
-    task<void> barrier() const { return m_state->run({}, detail::all_arrive(*m_state, m_state->next_collective(), {})); }
+    task<void> barrier() const { return start({.of = {}}); }
+    /// Returns a new group of the ranks that give the same `color`, numbered by `key` and then by their rank here. All ranks call it. From
+    /// then on the groups are independent: each has its own order of operations, its own failures and its own `again`.
+    task<cpu_group> split(std::int64_t color, std::int64_t key = 0) const {
+        return wrap(detail::split_group(m_state, m_state->next_collective(), color, key));
+    }
 
 private:
     explicit cpu_group(std::shared_ptr<detail::group_state> s) noexcept : m_state(std::move(s)) {}
+    static task<cpu_group> wrap(task<std::shared_ptr<detail::group_state>> forming) { co_return cpu_group(co_await std::move(forming)); }
 
     template <class R>
     static std::span<element<R>> span_of(R& all) noexcept {
@@ -133,33 +206,69 @@ private:
         return std::span<element<R>>(all);
     }
     template <class T>
-    static detail::elements elements_of(std::span<T> s) noexcept {
+    static constexpr void check_element() noexcept {
         static_assert(std::is_trivially_copyable_v<T> && alignof(T) <= 16, "covey: collectives need trivially copyable elements");
-        return {reinterpret_cast<std::byte*>(s.data()), s.size(), sizeof(T)};
     }
-    std::size_t check_rank(std::size_t rank) const {
-        if (rank < size()) return rank;
+    template <class R>
+    static std::span<const std::byte> bytes_of(const R& all) noexcept {
+        check_element<detail::element_of<R>>();
+        return std::as_bytes(std::span(all));
+    }
+    std::uint32_t check_rank(std::size_t rank) const {
+        if (rank < size()) return static_cast<std::uint32_t>(rank);
         throw error(errc::bad_argument, "rank " + std::to_string(rank) + " of a group of " + std::to_string(size()));
     }
-    using ring = task<void>(detail::group_state&, detail::place_in_line, detail::operation, detail::elements, detail::combination);
+    static std::uint16_t check_tag(std::size_t tag) {
+        if (tag <= max_tag) return static_cast<std::uint16_t>(tag);
+        throw error(errc::bad_argument, "the tag of a message is " + std::to_string(tag) + "; use 0 to " + std::to_string(max_tag));
+    }
+
+    template <class T, class Reduction = void>
+    static detail::group_request in_place(detail::collective what, std::span<T> all, std::uint32_t root = 0) noexcept {
+        check_element<T>();
+        return {.of = detail::operation_on<T, Reduction>(what, all.size(), root), .data = std::as_writable_bytes(all)};
+    }
+    /// `count`: the length on which all ranks must agree.
+    template <class From, class T>
+    static detail::group_request between(detail::collective what, const From& from, std::span<T> to, std::size_t count, std::uint32_t root = 0) noexcept {
+        return {.of = detail::operation_on<T>(what, count, root), .data = std::as_writable_bytes(to), .source = bytes_of(from)};
+    }
+    static detail::group_request with_counts(detail::group_request request, counts of_source, counts of_data) {
+        request.of.has_counts = true;
+        request.source_counts.assign(of_source.begin(), of_source.end());
+        request.counts.assign(of_data.begin(), of_data.end());
+        return request;
+    }
+    static void set_common_counts(detail::group_request& request, counts sizes) {
+        request = with_counts(std::move(request), {}, sizes);
+        std::uint64_t hash = 0;
+        for (const std::size_t each : sizes) hash = hash_combine(hash, each);
+        request.of.counts_hash = static_cast<std::uint32_t>(hash) | 1U;
+    }
+
+    task<void> start(detail::group_request request) const {
+        const detail::operation of = request.of;
+        return m_state->run(of, detail::perform(*m_state, m_state->next_collective(), std::move(request)));
+    }
     template <class T, class Reduction>
-    task<void> reduce(detail::collective what, ring* run, std::span<T> all, Reduction how) const {
+    task<void> start_reduction(detail::collective what, std::span<T> all, Reduction how, std::uint32_t root = 0, const counts* sizes = nullptr) const {
         static_assert(std::is_invocable_r_v<T, const Reduction&, const T&, const T&>,
                       "covey: a reduction must be callable as T(const T&, const T&)");
-        const detail::operation of = detail::operation_on<T, Reduction>(what, all.size());
-        return m_state->run(of, reduce_with(m_state, m_state->next_collective(), of, run, all, std::move(how)));
+        detail::group_request request = in_place<T, Reduction>(what, all, root);
+        if (sizes != nullptr) set_common_counts(request, *sizes);
+        if constexpr (detail::builtin_reduction<T, Reduction>) {
+            request.how = detail::builtin_combination(request.of);
+            return start(std::move(request));
+        } else {
+            const detail::operation of = request.of;
+            return m_state->run(of, reduce_with<T>(m_state.get(), m_state->next_collective(), std::move(request), std::move(how)));
+        }
     }
     /// Keeps `how`.
     template <class T, class Reduction>
-    static task<void> reduce_with(std::shared_ptr<detail::group_state> state, detail::place_in_line place, detail::operation of, ring* run,
-                                  std::span<T> all, Reduction how) {
-        const auto combine = [](const void* f, std::byte* into, const std::byte* from, std::size_t bytes) {
-            const Reduction& each = *static_cast<const Reduction*>(f);
-            T* const to = reinterpret_cast<T*>(into);
-            const T* const other = reinterpret_cast<const T*>(from);
-            for (std::size_t i = 0; i < bytes / sizeof(T); ++i) to[i] = each(to[i], other[i]);
-        };
-        co_await run(*state, std::move(place), of, elements_of(all), {combine, &how});
+    static task<void> reduce_with(detail::group_state* state, detail::place_in_line place, detail::group_request request, Reduction how) {
+        request.how = {&detail::combine_with<T, Reduction>, &how};
+        co_await detail::perform(*state, std::move(place), std::move(request));
     }
 
     std::shared_ptr<detail::group_state> m_state;

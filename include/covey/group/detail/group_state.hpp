@@ -3,13 +3,14 @@
 
 #include <covey/call/service.hpp>
 #include <covey/group/detail/formation.hpp>
-#include <covey/group/detail/mailbox.hpp>
+#include <covey/group/detail/operation.hpp>
 #include <covey/group/detail/turns.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -18,6 +19,11 @@
 #include <vector>
 
 namespace covey::detail {
+
+namespace group_ops {
+class transport;
+}
+struct groups;
 
 /// Of an operation, taken when it is called: the order of calls is what ranks have in common.
 struct place_in_line {
@@ -28,9 +34,10 @@ struct place_in_line {
 /// Shared by its cpu_group, that one's operations, and the calls served for the other ranks. Thread-safe.
 class group_state : public std::enable_shared_from_this<group_state> {
 public:
-    group_state(std::string name, roster who, peer_id self);
+    group_state(std::string name, roster who, call_service& service);
     group_state(const group_state&) = delete;
     group_state& operator=(const group_state&) = delete;
+    ~group_state();
 
     const std::string& name() const noexcept { return m_name; }
     const roster& who() const noexcept { return m_who; }
@@ -41,46 +48,43 @@ public:
     /// "rank 2 (peer 00…)"
     std::string describe(std::uint32_t rank) const;
 
-    /// So many collectives, and messages to one rank, are under way at a time; more wait here. Their calls must not use up what a peer may have
-    /// running at another one, for then the first of them could not go on.
+    /// Maximum number of collectives in flight, and of messages to one rank with one tag. Further ones wait, which bounds what the other
+    /// ranks must buffer.
     static constexpr std::size_t collectives_max = 64, messages_max = 64;
 
     /// All ranks number their collective operations alike, for they begin them in the same order.
     place_in_line next_collective() { return {m_collectives.fetch_add(1, std::memory_order_relaxed), m_collectives_line->take()}; }
     /// The same for the messages from one rank to another, which both count.
-    place_in_line next_message_to(std::uint32_t rank) {
-        return {no_collective | m_sent[rank].fetch_add(1, std::memory_order_relaxed), m_lines[rank]->take()};
-    }
-    std::uint64_t next_message_from(std::uint32_t rank) noexcept {
-        return no_collective | m_received[rank].fetch_add(1, std::memory_order_relaxed);
-    }
+    place_in_line next_message_to(std::uint32_t rank, std::uint16_t tag);
+    place_in_line next_message_from(std::uint32_t rank, std::uint16_t tag);
 
-    /// Hands bytes to another rank and waits until it has read them, which must stay where they are so long.
-    task<void> send(std::uint32_t to, std::uint64_t number, std::uint32_t part, const operation& of, bytes_view bytes);
-    /// Waits for them; then `use(bytes_view)`.
-    template <class Use>
-    task<void> receive(std::uint32_t from, std::uint64_t number, std::uint32_t part, const operation& of, Use use) {
-        mailbox::arrival all(m_box, {from, number, part}, of);
-        for (bool is_read = false; !is_read;) {
-            co_await all.wait();
-            is_read = all.read(use);
-        }
-    }
+    group_ops::transport& links() const noexcept { return *m_links; }
+
     /// Runs what an operation does. If that fails, or is stopped, the group is broken, for the other ranks could wait for ever. The group stays as
     /// long as this, whoever else still has it.
     task<void> run(operation of, task<void> all) { return run(shared_from_this(), of, std::move(all)); }
 
     /// From now on everything fails with errc::group_broken, here and at the other ranks, which are told if this is news here.
     void break_up(call_service& service, const std::string& why, peer_id who);
-    /// It is used no more. The other ranks hear of it by `watch`.
+    /// The same for a rank that no longer has the group, with the cause that it remembers.
+    void break_up_for_absent(call_service& service, std::uint32_t rank);
+    /// It is used no more. The other ranks hear of it by `watch`, once everything that this rank has sent has arrived.
     void leave() noexcept;
+    /// Bracket a parcel's way over a link. @{
+    void begin_flight() noexcept { ++m_flights; }
+    void end_flight() noexcept;
+    /// @}
     /// The other ranks have it, too.
     void has_formed(call_service& service);
+    /// Whether it has formed at any rank, as far as this one knows. @{
+    bool is_formed() const noexcept { return m_is_formed; }
+    void note_formed() noexcept { m_is_formed = true; }
+    /// @}
 
     // For the functions that other ranks call.
 
-    mailbox& box() noexcept { return m_box; }
     event& ended() noexcept { return m_ended; }
+    event& failed() noexcept { return m_failed; }
     /// Why everything fails, once it does.
     struct failure {
         std::string why;
@@ -96,27 +100,51 @@ public:
     /// All that have not left.
     std::vector<peer_id> still_in_it() const;
 
+    /// Counts failures and departures, so that operations can check for both without a lock.
+    std::uint32_t troubles() const noexcept { return m_troubles.load(); }
+    bool has_left(std::uint32_t rank) const noexcept { return m_left_as[rank].load() != 0; }
+    /// Returns true if the rank had left when `troubles` returned this count.
+    bool had_left(std::uint32_t rank, std::uint32_t count) const noexcept { return has_left(rank) && m_left_as[rank].load() <= count; }
+    /// Throws errc::group_broken if the group is broken.
+    void check_intact() const;
+    /// Throws errc::group_broken for a rank that has left.
+    [[noreturn]] void throw_left(std::uint32_t rank) const;
+
 private:
-    static constexpr std::uint64_t no_collective = std::uint64_t{1} << 63;
+    /// The messages between this rank and another that have one tag.
+    struct conversation {
+        std::uint64_t sent = 0, received = 0;
+        std::shared_ptr<turns> line;
+    };
 
     static task<void> run(std::shared_ptr<group_state> self, operation of, task<void> all);
     static task<void> watch(std::shared_ptr<group_state> group, call_service& service);
 
+    const std::shared_ptr<groups> m_home;
     const std::string m_name;
     const roster m_who;
+    const std::vector<std::pair<peer_id, std::uint32_t>> m_ranks;  // sorted
     const std::uint32_t m_rank;
     std::atomic<std::uint64_t> m_collectives{0};
-    std::vector<std::atomic<std::uint64_t>> m_sent, m_received;  // messages, by rank
     const std::shared_ptr<turns> m_collectives_line = std::make_shared<turns>(collectives_max);
-    std::vector<std::shared_ptr<turns>> m_lines;  // of messages, by rank
-    std::vector<std::atomic<bool>> m_has_left;    // by rank
-    std::atomic<bool> m_has_formed{false};
-    mailbox m_box;
+    std::atomic<std::uint32_t> m_troubles{0};
+    std::vector<std::atomic<std::uint32_t>> m_left_as;  // by rank: the value of m_troubles that its departure caused, or 0
+    std::atomic<std::size_t> m_flights{0};
+    std::atomic<bool> m_is_formed{false}, m_is_leaving{false};
     mutable std::mutex m_mutex;
     std::optional<failure> m_broken, m_first_to_leave;
-    event m_ended;
+    std::map<std::uint32_t, std::string> m_departures;
+    std::map<std::pair<std::uint32_t, std::uint16_t>, conversation> m_conversations;  // by rank and tag
+    event m_ended, m_failed;
     stop_source m_stop;
+    const std::unique_ptr<group_ops::transport> m_links;
 };
+
+/// Returns this peer's group with that token, or null.
+std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token);
+
+/// Returns the group of the ranks that give the same colour, ordered by key and then by rank. A collective of `parent`.
+task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color, std::int64_t key);
 
 /// Finds the others and agrees with them on an epoch. `ranks`: how many there are to be; 0: those that are left of `before`.
 task<std::shared_ptr<group_state>> form_group(std::string name, std::uint32_t ranks, std::shared_ptr<group_state> before, duration limit);

@@ -9,7 +9,20 @@
 
 namespace covey::detail {
 
-enum class collective : std::uint8_t { barrier, all_reduce, reduce_scatter, broadcast, all_gather, message };
+enum class collective : std::uint8_t {
+    barrier,
+    all_reduce,
+    reduce_scatter,
+    broadcast,
+    all_gather,
+    message,
+    reduce,
+    gather,
+    scatter,
+    all_to_all,
+    scan,
+    split
+};
 enum class element_kind : std::uint8_t { other, real, integer, unsigned_integer };
 
 /// Equal on all ranks that take part in the same operation.
@@ -17,8 +30,10 @@ struct operation {
     collective what = collective::barrier;
     reduction_kind how = reduction_kind::none;
     element_kind element = element_kind::other;
+    bool has_counts = false;  // the form whose parts may differ in size
     std::uint32_t element_bytes = 1;
-    std::uint32_t root = 0;   // of a broadcast
+    std::uint32_t root = 0;
+    std::uint32_t counts_hash = 0;  // where all ranks give the same counts
     std::uint64_t count = 0;  // of elements
 
     friend bool operator==(const operation&, const operation&) noexcept = default;
@@ -48,7 +63,7 @@ constexpr operation operation_on(collective what, std::uint64_t count, std::uint
             how = reduction_kind::other;
         }
     }
-    return {what, how, kind_of_element<T>(), sizeof(T), root, count};
+    return {what, how, kind_of_element<T>(), false, sizeof(T), root, 0, count};
 }
 
 }  // namespace covey::detail

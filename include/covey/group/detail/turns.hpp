@@ -34,6 +34,7 @@ public:
         ~ticket() {
             if (m_of != nullptr) m_of->leave(m_place);
         }
+        explicit operator bool() const noexcept { return m_of != nullptr; }
         /// Throws `stopped` if its caller is asked to stop first. Not for an empty one.
         event::wait_awaiter wait() const noexcept { return m_place->may_go.wait(); }
 

@@ -1,163 +1,456 @@
 #pragma once
 
+#include <covey/core/detail/concat.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
-#include <covey/task/when_all.hpp>
+#include <covey/group/detail/plan.hpp>
+#include <covey/group/detail/transport.hpp>
+#include <covey/sched/detail/processor.hpp>
+#include <covey/task/local_queue.hpp>
+#include <covey/task/schedule.hpp>
 
 #include <algorithm>
+#include <chrono>
 #include <cstring>
+#include <map>
+#include <optional>
+#include <thread>
+#include <utility>
 #include <vector>
 
 namespace covey::detail {
 
-/// Elements go from rank to rank in pieces, two at a time, so that one is read while another is combined. With more of them glibc's malloc gives their
-/// memory back to the kernel after each, in every third process, which takes two to three times as long (bench/README.md).
-inline constexpr std::size_t group_piece_bytes = std::size_t{512} * 1024;
-inline constexpr std::size_t group_pieces_under_way = 2;
+namespace group_ops {
 
-/// Piece i of those that a part of the elements is sent in; empty behind its end.
-inline elements piece_of(const elements& part, std::size_t i) noexcept {
-    const std::size_t each = std::max<std::size_t>(1, group_piece_bytes / part.each);
-    const std::size_t first = std::min(part.count, i * each);
-    return {part.data + first * part.each, std::min(each, part.count - first), part.each};
-}
-inline std::size_t pieces_in(const elements& part) noexcept {
-    const std::size_t each = std::max<std::size_t>(1, group_piece_bytes / part.each);
-    return std::max<std::size_t>(1, (part.count + each - 1) / each);
-}
-inline bytes_view bytes_of(const elements& e) noexcept { return {e.data, e.bytes()}; }
-
-/// `move(i)` for each piece, some at a time.
-template <class Move>
-task<void> move_pieces(std::size_t pieces, Move move) {
-    const auto some = [&move, pieces](std::size_t first, std::size_t step) -> task<void> {
-        for (std::size_t i = first; i < pieces; i += step) co_await move(i);
-    };
-    const std::size_t at_a_time = std::min(pieces, group_pieces_under_way);
-    if (at_a_time == 1) co_return co_await some(0, 1);
-    std::vector<task<void>> all;
-    for (std::size_t i = 0; i < at_a_time; ++i) all.push_back(some(i, at_a_time));
-    co_await when_all(std::move(all));
-}
-
-/// What a ring does, step by step: each rank sends a part to the next one while it receives another from the one before.
-class ring {
+/// Carries out a plan. `advance` never waits; `perform` decides how to wait between its calls.
+///
+/// A transfer moves in fragments. Its sender may be one *window* ahead of what the receiver has consumed, and the receiver renews that
+/// credit after half a window. A window is at least four fragments, so neither side waits for the other at the same time.
+class execution {
 public:
-    ring(group_state& group, std::uint64_t number, const operation& of, const elements& all) noexcept
-        : m_group(group), m_of(of), m_all(all), m_number(number) {}
+    enum class state : std::uint8_t { finished, progressed, needs_link, blocked };
 
-    /// Afterwards rank r has part r + `shift` of all, combined.
-    task<void> reduce(std::size_t piece, combination how, std::uint32_t shift) {
-        for (std::uint32_t step = 0; step + 1 < m_group.ranks(); ++step)
-            co_await exchange(piece, step, shift + m_group.ranks() - 1 - step, &how);
+    execution(group_state& group, std::uint64_t number, const group_request& request)
+        : m_group(group),
+          m_links(group.links()),
+          m_request(request),
+          m_key(key_of(number, request, request.partner, request.is_sender)),
+          m_remote_key(key_of(number, request, group.rank(), !request.is_sender)),
+          m_uses_rings(m_links.rings() != nullptr && request.of.element_bytes <= m_links.rings()->max_payload()),
+          m_plan(plan_operation(request, m_links.hosts(), group.rank())),
+          m_progress(m_plan.transfers.size()),
+          m_reader(m_links.box(), m_key) {
+        m_links.running.fetch_add(1, std::memory_order_relaxed);
     }
-    /// Rank r begins with part r + `shift`; afterwards all have all.
-    task<void> gather(std::size_t piece, std::uint32_t first_step, std::uint32_t shift) {
-        for (std::uint32_t step = 0; step + 1 < m_group.ranks(); ++step)
-            co_await exchange(piece, first_step + step, shift + m_group.ranks() - step, nullptr);
+    execution(const execution&) = delete;
+    execution& operator=(const execution&) = delete;
+
+    /// Afterwards no link reads the user's memory. It waits at most for another thread that is in the middle of one write.
+    ~execution() {
+        m_links.running.fetch_sub(1, std::memory_order_relaxed);
+        if (m_loans == nullptr) return;
+        m_loans->recall.request_stop();
+        while (m_loans->count != 0) std::this_thread::yield();
     }
-    /// Of the largest part, which all ranks count alike.
-    std::size_t pieces() const noexcept {
-        return pieces_in({m_all.data, (m_all.count + m_group.ranks() - 1) / m_group.ranks(), m_all.each});
+
+    /// Moves each transfer of the current phase by at most one fragment, so that data is passed on while it is in the cache.
+    state advance() {
+        // Everything that a rank sent before it left is here by the time that its departure is known.
+        m_troubles = m_group.troubles();
+        m_has_moved = m_awaits_ring = m_awaits_link = m_wants_room = false;
+        m_unlinked = m_missed = nobody;
+        if (m_reader.has_mail()) take_mail();
+        const std::vector<transfer>& all = m_plan.transfers;
+        for (std::size_t i = m_first; i < all.size() && all[i].phase == all[m_first].phase; ++i) {
+            if (!m_progress[i].is_done) move(i);
+            if (i == m_first && m_progress[i].is_done && ++m_first == all.size()) break;
+        }
+        if (m_first == all.size()) return state::finished;
+        if (m_has_moved) return state::progressed;
+        if (m_troubles != 0 && !m_reader.has_mail()) {
+            m_group.check_intact();
+            if (m_missed != nobody) m_group.throw_left(m_missed);
+        }
+        return m_unlinked != nobody ? state::needs_link : state::blocked;
     }
+
+    std::uint32_t unlinked_rank() const noexcept { return m_unlinked; }
+    /// Spinning would only delay what comes over a link, because this worker may be the one to read it.
+    bool awaits_only_rings() const noexcept { return m_awaits_ring && !m_awaits_link; }
+
+    /// Returns the state after one more attempt. If that is `blocked`, `wait` ends when there is news.
+    state begin_sleep() {
+        m_reader.begin_sleep(m_wants_room);
+        m_links.prepare_sleep();
+        m_asks_for_room = true;
+        const state now = advance();
+        m_asks_for_room = false;
+        return now;
+    }
+    event::wait_awaiter wait() noexcept { return m_reader.wait(); }
+    void end_sleep() noexcept { m_reader.end_sleep(); }
 
 private:
-    /// Sends part (rank + offset), and receives the one before it, which is the part that the rank before sends.
-    task<void> exchange(std::size_t piece, std::uint32_t step, std::uint32_t offset, const combination* how) {
-        const std::uint32_t n = m_group.ranks(), rank = m_group.rank();
-        const elements out = piece_of(m_all.part((rank + offset) % n, n), piece);
-        const elements in = piece_of(m_all.part((rank + offset + n - 1) % n, n), piece);
-        const auto number = static_cast<std::uint32_t>(piece) * 2 * n + step;
-        const auto take = [in, how](bytes_view bytes) {
-            if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent a different number of elements than it announced");
-            if (in.count == 0) return;
-            if (how != nullptr) {
-                how->function(how->f, in.data, bytes.data(), bytes.size());
-            } else {
-                std::memcpy(in.data, bytes.data(), bytes.size());
+    static constexpr std::uint32_t nobody = UINT32_MAX;
+    static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20;
+
+    struct progress {
+        std::size_t done = 0;      // bytes that were consumed, or have left the sender's memory
+        std::size_t issued = 0;    // of a send
+        std::size_t credited = 0;  // the offset in the last credit
+        bool is_issued = false;    // the last fragment too, which may be empty
+        bool is_done = false;
+    };
+    using fragment_id = std::pair<std::size_t, std::uint64_t>;  // transfer and offset
+
+    static operation_key key_of(std::uint64_t number, const group_request& request, std::uint32_t partner, bool is_sender) noexcept {
+        if (request.of.what != collective::message || request.only_compares) return {number};
+        return {number, partner, request.tag, is_sender ? operation_key::role::sender : operation_key::role::receiver};
+    }
+
+    bool is_by_ring(std::uint32_t rank) const noexcept { return m_uses_rings && m_links.member_of(rank) != transport::no_member; }
+    std::size_t window(std::uint32_t rank) const noexcept {
+        return 4 * std::max<std::size_t>(m_links.has_rdma_to(rank) ? rdma_fragment : link_fragment, m_request.of.element_bytes);
+    }
+    std::size_t whole_elements(std::size_t bytes) const noexcept {
+        const std::size_t each = m_request.of.element_bytes;
+        return std::max(each, bytes - bytes % each);
+    }
+    /// Returns how far the gate lets a transfer go; SIZE_MAX if it is open for good.
+    std::size_t gate_limit(const transfer& t) const noexcept {
+        if (t.gate == transfer::no_gate || m_progress[t.gate].is_done) return SIZE_MAX;
+        return m_plan.transfers[t.gate].what == transfer::kind::send ? 0 : m_progress[t.gate].done;
+    }
+    bool may_reach(const transfer& t, std::size_t end) const noexcept { return gate_limit(t) >= std::max<std::size_t>(end, 1); }
+
+    void move(std::size_t i) {
+        const transfer& t = m_plan.transfers[i];
+        if (gate_limit(t) == 0) return;
+        switch (t.what) {
+            case transfer::kind::send: return move_out(i);
+            case transfer::kind::receive: return move_in(i);
+            case transfer::kind::local: {
+                const std::size_t done = m_progress[i].done;
+                const std::size_t end = std::min(t.bytes, gate_limit(t));
+                if (end > done || end == t.bytes) consume(i, {t.from + done, end - done});
             }
-        };
-        co_await when_all(m_group.send((rank + 1) % n, m_number, number, m_of, bytes_of(out)),
-                          m_group.receive((rank + n - 1) % n, m_number, number, m_of, take));
+        }
+    }
+
+    void consume(std::size_t i, std::span<const std::byte> bytes) {
+        const transfer& t = m_plan.transfers[i];
+        progress& p = m_progress[i];
+        if (!bytes.empty() && t.how != transfer::action::copy) {
+            const bool is_reversed = t.how == transfer::action::combine_reversed;
+            m_request.how.function(m_request.how.f, t.into + p.done, bytes.data(), bytes.size(), is_reversed);
+        } else if (!bytes.empty() && t.into + p.done != bytes.data()) {
+            std::memmove(t.into + p.done, bytes.data(), bytes.size());
+        }
+        p.done += bytes.size();
+        p.is_done = p.done == t.bytes;
+        m_has_moved = true;
+    }
+
+    void note_waiting_for(std::uint32_t rank) noexcept {
+        (is_by_ring(rank) ? m_awaits_ring : m_awaits_link) = true;
+        if (m_troubles != 0 && m_group.had_left(rank, m_troubles)) m_missed = rank;
+    }
+
+    // ---- receiving
+
+    /// Returns the transfer that a parcel belongs to.
+    std::size_t match(const parcel_header& h, std::uint32_t from) const {
+        if (h.of != m_request.of) {
+            throw error(errc::bad_argument, concat({"the ranks of a group are not at the same operation: rank ", m_group.rank(), " is at ",
+                                                    describe(m_request.of), ", and rank ", from, " at ", describe(h.of),
+                                                    "; all ranks must call the same operations in the same order"}));
+        }
+        const transfer::kind what = h.kind == parcel_kind::data ? transfer::kind::receive : transfer::kind::send;
+        const std::vector<transfer>& all = m_plan.transfers;
+        const auto is_it = [&](const transfer& t) { return t.what == what && t.peer == from && t.step == h.step; };
+        const auto found = std::find_if(all.begin(), all.end(), is_it);
+        const std::size_t each = m_request.of.element_bytes;
+        if (found != all.end() && h.total != found->bytes) {
+            throw error(errc::bad_argument, concat({describe(m_request.of), ": rank ", from, " sends ", h.total / each, " elements, but rank ",
+                                                    m_group.rank(), " expects ", found->bytes / each, "; their counts must agree"}));
+        }
+        if (found == all.end() || h.offset > h.total || h.bytes > h.total - h.offset || h.bytes % each != 0) {
+            throw error(errc::bad_argument, concat({describe(m_request.of), ": rank ", from,
+                                                    " follows another algorithm; all ranks must use the same element type and reduction"}));
+        }
+        return static_cast<std::size_t>(found - all.begin());
+    }
+
+    void take_mail() {
+        for (parcel& each : m_reader.take()) {
+            const parcel_header& h = each.header;
+            const fragment_id id{match(h, each.from), h.offset};
+            if (h.kind == parcel_kind::data) {
+                m_waiting.emplace(id, std::move(each));
+                continue;
+            }
+            m_has_moved = true;
+            if (h.kind == parcel_kind::credit) {
+                add_credit(id.first, h.offset);
+                continue;
+            }
+            m_registrations.erase(id);
+            if (h.kind == parcel_kind::arrived) count_sent(id.first, h.bytes);
+            if (h.kind == parcel_kind::declined) m_declined.emplace(id, h.bytes);
+        }
+    }
+
+    void add_credit(std::size_t i, std::size_t offset) noexcept { m_progress[i].credited = std::max(m_progress[i].credited, offset); }
+
+    void move_in(std::size_t i) {
+        const transfer& t = m_plan.transfers[i];
+        if (const auto at = m_waiting.find({i, m_progress[i].done}); at != m_waiting.end()) {
+            const parcel& next = at->second;
+            if (may_reach(t, next.header.offset + next.header.bytes)) {
+                consume(i, {next.payload.data(), next.header.bytes});
+                m_waiting.erase(at);
+            }
+        } else if (!read_ring(i)) {
+            note_waiting_for(t.peer);
+        }
+        progress& p = m_progress[i];
+        const std::size_t size = window(t.peer);
+        if (p.credited + size >= t.bytes || p.done - p.credited < size / 2) return;
+        if (send_copy(t.peer, header_of(t, parcel_kind::credit, p.done, 0), {})) p.credited = p.done;
+    }
+
+    /// Looks in shared memory for what transfer i needs, and reduces or copies it in place. A parcel that is in the way is set aside.
+    /// Returns false if there is none.
+    bool read_ring(std::size_t i) {
+        const std::uint32_t from = m_plan.transfers[i].peer;
+        if (!is_by_ring(from) || !m_links.rings()->has_parcel(m_links.member_of(from))) return false;
+        shared_rings::oldest head(*m_links.rings(), m_links.member_of(from));
+        if (!head) return false;
+        const parcel_header& h = head.header();
+        if (h.key() == m_key) {
+            const std::size_t owner = match(h, from);
+            const transfer& t = m_plan.transfers[owner];
+            const bool is_next = h.offset == m_progress[owner].done && t.phase == m_plan.transfers[i].phase;
+            if (h.kind == parcel_kind::credit || (is_next && may_reach(t, h.offset + h.bytes))) {
+                h.kind == parcel_kind::credit ? add_credit(owner, h.offset) : consume(owner, head.payload());
+                m_links.pop(head, from);
+                return m_has_moved = true;
+            }
+            if (owner == i && is_next) return true;  // its gate is behind
+        }
+        m_links.set_aside(head, from);
+        return m_has_moved = true;
+    }
+
+    // ---- sending
+
+    parcel_header header_of(const transfer& t, parcel_kind kind, std::size_t offset, std::size_t bytes) const noexcept {
+        parcel_header h{.kind = kind, .of = m_request.of, .step = t.step, .bytes = static_cast<std::uint32_t>(bytes), .offset = offset, .total = t.bytes};
+        h.address(m_remote_key);
+        return h;
+    }
+
+    std::shared_ptr<call_channel> channel_to(std::uint32_t rank) {
+        std::shared_ptr<call_channel> channel = m_links.channel_to(rank);
+        if (channel == nullptr) m_unlinked = rank;
+        return channel;
+    }
+
+    /// Returns false if there is no room or no link.
+    bool send_copy(std::uint32_t to, const parcel_header& h, std::span<const std::byte> bytes) {
+        if (is_by_ring(to)) {
+            if (!m_links.write(to, h, bytes, m_asks_for_room)) {
+                m_wants_room = true;
+                note_waiting_for(to);
+                return false;
+            }
+        } else if (to == m_group.rank()) {
+            m_links.box().deliver({h, to, m_links.buffers().copy(bytes)});
+        } else if (std::shared_ptr<call_channel> channel = channel_to(to)) {
+            m_links.send(std::move(channel), to, h, bytes);
+        } else {
+            return false;
+        }
+        return m_has_moved = true;
+    }
+
+    /// Returns false if there is no link.
+    bool lend(const transfer& t, std::size_t offset, std::size_t size) {
+        std::shared_ptr<call_channel> channel = channel_to(t.peer);
+        if (channel == nullptr) return false;
+        if (m_loans == nullptr) m_loans = std::make_shared<loans>();
+        m_links.lend(std::move(channel), t.peer, header_of(t, parcel_kind::data, offset, size), {t.from + offset, size}, m_key, m_loans);
+        return m_has_moved = true;
+    }
+
+    void count_sent(std::size_t i, std::size_t bytes) noexcept {
+        progress& p = m_progress[i];
+        p.done += bytes;
+        p.is_done = p.is_issued && p.done == p.issued;
+    }
+
+    void move_out(std::size_t i) {
+        const transfer& t = m_plan.transfers[i];
+        progress& p = m_progress[i];
+        if (const auto at = m_declined.lower_bound({i, 0}); at != m_declined.end() && at->first.first == i) {
+            if (lend(t, at->first.second, at->second)) m_declined.erase(at);
+            return;
+        }
+        if (p.issued != p.done) m_awaits_link = true;
+        if (p.is_issued) return;
+        if (m_troubles != 0 && m_group.has_left(t.peer)) {
+            m_group.check_intact();
+            m_group.throw_left(t.peer);
+        }
+        const bool by_ring = is_by_ring(t.peer);
+        const bool by_rdma = !by_ring && m_links.prefers_rdma(t.peer, t.bytes);
+        const std::size_t fragment = whole_elements(by_ring ? m_links.rings()->max_payload() : by_rdma ? rdma_fragment : link_fragment);
+        const std::size_t offset = p.issued;
+        const std::size_t size = std::min(fragment, t.bytes - offset);
+        if (!may_reach(t, offset + size)) return;
+        if (offset + size > p.credited + window(t.peer)) {
+            if (!read_ring(i)) note_waiting_for(t.peer);
+            return;
+        }
+        const std::span<const std::byte> bytes(t.from + offset, size);
+        const parcel_header h = header_of(t, parcel_kind::data, offset, size);
+        const bool is_copied = by_ring || size < transport::min_lent_bytes || t.peer == m_group.rank();
+        if (is_copied) {
+            if (!send_copy(t.peer, h, bytes)) return;
+        } else if (auto registration = by_rdma ? m_links.offer(t.peer, h, bytes, m_key) : std::nullopt) {
+            m_registrations.emplace(fragment_id{i, offset}, std::move(*registration));
+            m_has_moved = true;
+        } else if (!lend(t, offset, size)) {
+            return;
+        }
+        p.issued += size;
+        p.is_issued = p.issued == t.bytes;
+        count_sent(i, is_copied ? size : 0);
     }
 
     group_state& m_group;
-    const operation m_of;
-    const elements m_all;
-    const std::uint64_t m_number;
+    transport& m_links;
+    const group_request& m_request;
+    const operation_key m_key, m_remote_key;
+    const bool m_uses_rings;
+    const plan m_plan;
+    std::vector<progress> m_progress;  // by transfer
+    std::size_t m_first = 0;           // the first transfer that is not done
+    std::map<fragment_id, parcel> m_waiting;
+    std::map<fragment_id, std::size_t> m_declined;
+    std::map<fragment_id, std::shared_ptr<const void>> m_registrations;
+    std::shared_ptr<loans> m_loans;
+    mailbox::reader m_reader;  // ends before the scratch buffer, because an RDMA read is valid only while it exists
+
+    // What the last `advance` found.
+    std::uint32_t m_troubles = 0;
+    std::uint32_t m_unlinked = nobody, m_missed = nobody;
+    bool m_has_moved = false, m_awaits_ring = false, m_awaits_link = false, m_wants_room = false;
+    bool m_asks_for_room = false;
 };
 
-COVEY_INLINE task<void> all_reduce(group_state& group, place_in_line place, operation of, elements all, combination how) {
-    co_await place.turn.wait();
-    ring r(group, place.number, of, all);
-    // Patarasuk and Yuan (2009): no rank sends more than 2 (n - 1) / n of the elements, which is the least there can be.
-    co_await move_pieces(r.pieces(), [&](std::size_t piece) -> task<void> {
-        co_await r.reduce(piece, how, 1);
-        co_await r.gather(piece, group.ranks() - 1, 1);
-    });
-}
+/// How an operation waits for shared memory. It polls briefly, then offers its worker to other coroutines or its core to other threads,
+/// which helps where ranks outnumber cores, and then sleeps.
+class spin_wait {
+public:
+    enum class next : std::uint8_t { poll, reschedule, sleep };
 
-COVEY_INLINE task<void> reduce_scatter(group_state& group, place_in_line place, operation of, elements all, combination how) {
-    co_await place.turn.wait();
-    ring r(group, place.number, of, all);
-    co_await move_pieces(r.pieces(), [&](std::size_t piece) { return r.reduce(piece, how, 0); });
-}
+    explicit spin_wait(transport& links) noexcept : m_links(links) {}
 
-COVEY_INLINE task<void> all_gather(group_state& group, place_in_line place, operation of, elements all) {
-    co_await place.turn.wait();
-    ring r(group, place.number, of, all);
-    co_await move_pieces(r.pieces(), [&](std::size_t piece) { return r.gather(piece, 0, 0); });
+    void reset() noexcept { m_polls = 0; }
+
+    next step() noexcept {
+        if (++m_polls % polls_per_check != 0) {
+            pause();
+            return next::poll;
+        }
+        const clock::time_point now = clock::now();
+        if (m_polls == polls_per_check) m_since = now;
+        if (now - m_since > max_time) return next::sleep;
+        if (worker_is_wanted()) return next::reschedule;
+        if (now - m_since < poll_time) return next::poll;
+        m_polls += polls_per_check - 1;
+        if (const unsigned left = m_links.waits_without_yield.load(std::memory_order_relaxed); left != 0) {
+            if (now - m_since < poll_time_without_yield) return next::poll;
+            m_links.waits_without_yield.store(left - 1, std::memory_order_relaxed);
+            return next::sleep;
+        }
+        std::this_thread::yield();
+        // A thread that computes keeps the core for a whole time slice, whereas a sleeper would have been woken in time.
+        if (clock::now() - now > long_yield) m_links.waits_without_yield.store(waits_after_long_yield, std::memory_order_relaxed);
+        return next::poll;
+    }
+
+    /// Returns true about every two milliseconds, because operations in shared memory may never have to suspend.
+    bool has_held_worker() noexcept {
+        if (m_links.rings() == nullptr) return false;
+        if (clock::now() - m_links.last_suspension.load(std::memory_order_relaxed) < max_hold) return false;
+        note_suspension();
+        return true;
+    }
+    void note_suspension() noexcept {
+        if (m_links.rings() != nullptr) m_links.last_suspension.store(clock::now(), std::memory_order_relaxed);
+    }
+
+private:
+    using clock = std::chrono::steady_clock;
+    static constexpr unsigned polls_per_check = 8, waits_after_long_yield = 100;
+    static constexpr std::chrono::microseconds poll_time{2}, poll_time_without_yield{20}, max_time{100}, long_yield{1000}, max_hold{2000};
+
+    /// The other rank may be waiting for another operation of this one.
+    bool worker_is_wanted() const noexcept {
+        const local_queue* const queue = this_thread_state().queue;
+        return (queue != nullptr && !queue->deque.empty()) || m_links.running.load(std::memory_order_relaxed) > m_links.box().sleepers() + 1;
+    }
+
+    transport& m_links;
+    unsigned m_polls = 0;
+    clock::time_point m_since;
+};
+
+}  // namespace group_ops
+
+COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
+    using group_ops::spin_wait;
+    using state = group_ops::execution::state;
+    if (place.turn) co_await place.turn.wait();
+    const task_context& context = co_await get_context();
+    if (context.stop.stop_requested()) throw stopped{};
+    group.check_intact();
+    group_ops::transport& links = group.links();
+    group_ops::execution run(group, place.number, request);
+    spin_wait spin(links);
+    unsigned passes = 0;
+    for (state now = run.advance(); now != state::finished;) {
+        if (context.stop.stop_requested()) throw stopped{};
+        spin_wait::next then = spin_wait::next::poll;
+        if (now == state::progressed) {
+            spin.reset();
+            if (++passes % 32 == 0 && spin.has_held_worker()) then = spin_wait::next::reschedule;
+        } else if (now == state::needs_link) {
+            co_await links.reach(run.unlinked_rank());
+        } else {
+            then = run.awaits_only_rings() ? spin.step() : spin_wait::next::sleep;
+        }
+        if (then == spin_wait::next::reschedule) co_await schedule();
+        if (then == spin_wait::next::sleep) {
+            now = run.begin_sleep();
+            if (now == state::blocked) {
+                co_await run.wait();
+                spin.note_suspension();
+            }
+            run.end_sleep();
+            if (now != state::blocked) continue;
+        }
+        now = run.advance();
+    }
+    // The doorbell may have woken this operation on behalf of those that still sleep.
+    if (links.box().sleepers() != 0) links.prepare_sleep();
+    if (spin.has_held_worker()) co_await schedule();
 }
 
 COVEY_INLINE task<void> all_arrive(group_state& group, place_in_line place, operation of) {
-    // Dissemination (Hensgen, Finkel and Manber, 1988): after round k a rank has heard of 2^k others.
-    co_await place.turn.wait();
-    const std::uint32_t n = group.ranks(), rank = group.rank();
-    for (std::uint32_t distance = 1, round = 0; distance < n; distance *= 2, ++round) {
-        co_await when_all(group.send((rank + distance) % n, place.number, round, of, {}),
-                          group.receive((rank + n - distance) % n, place.number, round, of, [](bytes_view) {}));
-    }
-}
-
-inline auto put_into(const elements& in) {
-    return [in](bytes_view bytes) {
-        if (bytes.size() != in.bytes()) throw error(errc::bad_message, "a rank sent a different number of elements than it announced");
-        if (in.count != 0) std::memcpy(in.data, bytes.data(), bytes.size());
-    };
-}
-
-COVEY_INLINE task<void> broadcast(group_state& group, place_in_line place, operation of, elements all, std::uint32_t root) {
-    co_await place.turn.wait();
-    const std::uint64_t number = place.number;
-    const std::uint32_t n = group.ranks(), rank = group.rank(), distance = (rank + n - root) % n;
-    const std::uint32_t next = (rank + 1) % n, before = (rank + n - 1) % n;
-    const auto pass_on = [&](std::size_t i) -> task<void> {
-        const elements piece = piece_of(all, i);
-        const auto part = static_cast<std::uint32_t>(i);
-        if (distance != 0) co_await group.receive(before, number, part, of, put_into(piece));
-        if (distance + 1 != n) co_await group.send(next, number, part, of, bytes_of(piece));
-    };
-    // From each rank to the next: while one piece is passed on the next one comes. The last one tells the root, which otherwise would hear from
-    // nobody, also not that another rank takes itself for the root.
-    if (distance == 0 && n != 1) {
-        co_await when_all(move_pieces(pieces_in(all), pass_on), group.receive(before, number, 0, of, [](bytes_view) {}));
-        co_return;
-    }
-    co_await move_pieces(pieces_in(all), pass_on);
-    if (distance + 1 == n && n != 1) co_await group.send(next, number, 0, of, {});
-}
-
-COVEY_INLINE task<void> send_message(group_state& group, place_in_line place, operation of, elements all, std::uint32_t to) {
-    co_await place.turn.wait();
-    co_await move_pieces(pieces_in(all), [&](std::size_t i) {
-        return group.send(to, place.number, static_cast<std::uint32_t>(i), of, bytes_of(piece_of(all, i)));
-    });
-}
-
-COVEY_INLINE task<void> receive_message(group_state& group, std::uint64_t number, operation of, elements all, std::uint32_t from) {
-    co_await move_pieces(pieces_in(all), [&](std::size_t i) {
-        return group.receive(from, number, static_cast<std::uint32_t>(i), of, put_into(piece_of(all, i)));
-    });
+    return perform(group, std::move(place), {.of = of, .only_compares = true});
 }
 
 }  // namespace covey::detail

@@ -3,12 +3,16 @@
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
+#include <covey/group/detail/transport.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/when_any.hpp>
 
 #include <algorithm>
+#include <deque>
 #include <map>
 #include <mutex>
 #include <optional>
@@ -35,8 +39,26 @@ struct groups {
         const auto at = all.find(token);
         return at != all.end() ? at->second.lock() : nullptr;
     }
+    void add(const std::shared_ptr<group_state>& group) {
+        const std::lock_guard lock(mutex);
+        std::erase_if(all, [](const auto& each) { return each.second.expired(); });
+        all[group->who().token] = group;
+    }
+    /// Keeps the cause for ranks that ask after the group's state is gone.
+    void remember(std::uint64_t token, group_state::failure cause) {
+        constexpr std::size_t max_remembered = 64;
+        const std::lock_guard lock(mutex);
+        if (failures.size() == max_remembered) failures.pop_front();
+        failures.emplace_back(token, std::move(cause));
+    }
+    std::optional<group_state::failure> failure_of(std::uint64_t token) {
+        const std::lock_guard lock(mutex);
+        const auto at = std::find_if(failures.begin(), failures.end(), [token](const auto& each) { return each.first == token; });
+        return at != failures.end() ? std::optional(at->second) : std::nullopt;
+    }
 
     std::mutex mutex;
+    std::deque<std::pair<std::uint64_t, group_state::failure>> failures;
     std::map<std::uint64_t, std::weak_ptr<group_state>> all;  // by token
     std::set<std::string, std::less<>> being_joined;
     std::map<std::string, forming, std::less<>> candidates;  // bounded by the calls that wait
@@ -111,95 +133,96 @@ inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, 
     co_return {.who = std::move(me.result), .here = here, .refusal = {}};
 }
 
-enum class delivered : std::uint8_t { read, not_here, refused };
-struct group_answer {
-    delivered how = delivered::read;
-    std::string why;
-    peer_id who;
-};
-
-/// Gives what it brings to the operation that waits for it, or will.
-inline task<group_answer> group_deliver(context& ctx, std::uint64_t token, operation of, std::uint64_t number, std::uint32_t part,
-                                        std::span<const std::byte> bytes) {
-    const std::shared_ptr<group_state> group = calls_of(co_await get_context()).part<groups>().find(token);
-    if (group == nullptr) co_return {.how = delivered::not_here, .why = {}, .who = {}};
-    const std::uint32_t from = group->rank_of(ctx.caller());
-    if (from == group->ranks()) co_return {.how = delivered::refused, .why = "the sender is not a rank of this group", .who = {}};
-    try {
-        mailbox::departure all(group->box(), {from, number, part}, of, bytes);
-        co_await all.wait();
-        all.check();
-    } catch (const error& e) {
-        co_return {.how = delivered::refused, .why = e.what(), .who = e.peer()};
-    }
-    co_return {};
-}
-
 /// Ends when the other side does not use the group any more, and says what had broken it there, if anything has.
 inline task<std::optional<group_state::failure>> group_watch(std::uint64_t token) {
-    const std::shared_ptr<group_state> group = calls_of(co_await get_context()).part<groups>().find(token);
-    if (group == nullptr) co_return std::nullopt;
+    groups& mine = calls_of(co_await get_context()).part<groups>();
+    const std::shared_ptr<group_state> group = mine.find(token);
+    if (group == nullptr) co_return mine.failure_of(token);
     co_await group->ended().wait();
     co_return group->broken();
 }
 
+/// A departure comes with the failure that the teller knows of, so that no rank mistakes an effect for the cause.
+struct group_news {
+    bool is_formed = false;
+    std::optional<group_state::failure> broken;
+    std::optional<group_state::failure> left;
+};
+
 /// Somebody has found out that a rank has left, or that the group is broken.
-inline task<void> group_changed(context& ctx, std::uint64_t token, bool is_broken, peer_id who, std::string why) {
+inline task<void> group_changed(context& ctx, std::uint64_t token, group_news news) {
     const std::shared_ptr<group_state> group = calls_of(co_await get_context()).part<groups>().find(token);
     if (group == nullptr || group->rank_of(ctx.caller()) == group->ranks()) co_return;
-    if (is_broken) {
-        group->fail(why, who);
-    } else if (const std::uint32_t rank = group->rank_of(who); rank != group->ranks()) {
-        group->lose(rank, why);
-    }
+    if (news.is_formed) group->note_formed();
+    if (news.broken) group->fail(news.broken->why, news.broken->who);
+    if (news.left && group->rank_of(news.left->who) != group->ranks()) group->lose(group->rank_of(news.left->who), news.left->why);
 }
 
 /// Also the one who is said to be gone, for it may live and wait for the others. Who cannot be reached finds out by itself.
-inline task<void> tell_ranks(std::shared_ptr<const group_state> group, bool is_broken, peer_id who, std::string why) {
+inline task<void> tell_ranks(std::shared_ptr<const group_state> group, std::optional<group_state::failure> left) {
     std::vector<peer_id> others = group->who().members;
     std::erase_if(others, [&](peer_id each) { return each == group->who().members[group->rank()]; });
+    const group_news news{group->is_formed(), group->broken(), std::move(left)};
     try {
         static_cast<void>(co_await on_every({.deadline = std::chrono::seconds(10), .idempotent = true}, others, control_fn<group_changed>(),
-                                            group->who().token, is_broken, who, why));
+                                            group->who().token, news));
     } catch (const stopped&) {}
+}
+
+inline task<void> ask_why_absent(std::shared_ptr<group_state> group, std::uint32_t rank) {
+    call_service& service = calls_of(co_await get_context());
+    const peer_id there = group->who().members[rank];
+    std::optional<group_state::failure> cause;
+    try {
+        cause = co_await remote(on(there, {.deadline = std::chrono::seconds(10)}), control_fn<group_watch>(), group->who().token);
+    } catch (const std::exception&) {
+        // It has left in any case.
+    }
+    if (!cause) cause = group_state::failure{concat({group->describe(rank), " has left it"}), there};
+    group->break_up(service, cause->why, cause->who);
 }
 
 // ---- a group
 
-COVEY_INLINE group_state::group_state(std::string name, roster who, peer_id self)
-    : m_name(std::move(name)),
-      m_who(std::move(who)),
-      m_rank(rank_of(self)),
-      m_sent(m_who.members.size()),
-      m_received(m_who.members.size()),
-      m_has_left(m_who.members.size()),
-      m_box(ranks()) {
-    for (std::uint32_t i = 0; i < ranks(); ++i) m_lines.push_back(std::make_shared<turns>(messages_max));
+COVEY_INLINE std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token) { return service.part<groups>().find(token); }
+
+inline std::vector<std::pair<peer_id, std::uint32_t>> sorted_ranks(const std::vector<peer_id>& members) {
+    std::vector<std::pair<peer_id, std::uint32_t>> all;
+    for (std::uint32_t rank = 0; rank < members.size(); ++rank) all.emplace_back(members[rank], rank);
+    std::sort(all.begin(), all.end());
+    return all;
 }
 
+COVEY_INLINE group_state::group_state(std::string name, roster who, call_service& service)
+    : m_home(service.services().get<groups>()),
+      m_name(std::move(name)),
+      m_who(std::move(who)),
+      m_ranks(sorted_ranks(m_who.members)),
+      m_rank(rank_of(service.self())),
+      m_left_as(m_who.members.size()),
+      m_links(std::make_unique<group_ops::transport>(*this, service)) {}
+
+COVEY_INLINE group_state::~group_state() = default;
+
 COVEY_INLINE std::uint32_t group_state::rank_of(peer_id peer) const noexcept {
-    const auto at = std::lower_bound(m_who.members.begin(), m_who.members.end(), peer);
-    return at != m_who.members.end() && *at == peer ? static_cast<std::uint32_t>(at - m_who.members.begin()) : ranks();
+    const auto at = std::lower_bound(m_ranks.begin(), m_ranks.end(), std::pair(peer, std::uint32_t{0}));
+    return at != m_ranks.end() && at->first == peer ? at->second : ranks();
 }
 
 COVEY_INLINE std::string group_state::describe(std::uint32_t rank) const {
     return concat({"rank ", rank, " (peer ", to_string(m_who.members[rank]), ")"});
 }
 
-COVEY_INLINE task<void> group_state::send(std::uint32_t to, std::uint64_t number, std::uint32_t part, const operation& of,
-                                          bytes_view bytes) {
-    const peer_id there = m_who.members[to];
-    for (;;) {
-        // At first one rank may not have heard of another yet: this is tried again for a second.
-        call_options options = on(there);
-        options.retry_on = {errc::unknown_peer};
-        options.retries = m_has_formed ? 0 : 7;
-        const group_answer answer = co_await remote(options, control_fn<group_deliver>(), m_who.token, of, number, part, bytes);
-        if (answer.how == delivered::read) co_return;
-        if (answer.how == delivered::refused) throw error(errc::group_broken, answer.why, answer.who ? answer.who : there);
-        if (m_has_formed) throw error(errc::group_broken, concat({describe(to), " has left it"}), there);
-        co_await schedule_after(std::chrono::milliseconds(2));  // it has not heard yet that it is in it
-    }
+COVEY_INLINE place_in_line group_state::next_message_to(std::uint32_t rank, std::uint16_t tag) {
+    const std::lock_guard lock(m_mutex);
+    conversation& with = m_conversations[{rank, tag}];
+    if (with.line == nullptr) with.line = std::make_shared<turns>(messages_max);
+    return {with.sent++, with.line->take()};
+}
+
+COVEY_INLINE place_in_line group_state::next_message_from(std::uint32_t rank, std::uint16_t tag) {
+    const std::lock_guard lock(m_mutex);
+    return {m_conversations[{rank, tag}].received++, {}};
 }
 
 COVEY_INLINE task<void> group_state::run(std::shared_ptr<group_state> self, operation of, task<void> all) {
@@ -244,40 +267,64 @@ COVEY_INLINE bool group_state::fail(const std::string& why, peer_id who) {
         const std::lock_guard lock(m_mutex);
         if (m_broken) return false;
         m_broken = failure{why, who};
+        ++m_troubles;
     }
-    m_box.close(std::make_shared<const ending>(ending{errc::group_broken, concat({"group \"", m_name, "\": ", why}), who}));
+    m_home->remember(m_who.token, {why, who});
+    m_links->box().wake_all();
+    m_failed.set();
+    if (m_is_leaving) m_ended.set();
     return true;
 }
 
 COVEY_INLINE void group_state::lose(std::uint32_t rank, const std::string& why) {
-    m_has_left[rank].store(true, std::memory_order_relaxed);
     {
         const std::lock_guard lock(m_mutex);
+        if (!m_departures.try_emplace(rank, why).second) return;
         if (!m_first_to_leave) m_first_to_leave = failure{why, m_who.members[rank]};
+        m_left_as[rank] = m_troubles + 1;
+        ++m_troubles;
     }
-    m_box.lose(rank,
-               std::make_shared<const ending>(ending{errc::group_broken, concat({"group \"", m_name, "\": ", why}), m_who.members[rank]}));
+    m_links->box().wake_all();
+}
+
+COVEY_INLINE void group_state::check_intact() const {
+    if (troubles() == 0) return;
+    if (const std::optional<failure> cause = broken()) throw error(errc::group_broken, concat({"group \"", m_name, "\": ", cause->why}), cause->who);
+}
+
+COVEY_INLINE void group_state::throw_left(std::uint32_t rank) const {
+    const std::lock_guard lock(m_mutex);
+    throw error(errc::group_broken, concat({"group \"", m_name, "\": ", m_departures.at(rank)}), m_who.members[rank]);
 }
 
 COVEY_INLINE std::vector<peer_id> group_state::still_in_it() const {
     std::vector<peer_id> all;
     for (std::uint32_t i = 0; i < ranks(); ++i) {
-        if (!m_has_left[i].load(std::memory_order_relaxed)) all.push_back(m_who.members[i]);
+        if (!has_left(i)) all.push_back(m_who.members[i]);
     }
     return all;
 }
 
 COVEY_INLINE void group_state::break_up(call_service& service, const std::string& why, peer_id who) {
-    if (fail(why, who) && !service.is_closed()) service.services().spawn_control(tell_ranks(shared_from_this(), true, who, why));
+    if (fail(why, who) && !service.is_closed()) service.services().spawn_control(tell_ranks(shared_from_this(), std::nullopt));
+}
+
+COVEY_INLINE void group_state::break_up_for_absent(call_service& service, std::uint32_t rank) {
+    if (!m_failed.is_set() && !service.is_closed()) service.services().spawn_control(ask_why_absent(shared_from_this(), rank));
 }
 
 COVEY_INLINE void group_state::leave() noexcept {
     m_stop.request_stop();
-    m_ended.set();
+    m_is_leaving = true;
+    if (m_flights == 0 || m_failed.is_set()) m_ended.set();
+}
+
+COVEY_INLINE void group_state::end_flight() noexcept {
+    if (--m_flights == 0 && m_is_leaving) m_ended.set();
 }
 
 COVEY_INLINE void group_state::has_formed(call_service& service) {
-    m_has_formed = true;
+    note_formed();
     task_context context = service.services().control_context();
     context.stop = m_stop.get_token();
     if (ranks() > 1) service.run_detached(watch(shared_from_this(), service), context);
@@ -295,17 +342,30 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
         } catch (const stopped&) {
             co_return;
         } catch (const std::exception& e) {
-            if (service.is_closed()) co_return;
+            if (service.is_closed()) {
+                group->fail("this peer has left the mesh", service.self());  // operations in shared memory would not notice
+                co_return;
+            }
             why = concat({group->describe(next), " is gone: ", e.what()});
             broken = failure{why, there};
         }
         if (broken) group->break_up(service, broken->why, broken->who);
         group->lose(next, why);
-        service.services().spawn_control(tell_ranks(group, false, there, why));
+        service.services().spawn_control(tell_ranks(group, failure{why, there}));
     }
 }
 
 // ---- its beginning
+
+/// A fast rank may break the group while this one is still connecting. The group has formed then, and the first operation reports why
+/// it broke; forming it anew would wait in vain for that rank.
+inline task<void> connect_group(std::shared_ptr<group_state> group) {
+    try {
+        co_await group->links().connect();
+    } catch (const error&) {
+        if (!group->is_formed() || !group->broken()) throw;
+    }
+}
 
 /// One join of a name at a time on a peer.
 class joining {
@@ -365,12 +425,8 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
         if (!answer.refusal.empty()) throw error(errc::bad_argument, concat({"group \"", name, "\": ", answer.refusal}));
         if (answer.here != 0) here = answer.here;
         if (answer.who) {
-            const auto group = std::make_shared<group_state>(name, std::move(*answer.who), service.self());
-            {
-                const std::lock_guard lock(mine.mutex);
-                std::erase_if(mine.all, [](const auto& each) { return each.second.expired(); });
-                mine.all[group->who().token] = group;
-            }
+            const auto group = std::make_shared<group_state>(name, std::move(*answer.who), service);
+            mine.add(group);
             failed.all.push_back(group);
             // Only an epoch that all ranks know of begins. On any other way out of here the others are not to count on this rank.
             struct unless_formed {
@@ -382,7 +438,7 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
                 std::string why = "a rank was asked to stop";
             } guard{service, group};
             try {
-                co_await timeout(all_arrive(*group, group->next_collective(), {}), std::min<duration>(left, std::chrono::seconds(3)));
+                co_await timeout(connect_group(group), std::min<duration>(left, std::chrono::seconds(3)));
                 guard.group = nullptr;
                 failed.all.pop_back();
                 group->has_formed(service);
@@ -394,6 +450,51 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
         }
         if (has_failed) co_await schedule_after(std::min(left, retry_pause(++failures, service.env().random())));
     }
+}
+
+inline task<void> throw_when_broken(std::shared_ptr<group_state> group) {
+    co_await group->failed().wait();
+    group->check_intact();
+}
+
+inline task<void> form_subgroup(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color, std::int64_t key,
+                                std::shared_ptr<group_state>* result) {
+    call_service& service = calls_of(co_await get_context());
+    struct choice {
+        std::int64_t color, key;
+    };
+    std::vector<choice> all(parent->ranks(), {color, key});
+    const std::uint64_t number = place.number;
+    group_request request{.of = operation_on<choice>(collective::split, all.size()), .data = std::as_writable_bytes(std::span(all))};
+    co_await perform(*parent, std::move(place), std::move(request));
+
+    std::vector<std::pair<std::int64_t, std::uint32_t>> order;
+    for (std::uint32_t rank = 0; rank < all.size(); ++rank) {
+        if (all[rank].color == color) order.emplace_back(all[rank].key, rank);
+    }
+    std::sort(order.begin(), order.end());
+    roster who{.token = hash_combine(hash_combine(parent->who().token, number), static_cast<std::uint64_t>(color)), .epoch = 1, .members = {}};
+    for (const auto& each : order) who.members.push_back(parent->who().members[each.second]);
+    // `again` finds the survivors by name, so each subgroup has its own.
+    std::string name = concat({parent->name(), "/", parent->who().epoch, ".", number, "/", color});
+    *result = std::make_shared<group_state>(std::move(name), std::move(who), service);
+    service.part<groups>().add(*result);
+    // Nobody watches the new group yet, but the parent notices a rank that dies or gives up.
+    co_await when_any(timeout(connect_group(*result), std::chrono::seconds(60)), throw_when_broken(parent));
+    (*result)->has_formed(service);
+}
+
+COVEY_INLINE task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color,
+                                                            std::int64_t key) {
+    std::shared_ptr<group_state> result;
+    const operation of{.what = collective::split};
+    try {
+        co_await parent->run(of, form_subgroup(parent, std::move(place), color, key, &result));
+    } catch (...) {
+        if (result != nullptr) result->leave();  // it may have formed at other ranks
+        throw;
+    }
+    co_return result;
 }
 
 }  // namespace covey::detail

@@ -1,126 +1,78 @@
 #pragma once
 
-#include <covey/core/detail/concat.hpp>
 #include <covey/group/detail/mailbox.hpp>
+#include <covey/util/assert.hpp>
 
 #include <utility>
 
-namespace covey::detail {
+namespace covey::detail::group_ops {
 
-COVEY_INLINE std::shared_ptr<mailbox::meeting> mailbox::meet(const parcel_key& key, const operation& of) {
-    if (m_gone[key.from]) m_gone[key.from]->raise();
-    auto [at, is_first] = m_waiting.try_emplace(key);
-    if (is_first) {
-        try {
-            at->second = std::make_shared<meeting>(of);
-        } catch (...) {
-            m_waiting.erase(at);
-            throw;
-        }
-        return at->second;
-    }
-    std::shared_ptr<meeting> other = std::move(at->second);
-    other->place = m_waiting.extract(at);
-    if (other->of == of) return other;
-    other->failure = std::make_shared<const ending>(
-        ending{errc::bad_argument,
-               concat({"the ranks of a group are not at the same operation: one is at ", describe(other->of), ", and one at ", describe(of),
-                       "; all ranks must call the same operations in the same order"}),
-               peer_id()});
-    other->has_come.set();
-    other->is_done.set();
-    other->failure->raise();
+COVEY_INLINE mailbox::reader::reader(mailbox& box, const operation_key& key) : m_box(box) {
+    const std::lock_guard lock(box.m_mutex);
+    m_slot = box.m_slots.try_emplace(key).first;
+    COVEY_ASSERT(m_slot->second.owner == nullptr);
+    m_slot->second.owner = this;
+    m_has_mail.store(!m_slot->second.parcels.empty(), std::memory_order_relaxed);
 }
 
-COVEY_INLINE void mailbox::part(const parcel_key& key, const std::shared_ptr<meeting>& m) noexcept {
-    if (m->is_read || m->failure) return;
-    if (!m->has_sender && !m->has_receiver) {
-        if (const auto at = m_waiting.find(key); at != m_waiting.end() && at->second == m) m_waiting.erase(at);
-        return;
-    }
-    if (!m->has_sender) m->has_come.reset();
-    m->failure = m_gone[key.from];
-    if (!m->failure) {
-        m->place.mapped() = m;
-        m_waiting.insert(std::move(m->place));
-        return;
-    }
-    m->has_come.set();
-    m->is_done.set();
-}
-
-COVEY_INLINE bool mailbox::begin_reading(meeting& m, bytes_view& bytes) {
-    const std::lock_guard lock(m_mutex);
-    if (m.failure) m.failure->raise();
-    bytes = m.bytes;
-    return m.has_sender;
-}
-
-COVEY_INLINE void mailbox::end_reading(meeting& m) noexcept {
-    const std::lock_guard lock(m_mutex);
-    m.is_read = true;
-}
-
-template <class Which>
-void mailbox::end(Which which, const ending_ptr& why) {
-    const std::lock_guard lock(m_mutex);
-    for (std::uint32_t rank = 0; rank < m_gone.size(); ++rank) {
-        if (which(rank) && !m_gone[rank]) m_gone[rank] = why;
-    }
-    for (auto at = m_waiting.begin(); at != m_waiting.end();) {
-        if (!which(at->first.from)) {
-            ++at;
-            continue;
-        }
-        meeting& m = *at->second;
-        m.failure = why;
-        m.has_come.set();
-        m.is_done.set();
-        at = m_waiting.erase(at);
-    }
-}
-
-COVEY_INLINE void mailbox::lose(std::uint32_t rank, const ending_ptr& why) {
-    end([rank](std::uint32_t from) { return from == rank; }, why);
-}
-COVEY_INLINE void mailbox::close(const ending_ptr& why) {
-    end([](std::uint32_t) { return true; }, why);
-}
-
-COVEY_INLINE mailbox::arrival::arrival(mailbox& box, const parcel_key& key, const operation& of)
-    : m_box(box), m_key(key), m_meeting([&] {
-          const std::lock_guard lock(box.m_mutex);
-          std::shared_ptr<meeting> m = box.meet(key, of);
-          m->has_receiver = true;
-          return m;
-      }()) {}
-
-COVEY_INLINE mailbox::arrival::~arrival() {
+COVEY_INLINE mailbox::reader::~reader() {
     const std::lock_guard lock(m_box.m_mutex);
-    m_meeting->has_receiver = false;
-    m_box.part(m_key, m_meeting);
+    if (m_is_asleep) --m_box.m_sleepers;
+    m_box.m_slots.erase(m_slot);
 }
 
-COVEY_INLINE mailbox::departure::departure(mailbox& box, const parcel_key& key, const operation& of, bytes_view bytes)
-    : m_box(box), m_key(key), m_meeting([&] {
-          const std::lock_guard lock(box.m_mutex);
-          std::shared_ptr<meeting> m = box.meet(key, of);
-          m->has_sender = true;
-          m->bytes = bytes;
-          m->has_come.set();
-          return m;
-      }()) {}
-
-COVEY_INLINE mailbox::departure::~departure() {
-    const std::lock_guard nobody_reads(m_meeting->reading);
+COVEY_INLINE std::vector<parcel> mailbox::reader::take() {
     const std::lock_guard lock(m_box.m_mutex);
-    m_meeting->has_sender = false;
-    m_box.part(m_key, m_meeting);
+    m_has_mail.store(false, std::memory_order_relaxed);
+    return std::exchange(m_slot->second.parcels, {});
 }
 
-COVEY_INLINE void mailbox::departure::check() const {
+COVEY_INLINE void mailbox::reader::begin_sleep(bool wants_room) noexcept {
     const std::lock_guard lock(m_box.m_mutex);
-    if (m_meeting->failure) m_meeting->failure->raise();
+    m_wake.reset();
+    m_wants_room = wants_room;
+    if (!std::exchange(m_is_asleep, true)) ++m_box.m_sleepers;
 }
 
-}  // namespace covey::detail
+COVEY_INLINE void mailbox::reader::end_sleep() noexcept {
+    const std::lock_guard lock(m_box.m_mutex);
+    if (std::exchange(m_is_asleep, false)) --m_box.m_sleepers;
+}
+
+COVEY_INLINE void mailbox::deliver(parcel p) {
+    const operation_key key = p.header.key();
+    const std::lock_guard lock(m_mutex);
+    const auto at = p.header.kind == parcel_kind::data ? m_slots.try_emplace(key).first : m_slots.find(key);
+    if (at == m_slots.end()) return;
+    reader* const owner = at->second.owner;
+    if (owner == nullptr && p.header.kind != parcel_kind::data) return;
+    at->second.parcels.push_back(std::move(p));
+    if (owner == nullptr) return;
+    owner->m_has_mail.store(true, std::memory_order_release);
+    if (owner->m_is_asleep) owner->m_wake.set();
+}
+
+COVEY_INLINE bool mailbox::is_running(const operation_key& key) {
+    const std::lock_guard lock(m_mutex);
+    const auto at = m_slots.find(key);
+    return at != m_slots.end() && at->second.owner != nullptr;
+}
+
+COVEY_INLINE void mailbox::ring_doorbell() noexcept {
+    const std::lock_guard lock(m_mutex);
+    bool is_first = true;
+    for (const auto& [key, each] : m_slots) {
+        reader* const owner = each.owner;
+        if (owner == nullptr || !owner->m_is_asleep) continue;
+        if (std::exchange(is_first, false) || owner->m_wants_room) owner->m_wake.set();
+    }
+}
+
+COVEY_INLINE void mailbox::wake_all() noexcept {
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [key, each] : m_slots) {
+        if (each.owner != nullptr) each.owner->m_wake.set();
+    }
+}
+
+}  // namespace covey::detail::group_ops

@@ -9,15 +9,19 @@
 namespace covey::detail {
 
 COVEY_INLINE std::string describe(const operation& o) {
-    static constexpr std::array<std::string_view, 6> names{"barrier",   "all_reduce", "reduce_scatter",
-                                                           "broadcast", "all_gather", "a message"};
+    static constexpr std::array<std::string_view, 12> names{"barrier", "all_reduce", "reduce_scatter", "broadcast", "all_gather", "a message",
+        "reduce", "gather", "scatter", "all_to_all", "scan", "split"};
     static constexpr std::array<std::string_view, 4> elements{"elements", "real numbers", "integers", "unsigned integers"};
     static constexpr std::array<std::string_view, 6> reductions{"", " (sum)", " (product)", " (minimum)", " (maximum)", " (a function)"};
     const std::string name(names[static_cast<std::size_t>(o.what) % names.size()]);
-    if (o.what == collective::barrier) return name;
-    return concat({name, " of ", o.count, " ", elements[static_cast<std::size_t>(o.element) % elements.size()], " of ", o.element_bytes,
-                   " bytes", reductions[static_cast<std::size_t>(o.how) % reductions.size()],
-                   (o.what == collective::broadcast ? concat({" from rank ", o.root}) : std::string())});
+    if (o.what == collective::barrier || o.what == collective::split) return name;
+    std::string text = concat({name, " of ", (o.has_counts && o.counts_hash == 0 ? std::string() : concat({o.count, " "})),
+                               elements[static_cast<std::size_t>(o.element) % elements.size()], " of ", o.element_bytes, " bytes",
+                               reductions[static_cast<std::size_t>(o.how) % reductions.size()]});
+    if (o.has_counts) text += o.counts_hash == 0 ? " with counts" : concat({" with counts whose hash is ", o.counts_hash});
+    if (o.what == collective::broadcast || o.what == collective::scatter) text += concat({" from rank ", o.root});
+    if (o.what == collective::reduce || o.what == collective::gather) text += concat({" to rank ", o.root});
+    return text;
 }
 
 }  // namespace covey::detail

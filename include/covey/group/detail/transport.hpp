@@ -1,0 +1,128 @@
+// How the parcels of one rank reach the others: through shared memory, over links, or by RDMA.
+#pragma once
+
+#include <covey/group/detail/mailbox.hpp>
+#include <covey/group/detail/plan.hpp>
+#include <covey/group/detail/shared_rings.hpp>
+#include <covey/task/stop.hpp>
+#include <covey/task/task.hpp>
+
+#include <atomic>
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <span>
+#include <vector>
+
+namespace covey {
+class call_channel;
+class call_service;
+class carrier;
+}  // namespace covey
+
+namespace covey::detail {
+class group_state;
+}
+
+namespace covey::detail::group_ops {
+
+/// The fragments of one operation that links are reading from the user's memory.
+struct loans {
+    stop_source recall;
+    std::atomic<std::size_t> count{0};
+};
+
+/// Part of a group_state. Thread-safe after `connect` has ended.
+class transport {
+public:
+    transport(group_state& group, call_service& calls);
+
+    /// Learns the hosts and the RDMA transports of all ranks, and maps a segment on each host. A collective, and the group's first.
+    task<void> connect();
+
+    const topology& hosts() const noexcept { return m_hosts; }
+    mailbox& box() noexcept { return m_box; }
+    buffer_pool& buffers() noexcept { return *m_buffers; }
+
+    // ---- shared memory
+
+    /// Null: this rank shares no segment.
+    shared_rings* rings() const noexcept { return m_rings.get(); }
+    static constexpr std::uint8_t no_member = UINT8_MAX;
+    /// Returns the number of another rank in the segment, or `no_member`.
+    std::uint8_t member_of(std::uint32_t rank) const noexcept { return m_routes[rank].member; }
+    /// Returns false if the ring is full.
+    bool write(std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload, bool asks_for_room);
+    /// Removes a parcel from its ring.
+    void pop(shared_rings::oldest& head, std::uint32_t from);
+    /// Moves a parcel from its ring to the mailbox.
+    void set_aside(shared_rings::oldest& head, std::uint32_t from);
+    /// Asks for the doorbell at the next parcel, and moves those that are there already to the mailbox.
+    void prepare_sleep();
+
+    // ---- links
+
+    /// Smaller payloads are copied, so that nothing waits for them.
+    static constexpr std::size_t min_lent_bytes = 64 << 10;
+
+    /// Returns null if `reach` must be awaited first.
+    std::shared_ptr<call_channel> channel_to(std::uint32_t rank) const;
+    /// Waits until there is a link to that rank, and the rank knows the group. Throws what connecting throws.
+    task<void> reach(std::uint32_t rank);
+    /// Sends a copy. If it does not arrive, the group breaks.
+    void send(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload);
+    /// Sends from where the payload is, and later tells `owner` that it has `arrived`.
+    void lend(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload,
+              const operation_key& owner, std::shared_ptr<loans> of);
+
+    // ---- RDMA
+
+    /// Returns true if both ranks had the same RDMA transport when the group formed. Symmetric.
+    bool has_rdma_to(std::uint32_t rank) const noexcept { return m_routes[rank].has_rdma; }
+    /// Returns true if a transfer of this size should try RDMA now.
+    bool prefers_rdma(std::uint32_t to, std::size_t bytes) const noexcept;
+    /// Asks the receiver to read the payload, and later tells `owner` that it has `arrived` or was `declined`. Returns what keeps the
+    /// memory registered, or nothing if it cannot be registered.
+    std::optional<std::shared_ptr<const void>> offer(std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload,
+                                                     const operation_key& owner);
+    /// Uses the link to that rank for a while.
+    void pause_rdma(std::uint32_t rank) noexcept;
+
+    // ---- hints for operations that wait, shared by those of a group
+
+    std::atomic<std::size_t> running{0};     ///< operations that have begun and not ended
+    std::atomic<unsigned> waits_without_yield{0};
+    std::atomic<std::chrono::steady_clock::time_point> last_suspension{};
+
+private:
+    struct route {
+        std::uint8_t member = no_member;
+        bool has_rdma = false;
+        std::atomic<bool> knows_group{false};
+        std::atomic<time_point> rdma_paused_until{};
+    };
+
+    template <class T>
+    task<void> share_with_all(std::vector<T>& by_rank);
+    task<void> map_segment();
+    /// Returns the process of a rank whose link goes through shared memory, or 0.
+    task<std::int32_t> process_of(std::uint32_t rank);
+    void ring_doorbell(std::uint32_t rank);
+
+    group_state& m_group;
+    call_service& m_calls;
+    topology m_hosts;
+    mailbox m_box;
+    std::shared_ptr<buffer_pool> m_buffers = std::make_shared<buffer_pool>();
+    std::vector<route> m_routes;  // by rank
+    std::unique_ptr<shared_rings> m_rings;
+    std::shared_ptr<carrier> m_carrier;
+};
+
+}  // namespace covey::detail::group_ops
+
+#ifndef COVEY_COMPILED
+#include <covey/group/impl/transport.ipp>
+#endif

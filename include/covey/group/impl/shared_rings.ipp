@@ -1,0 +1,155 @@
+#pragma once
+
+#include <covey/core/detail/concat.hpp>
+#include <covey/core/error.hpp>
+#include <covey/group/detail/shared_rings.hpp>
+#include <covey/util/assert.hpp>
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <bit>
+#include <cerrno>
+#include <cstring>
+#include <string>
+#include <string_view>
+#include <system_error>
+
+namespace covey::detail::group_ops {
+
+inline constexpr int ring_seals = F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL;
+
+[[noreturn]] inline void throw_segment_error(const char* what, int code = errno) {
+    throw std::system_error(code, std::generic_category(), what);
+}
+
+/// Rings shrink as pairs multiply, so that a segment stays within 32 MiB.
+COVEY_INLINE std::size_t shared_rings::capacity_for(std::size_t members) noexcept {
+    constexpr std::size_t budget = 32 << 20, max_capacity = 256 << 10;
+    return std::min(max_capacity, std::bit_floor(budget / (members * (members - 1))));
+}
+
+COVEY_INLINE std::size_t shared_rings::bytes_for(std::size_t members) noexcept {
+    return members * sizeof(sleep_flag) + members * (members - 1) * (sizeof(control) + capacity_for(members));
+}
+
+COVEY_INLINE std::unique_ptr<shared_rings> shared_rings::create(std::size_t members) {
+    constexpr unsigned no_exec_seal = 8;  // MFD_NOEXEC_SEAL of Linux 6.3, which some systems require
+    descriptor file(::memfd_create("covey-group", MFD_CLOEXEC | MFD_ALLOW_SEALING | no_exec_seal));
+    if (!file) file = descriptor(::memfd_create("covey-group", MFD_CLOEXEC | MFD_ALLOW_SEALING));
+    if (!file || ::fchmod(file.get(), S_IRUSR | S_IWUSR) != 0) throw_segment_error("creating the segment");
+    // With the pages allocated now, a lack of memory is an error here and no signal later.
+    int code = EINTR;
+    for (int attempt = 0; attempt < 100 && code == EINTR; ++attempt)
+        code = ::posix_fallocate(file.get(), 0, static_cast<off_t>(bytes_for(members)));
+    if (code != 0) throw_segment_error("allocating the segment", code);
+    if (::fcntl(file.get(), F_ADD_SEALS, ring_seals) != 0) throw_segment_error("sealing the segment");
+    return std::make_unique<shared_rings>(std::move(file), members, 0);
+}
+
+COVEY_INLINE std::unique_ptr<shared_rings> shared_rings::open(std::int32_t process, segment_address address, std::size_t members,
+                                                              std::size_t self) {
+    // The process may have ended and its number been reused, so nothing but the announced segment is accepted.
+    const std::string path = concat({"/proc/", process, "/fd/", address.descriptor});
+    std::array<char, 64> name{};
+    if (::readlink(path.c_str(), name.data(), name.size() - 1) < 0) throw_segment_error("finding the segment");
+    if (!std::string_view(name.data()).starts_with("/memfd:covey-group")) throw_segment_error("finding the segment", ESTALE);
+    descriptor file(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
+    struct stat about{};
+    if (!file || ::fstat(file.get(), &about) != 0) throw_segment_error("opening the segment");
+    const int seals = ::fcntl(file.get(), F_GET_SEALS);
+    if (about.st_ino != address.inode || static_cast<std::size_t>(about.st_size) != bytes_for(members) || seals < 0 ||
+        (seals & ring_seals) != ring_seals)
+        throw_segment_error("checking the segment", ESTALE);
+    auto result = std::make_unique<shared_rings>(std::move(file), members, self);
+    result->close_file();
+    return result;
+}
+
+COVEY_INLINE shared_rings::shared_rings(descriptor file, std::size_t members, std::size_t self)
+    : m_file(std::move(file)), m_self(self), m_capacity(capacity_for(members)), m_bytes(bytes_for(members)), m_in(members), m_out(members) {
+    void* const mapping = ::mmap(nullptr, m_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, m_file.get(), 0);
+    if (mapping == MAP_FAILED) throw_segment_error("mapping the segment");
+    static_cast<void>(::madvise(mapping, m_bytes, MADV_DONTFORK));  // a child must not keep the segment alive
+    m_sleeps = static_cast<sleep_flag*>(mapping);
+    auto* const controls = reinterpret_cast<control*>(m_sleeps + members);
+    auto* const rings = reinterpret_cast<std::byte*>(controls + members * (members - 1));
+    const auto connect = [&](ring_end& end, std::size_t from, std::size_t to) {
+        const std::size_t index = from * (members - 1) + (to < from ? to : to - 1);
+        end.shared = controls + index;
+        end.data = rings + index * m_capacity;
+    };
+    for (std::size_t other = 0; other < members; ++other) {
+        if (other == self) continue;
+        connect(m_in[other], other, self);
+        connect(m_out[other], self, other);
+    }
+}
+
+COVEY_INLINE shared_rings::~shared_rings() { ::munmap(m_sleeps, m_bytes); }
+
+COVEY_INLINE segment_address shared_rings::address() const noexcept {
+    struct stat about{};
+    if (::fstat(m_file.get(), &about) != 0) return {};
+    return {m_file.get(), about.st_ino};
+}
+
+COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, const parcel_header& header, std::span<const std::byte> payload,
+                                                            bool asks_for_room) {
+    COVEY_ASSERT(payload.size() == header.bytes && payload.size() <= max_payload());
+    ring_end& out = m_out[to];
+    const std::lock_guard lock(out.mutex);
+    const std::uint64_t position = out.position.load(std::memory_order_relaxed);
+    const std::size_t size = record_bytes(payload.size());
+    std::size_t offset = position & (m_capacity - 1);
+    const std::size_t skipped = offset + size > m_capacity ? m_capacity - offset : 0;
+    const std::uint64_t end = position + skipped + size;
+    if (end - out.seen_read > m_capacity) {
+        if (asks_for_room) out.shared->wants_room.store(1);
+        out.seen_read = out.shared->read.load();
+        if (end - out.seen_read > m_capacity) return write_result::full;
+    }
+    if (skipped != 0) {
+        const parcel_header padding{.kind = parcel_kind::padding};
+        std::memcpy(out.data + offset, &padding, sizeof padding);
+        offset = 0;
+    }
+    std::memcpy(out.data + offset, &header, sizeof header);
+    if (!payload.empty()) std::memcpy(out.data + offset + sizeof header, payload.data(), payload.size());
+    out.position.store(end, std::memory_order_relaxed);
+    out.shared->written.store(end);
+    std::atomic<std::uint32_t>& sleeps = m_sleeps[to].is_set;
+    return sleeps.load() != 0 && sleeps.exchange(0) != 0 ? write_result::must_wake : write_result::written;
+}
+
+COVEY_INLINE shared_rings::oldest::oldest(shared_rings& all, std::size_t from) : m_in(all.m_in[from]), m_lock(m_in.mutex) {
+    const std::uint64_t position = m_in.position.load(std::memory_order_relaxed);
+    std::size_t offset = position & (all.m_capacity - 1);
+    __builtin_prefetch(m_in.data + offset + sizeof m_header);
+    const std::uint64_t filled = m_in.shared->written.load() - position;
+    if (filled == 0) return;
+    std::memcpy(&m_header, m_in.data + offset, sizeof m_header);
+    std::size_t skipped = 0;
+    if (m_header.kind == parcel_kind::padding) {
+        skipped = all.m_capacity - std::exchange(offset, 0);
+        std::memcpy(&m_header, m_in.data, sizeof m_header);
+    }
+    const std::size_t size = record_bytes(m_header.bytes);
+    const bool is_known = m_header.kind == parcel_kind::data || m_header.kind == parcel_kind::credit;
+    if (!is_known || filled > all.m_capacity || skipped + size > filled || offset + size > all.m_capacity)
+        throw error(errc::bad_message, "the group's shared memory is corrupt; look for a stray write in one of this host's ranks");
+    m_payload = m_in.data + offset + sizeof m_header;
+    m_next = position + skipped + size;
+}
+
+COVEY_INLINE bool shared_rings::oldest::pop() noexcept {
+    m_in.position.store(m_next, std::memory_order_relaxed);
+    m_in.shared->read.store(m_next);
+    return m_in.shared->wants_room.load() != 0 && m_in.shared->wants_room.exchange(0) != 0;
+}
+
+}  // namespace covey::detail::group_ops
