@@ -48,6 +48,7 @@ SHORT_ARGUMENTS = {
     "tune": ["--seeds 2"],
     "serve": ["--calls 5000 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],
+    "group_collectives": ["--ranks 2 --repeat 1"],
     "http": ["--seconds 1 --repeat 3"],
     "map_sim": ["--peers 100"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],

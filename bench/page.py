@@ -17,6 +17,8 @@ RESULTS = BENCH / "results.csv"
 ALSO_SHOWN = re.compile(r": mixed at |^calls: utilization|^the same, only|: one process$")
 # A figure that is its own baseline.
 NEVER_SHOWN = "fsync of the disk"
+# Programs with too many comparisons for a table. It shows those with a goal, and the plot shows all.
+ONLY_GOALS = {"group_collectives"}
 # Patterns in a figure's stored name, and what is shown instead. The table's header or the text above it states the rest.
 SHORTER = {
     r"^by memory, |, beside .*| over TCP$| by a peer in a second|^2,000 inputs of 1 ms, |(?<= takes 100), 2 processes": "",
@@ -152,6 +154,7 @@ def shown_name(row: Row) -> str:
 def table(rows: list[Row]) -> str:
     """Formats one program's figures, with a table for each baseline and setup, and missed goals in bold."""
     shown = [r for r in rows if (r["goal"] or has_baseline(r) or ALSO_SHOWN.search(r["benchmark"])) and r["benchmark"] != NEVER_SHOWN]
+    shown = [r for r in shown if r["goal"] or r["program"] not in ONLY_GOALS]
     threads_vary = any(len(grouped(same, "threads")) > 1 for same in grouped(shown, "benchmark").values())
     compilers_vary = len(grouped(shown, "compiler")) > 1
 

@@ -13,6 +13,7 @@ import os
 import re
 import sys
 
+from plot_collectives import draw_collectives
 from plot_efficiency import draw_efficiency
 
 OURS, PEER, GOAL, TEXT, FAINT = "#2b6cb0", "#a0aec0", "#c53030", "#1a202c", "#718096"
@@ -187,7 +188,8 @@ def main(arguments):
         path = os.path.join(target, f"{program}_{kind}.svg")
         with open(path, "w") as file:
             is_line = all(AT_PEERS.match(r["benchmark"]) for r in rows)
-            file.write(draw_efficiency(rows) if program == "efficiency" else (draw_lines if is_line else draw)(f"{program}: {kind}", rows))
+            special = {"efficiency": draw_efficiency, "group_collectives": draw_collectives}.get(program)
+            file.write(special(rows) if special else (draw_lines if is_line else draw)(f"{program}: {kind}", rows))
         print(path)
 
 

@@ -81,6 +81,22 @@ covey::task<int> rank_main(std::size_t ranks) {
 }
 // [/group]
 
+// [more_collectives]
+covey::task<std::vector<int>> collect(std::size_t ranks) {
+    const covey::cpu_group group = co_await covey::cpu_group::join("collect", ranks);
+    const std::vector<int> mine(group.rank() + 1, 7);  // each rank has a different number
+
+    std::vector<std::size_t> counts(group.size(), mine.size());
+    co_await group.all_gather(counts);
+    std::vector<int> all(std::reduce(counts.begin(), counts.end()));
+    co_await group.all_gather(mine, all, counts);
+
+    const covey::cpu_group half = co_await group.split(group.rank() % 2 == 0 ? 0 : 1);
+    co_await half.scan(all, covey::sum);  // among the even ranks, and among the odd ones
+    co_return all;
+}
+// [/more_collectives]
+
 // [team]
 struct model {
     int step = 0;
@@ -111,6 +127,10 @@ covey::task<void> all(covey::peer& self) {
     const auto results = co_await covey::on_every(peers, covey::fn<rank_main>, peers.size());
     // [/start_group]
     for (const auto& each : results) expect(each.value() == 3, "all_reduce");
+    int scanned = 0;
+    const auto collected = co_await covey::on_every(peers, covey::fn<collect>, peers.size());
+    for (const auto& each : collected) scanned += std::reduce(each.value().begin(), each.value().end());
+    expect(scanned == 6 * (7 + 7 + 14), "counts, split and scan");
 
     // [start_team]
     const model trained = co_await covey::run_team({.least = 2, .most = 8}, covey::fn<train>, 10);

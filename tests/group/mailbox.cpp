@@ -34,7 +34,8 @@ task<void> sleep_on(mailbox::reader* reader, bool wants_room = false) {
 
 TEST_CASE("parcels wait for the operation with their key, and wake only that", "[group][mailbox]") {
     using role = operation_key::role;
-    const std::vector<operation_key> keys{{0}, {1}, {0, 0, 0, role::sender}, {0, 0, 0, role::receiver}, {0, 1, 0, role::sender}, {0, 0, 1, role::sender}};
+    const std::vector<operation_key> keys{
+        {0}, {1}, {0, 0, 0, role::sender}, {0, 0, 0, role::receiver}, {0, 1, 0, role::sender}, {0, 0, 1, role::sender}};
     mailbox box;
     stage s;
     for (std::uint32_t i = 0; i < keys.size(); ++i) box.deliver(parcel_for(keys[i], i));
@@ -99,7 +100,8 @@ TEST_CASE("a ring behaves as a queue, and says whom to wake", "[group][mailbox]"
             is_reader_asleep = true;
         }
         if (random.chance(i / 500 % 2 == 0 ? 0.7 : 0.3)) {
-            std::vector<std::byte> payload(random.below(random.chance(0.5) ? 130 : ends.first->max_payload() + 1), static_cast<std::byte>(i));
+            std::vector<std::byte> payload(random.below(random.chance(0.5) ? 130 : ends.first->max_payload() + 1),
+                                           static_cast<std::byte>(i));
             const auto result = ends.first->write(1, {.bytes = static_cast<std::uint32_t>(payload.size())}, payload, true);
             if (result == shared_rings::write_result::full) {
                 REQUIRE(expected.size() > 4);
@@ -116,8 +118,8 @@ TEST_CASE("a ring behaves as a queue, and says whom to wake", "[group][mailbox]"
         if (!head) continue;
         REQUIRE(std::vector(head.payload().begin(), head.payload().end()) == expected.front());
         expected.pop_front();
-        const bool must_wake = head.pop();
-        if (std::exchange(is_writer_asleep, false)) REQUIRE(must_wake);
+        if (head.pop()) is_writer_asleep = false;
+        if (expected.size() < 4) REQUIRE_FALSE(is_writer_asleep);
     }
     CHECK(times_full > 0);
 }

@@ -197,7 +197,8 @@ void check_kernel(Reduction how) {
             b[i] = static_cast<T>(static_cast<std::int64_t>(random.below(200)) - (std::is_signed_v<T> ? 100 : 0));
             expected[i] = how(a[i], b[i]);
         }
-        const detail::combination kernel = detail::builtin_combination(detail::operation_on<T, Reduction>(detail::collective::reduce, count));
+        const detail::combination kernel =
+            detail::builtin_combination(detail::operation_on<T, Reduction>(detail::collective::reduce, count));
         kernel.function(nullptr, std::as_writable_bytes(std::span(a)).data(), std::as_bytes(std::span(b)).data(), count * sizeof(T), false);
         CHECK(a == expected);
     }
@@ -208,7 +209,8 @@ void check_kernels() {
 }
 
 TEST_CASE("the vectorized reductions equal the scalar ones", "[group][model]") {
-    check_kernels<std::int8_t, std::uint8_t, std::int16_t, std::uint16_t, std::int32_t, std::uint32_t, std::int64_t, std::uint64_t, float, double>();
+    check_kernels<std::int8_t, std::uint8_t, std::int16_t, std::uint16_t, std::int32_t, std::uint32_t, std::int64_t, std::uint64_t, float,
+                  double>();
 }
 
 // ---- mistakes
@@ -268,7 +270,8 @@ task<void> send_too_much(cpu_group* g) {
 
 TEST_CASE("a message of the wrong size or with too large a tag is refused", "[group][model]") {
     ranks two(2, GENERATE(layout::memory, layout::links));
-    for (const std::string& each : two.run(&send_too_much)) CHECK_THAT(each, Catch::Contains("a message of 100000") && Catch::Contains("of 10 "));
+    for (const std::string& each : two.run(&send_too_much))
+        CHECK_THAT(each, Catch::Contains("a message of 100000") && Catch::Contains("of 10 "));
     const std::array<int, 1> data{};
     for (const std::string& each : two.run([&](cpu_group* g) { return g->send(data, 0, 65536); }))
         CHECK_THAT(each, Catch::Contains("use 0 to 65535"));

@@ -143,13 +143,15 @@ private:
         return all;
     }
     static std::size_t total(const sizes& counts, std::size_t parts = SIZE_MAX) {
-        return std::accumulate(counts.begin(), counts.begin() + static_cast<std::ptrdiff_t>(std::min(parts, counts.size())), std::size_t{0});
+        return std::accumulate(counts.begin(), counts.begin() + static_cast<std::ptrdiff_t>(std::min(parts, counts.size())),
+                               std::size_t{0});
     }
 
     void require(bool is_right) const {
         if (is_right) return;
-        throw std::logic_error("wrong result of kind " + std::to_string(static_cast<int>(m_what)) + " at rank " + std::to_string(me) + " of " +
-                               std::to_string(n) + ", about " + std::to_string(m_bytes) + " bytes, seed " + std::to_string(m_seed));
+        throw std::logic_error("wrong result of kind " + std::to_string(static_cast<int>(m_what)) + " at rank " + std::to_string(me) +
+                               " of " + std::to_string(n) + ", about " + std::to_string(m_bytes) + " bytes, seed " +
+                               std::to_string(m_seed));
     }
     template <class A, class B>
     void require_equal(const A& a, const B& b) const {
@@ -183,7 +185,8 @@ private:
         const words expected = folded<word>(0, n - 1, data.size(), covey::product);
         if (vary) {
             co_await m_group.reduce_scatter(data, counts, covey::product);
-            require_equal(std::span(data).subspan(total(counts, me), counts[me]), std::span(expected).subspan(total(counts, me), counts[me]));
+            require_equal(std::span(data).subspan(total(counts, me), counts[me]),
+                          std::span(expected).subspan(total(counts, me), counts[me]));
         } else {
             co_await m_group.reduce_scatter(data, covey::product);
             require_equal(m_group.part(data), m_group.part(expected));

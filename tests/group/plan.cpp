@@ -125,7 +125,8 @@ TEST_CASE("ranks that agree all finish, and of ranks that disagree none does", "
         hosts.is_one_segment = hosts.hosts() == 1 && random.chance(0.7);
         const auto any_call = [&] {
             using enum collective;
-            constexpr std::array kinds{barrier, all_reduce, all_reduce, reduce_scatter, broadcast, all_gather, reduce, gather, scatter, all_to_all, scan};
+            constexpr std::array kinds{barrier, all_reduce, all_reduce, reduce_scatter, broadcast, all_gather,
+                                       reduce,  gather,     scatter,    all_to_all,     scan};
             const collective what = kinds[random.below(kinds.size())];
             const std::size_t bytes = random.below(random.chance(0.5) ? 100 : 1 << 20);
             return call{what, bytes, static_cast<std::uint32_t>(random.below(n)), random.chance(0.3)};

@@ -14,10 +14,25 @@
 
 namespace bench {
 
-enum class operation : unsigned char { all_reduce, reduce, reduce_scatter, scan, broadcast, all_gather, gather, scatter, all_to_all, all_to_all_counts, send_receive, barrier };
+enum class operation : unsigned char {
+    all_reduce,
+    reduce,
+    reduce_scatter,
+    scan,
+    broadcast,
+    all_gather,
+    gather,
+    scatter,
+    all_to_all,
+    all_to_all_counts,
+    send_receive,
+    barrier
+};
 
-inline constexpr std::array<std::string_view, 12> operation_names{"all_reduce", "reduce", "reduce_scatter", "scan", "broadcast", "all_gather",
-    "gather", "scatter", "all_to_all", "all_to_all with counts", "send and receive", "barrier"};
+inline constexpr std::array<std::string_view, 12> operation_names{
+    "all_reduce",       "reduce", "reduce_scatter", "scan",       "broadcast",
+    "all_gather",       "gather", "scatter",        "all_to_all", "all_to_all with counts",
+    "send and receive", "barrier"};
 
 struct test_case {
     operation what = operation::barrier;
@@ -48,7 +63,8 @@ struct buffers {
         data.resize(has_parts ? part * ranks : c.bytes / sizeof(float));
         other.resize(data.size());
         // Each rank sends half a part less to even ranks and as much more to odd ones.
-        for (std::size_t i = 0; i < ranks; ++i) out_counts.push_back(i % 2 == 1 ? part + part / 2 : i + 1 == ranks ? part : part - part / 2);
+        for (std::size_t i = 0; i < ranks; ++i)
+            out_counts.push_back(i % 2 == 1 ? part + part / 2 : i + 1 == ranks ? part : part - part / 2);
         in_counts.assign(ranks, out_counts[rank]);
         if (what == operation::all_to_all_counts) other.resize(out_counts[rank] * ranks);
         std::fill(data.begin(), data.end(), static_cast<float>(rank + 1));
@@ -86,6 +102,9 @@ struct buffers {
 /// Times batches of operations that follow each other without a pause. All ranks give it the slowest rank's time, so they stay in step.
 class batches {
 public:
+    /// The first case warms up for longer, while the kernel spreads the new processes over the CPUs.
+    explicit batches(bool is_first) noexcept : m_warm_up(is_first ? 0.1 : 0) {}
+
     bool has_more() const noexcept { return m_kept < kept_batches; }
     /// Returns the number of operations in the batch that begins now.
     std::size_t begin() noexcept {
@@ -101,7 +120,8 @@ public:
         } else if (slowest < min_seconds) {
             m_length *= slowest < min_seconds / 4 ? 4 : 2;
         } else {
-            m_is_warm = true;
+            m_warm_up -= slowest;
+            m_is_warm = m_warm_up <= 0;
         }
     }
     /// Rank 0 prints the median in microseconds, which the driver reads.
@@ -115,6 +135,7 @@ private:
     static constexpr int kept_batches = 5;
     static constexpr double min_seconds = 0.001;
 
+    double m_warm_up;  // seconds
     std::chrono::steady_clock::time_point m_begin;
     std::size_t m_length = 1;
     bool m_is_warm = false;

@@ -45,7 +45,7 @@ covey::task<void> measure(std::size_t ranks, std::vector<test_case> cases) {
         b.scattered_at = g.rank() * b.part;
         co_await call(g, b);
         b.check();
-        batches timer;
+        batches timer(&each == cases.data());
         while (timer.has_more()) {
             co_await g.barrier();
             for (std::size_t i = timer.begin(); i != 0; --i) co_await call(g, b);

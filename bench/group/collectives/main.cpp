@@ -61,9 +61,10 @@ void run_side(command words, std::vector<samples>& times) {
 
 /// Everything stays on the loopback interface.
 command mpirun(const std::string& ranks, bool by_memory, bool has_cpus) {
-    return words_of("mpirun --allow-run-as-root -n " + ranks + " --mca pml ob1 --mca osc sm --mca btl self," + (by_memory ? "vader" : "tcp") +
-                    " --mca btl_tcp_if_include lo --mca oob_tcp_if_include lo --oversubscribe" +
-                    (has_cpus ? " --use-hwthread-cpus --bind-to hwthread --mca mpi_yield_when_idle 0" : " --bind-to none --mca mpi_yield_when_idle 1"));
+    return words_of(
+        "mpirun --allow-run-as-root -n " + ranks + " --mca pml ob1 --mca osc sm --mca btl self," + (by_memory ? "vader" : "tcp") +
+        " --mca btl_tcp_if_include lo --mca oob_tcp_if_include lo --oversubscribe" +
+        (has_cpus ? " --use-hwthread-cpus --bind-to hwthread --mca mpi_yield_when_idle 0" : " --bind-to none --mca mpi_yield_when_idle 1"));
 }
 
 goal goal_of(const test_case& c, const std::string& ranks, bool by_memory) {
@@ -110,7 +111,8 @@ int main(int argc, char** argv) {
     if (!side.empty()) return bench::run_covey_ranks(given.number("--ranks", 2), side == "polling", given.text("--only", "all"));
     if (!bench::has_mpi) std::puts("Built without Open MPI (Debian: libopenmpi-dev), so there is no baseline.");
     bench::report out("group_collectives", given);
-    std::printf("%s, microseconds\n\n| case | covey | Open MPI | ratio | goal | met |\n| --- | --- | --- | --- | --- | --- |\n", bench::compiler().c_str());
+    std::printf("%s, microseconds\n\n| case | covey | Open MPI | ratio | goal | met |\n| --- | --- | --- | --- | --- | --- |\n",
+                bench::compiler().c_str());
     for (const std::string& ranks : given.list("--ranks", "2,4")) {
         for (const std::string& links : given.list("--links", "memory,network")) bench::compare_sides(given, ranks, links, out);
     }

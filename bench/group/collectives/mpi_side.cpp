@@ -37,7 +37,8 @@ void call(buffers& b, const vector_layout& out, const vector_layout& in) {
         case operation::scatter: MPI_Scatter(data, part, MPI_FLOAT, other, part, MPI_FLOAT, 0, all); break;
         case operation::all_to_all: MPI_Alltoall(data, part, MPI_FLOAT, other, part, MPI_FLOAT, all); break;
         case operation::all_to_all_counts:
-            MPI_Alltoallv(data, out.counts.data(), out.offsets.data(), MPI_FLOAT, other, in.counts.data(), in.offsets.data(), MPI_FLOAT, all);
+            MPI_Alltoallv(data, out.counts.data(), out.offsets.data(), MPI_FLOAT, other, in.counts.data(), in.offsets.data(), MPI_FLOAT,
+                          all);
             break;
         case operation::send_receive: {
             MPI_Request sending = MPI_REQUEST_NULL;
@@ -57,12 +58,13 @@ int run_mpi_rank(std::string_view only) {
     int rank = 0, ranks = 0;
     MPI_Comm_rank(MPI_COMM_WORLD, &rank);
     MPI_Comm_size(MPI_COMM_WORLD, &ranks);
-    for (const test_case& each : cases_of(only)) {
+    const std::vector<test_case> cases = cases_of(only);
+    for (const test_case& each : cases) {
         buffers b(each, static_cast<std::size_t>(rank), static_cast<std::size_t>(ranks));
         const vector_layout out(b.out_counts), in(b.in_counts);
         call(b, out, in);
         b.check();
-        batches timer;
+        batches timer(&each == cases.data());
         while (timer.has_more()) {
             MPI_Barrier(MPI_COMM_WORLD);
             for (std::size_t i = timer.begin(); i != 0; --i) call(b, out, in);

@@ -174,7 +174,8 @@ public:
     template <detail::contiguous R>
     task<void> send(const R& all, std::size_t to, std::size_t tag = 0) const {
         const detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, std::span(all).size());
-        detail::group_request request{.of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
+        detail::group_request request{
+            .of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
         detail::place_in_line place = m_state->next_message_to(request.partner, request.tag);
         return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
     }
@@ -230,7 +231,8 @@ private:
     }
     /// `count`: the length on which all ranks must agree.
     template <class From, class T>
-    static detail::group_request between(detail::collective what, const From& from, std::span<T> to, std::size_t count, std::uint32_t root = 0) noexcept {
+    static detail::group_request between(detail::collective what, const From& from, std::span<T> to, std::size_t count,
+                                         std::uint32_t root = 0) noexcept {
         return {.of = detail::operation_on<T>(what, count, root), .data = std::as_writable_bytes(to), .source = bytes_of(from)};
     }
     static detail::group_request with_counts(detail::group_request request, counts of_source, counts of_data) {
@@ -246,12 +248,13 @@ private:
         request.of.counts_hash = static_cast<std::uint32_t>(hash) | 1U;
     }
 
-    task<void> start(detail::group_request request) const {
+    task<void> start(detail::group_request&& request) const {
         const detail::operation of = request.of;
         return m_state->run(of, detail::perform(*m_state, m_state->next_collective(), std::move(request)));
     }
     template <class T, class Reduction>
-    task<void> start_reduction(detail::collective what, std::span<T> all, Reduction how, std::uint32_t root = 0, const counts* sizes = nullptr) const {
+    task<void> start_reduction(detail::collective what, std::span<T> all, Reduction how, std::uint32_t root = 0,
+                               const counts* sizes = nullptr) const {
         static_assert(std::is_invocable_r_v<T, const Reduction&, const T&, const T&>,
                       "covey: a reduction must be callable as T(const T&, const T&)");
         detail::group_request request = in_place<T, Reduction>(what, all, root);

@@ -20,10 +20,10 @@ struct combination {
 
 /// The library has a vectorized kernel for these, whatever the flags that the caller is compiled with.
 template <class T, class Reduction>
-concept builtin_reduction = (std::same_as<T, float> || std::same_as<T, double> ||
-                             (std::integral<T> && !std::same_as<T, bool> && sizeof(T) <= 8)) &&
-                            (std::same_as<Reduction, sum_t> || std::same_as<Reduction, product_t> || std::same_as<Reduction, minimum_t> ||
-                             std::same_as<Reduction, maximum_t>);
+concept builtin_reduction =
+    (std::same_as<T, float> || std::same_as<T, double> || (std::integral<T> && !std::same_as<T, bool> && sizeof(T) <= 8)) &&
+    (std::same_as<Reduction, sum_t> || std::same_as<Reduction, product_t> || std::same_as<Reduction, minimum_t> ||
+     std::same_as<Reduction, maximum_t>);
 
 /// Returns the kernel for an operation on a builtin_reduction. Equal operands give equal bits in every process: the kernel ignores the
 /// thread's rounding and denormal modes on x86-64 and AArch64.

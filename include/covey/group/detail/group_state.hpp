@@ -144,7 +144,8 @@ private:
 std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token);
 
 /// Returns the group of the ranks that give the same colour, ordered by key and then by rank. A collective of `parent`.
-task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color, std::int64_t key);
+task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color,
+                                               std::int64_t key);
 
 /// Finds the others and agrees with them on an epoch. `ranks`: how many there are to be; 0: those that are left of `before`.
 task<std::shared_ptr<group_state>> form_group(std::string name, std::uint32_t ranks, std::shared_ptr<group_state> before, duration limit);

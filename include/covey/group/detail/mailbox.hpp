@@ -52,9 +52,12 @@ public:
         event m_wake;
     };
 
-    /// Data is kept even if its operation has not begun. Other kinds are dropped unless it is running.
+    /// Data is kept even if its operation has not begun. Other kinds are dropped unless it has a reader.
     void deliver(parcel p);
     bool is_running(const operation_key& key);
+    /// Returns true if parcels wait for an operation that has no reader.
+    bool has_unclaimed() const noexcept { return m_unclaimed.load() != 0; }
+    std::size_t readers() const noexcept { return m_readers.load(std::memory_order_relaxed); }
     std::size_t sleepers() const noexcept { return m_sleepers.load(); }
 
     /// Wakes one sleeper, which reads the rings for all, and every one that waits for room.
@@ -64,7 +67,7 @@ public:
 private:
     std::mutex m_mutex;
     slots m_slots;
-    std::atomic<std::size_t> m_sleepers{0};
+    std::atomic<std::size_t> m_sleepers{0}, m_readers{0}, m_unclaimed{0};  // written under the mutex
 };
 
 }  // namespace covey::detail::group_ops

@@ -34,7 +34,7 @@ struct operation {
     std::uint32_t element_bytes = 1;
     std::uint32_t root = 0;
     std::uint32_t counts_hash = 0;  // where all ranks give the same counts
-    std::uint64_t count = 0;  // of elements
+    std::uint64_t count = 0;        // of elements
 
     friend bool operator==(const operation&, const operation&) noexcept = default;
 };

@@ -54,6 +54,15 @@ struct transfer {
     const std::byte* from = nullptr;
     std::byte* into = nullptr;
     std::size_t bytes = 0;
+
+    /// For whoever carries out the plan.
+    struct progress {
+        std::size_t done = 0;      ///< bytes that were consumed, or have left the sender's memory
+        std::size_t issued = 0;    ///< of a send
+        std::size_t credited = 0;  ///< the offset in the last credit
+        bool is_issued = false;    ///< the last fragment too, which may be empty
+        bool is_done = false;
+    } state{};
 };
 
 enum class algorithm : std::uint8_t { none, dissemination, recursive_doubling, tree, ring, chain, direct, hierarchical, message };

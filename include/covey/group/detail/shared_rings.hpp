@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/descriptor.hpp>
+#include <covey/core/detail/spin_lock.hpp>
 #include <covey/group/detail/parcel.hpp>
 
 #include <atomic>
@@ -36,7 +37,7 @@ class shared_rings {
     };
     /// This member's end of a ring. Its own position is private, and the other's is validated.
     struct ring_end {
-        std::mutex mutex;
+        spin_lock mutex;
         control* shared = nullptr;
         std::byte* data = nullptr;
         std::atomic<std::uint64_t> position{0};
@@ -67,7 +68,11 @@ public:
 
     bool has_parcel(std::size_t from) const noexcept {
         const ring_end& in = m_in[from];
-        return in.shared->written.load() != in.position.load(std::memory_order_relaxed);
+        const std::uint64_t position = in.position.load(std::memory_order_relaxed);
+        // A small parcel then crosses between the cores together with the new position, and not after it.
+        __builtin_prefetch(in.data + (position & (m_capacity - 1)));
+        __builtin_prefetch(in.data + ((position + sizeof(parcel_header)) & (m_capacity - 1)));
+        return in.shared->written.load() != position;
     }
 
     /// Exclusive access to the oldest parcel from one member, in place. Throws errc::bad_message if the ring is corrupt.
@@ -78,15 +83,16 @@ public:
         explicit operator bool() const noexcept { return m_payload != nullptr; }
         const parcel_header& header() const noexcept { return m_header; }
         std::span<const std::byte> payload() const noexcept { return {m_payload, m_header.bytes}; }
-        /// Frees the parcel's room. Returns true if the writer must be woken.
+        /// Removes the parcel. Room is returned to the writer an eighth of the ring at a time. Returns true if the writer must be woken.
         [[nodiscard]] bool pop() noexcept;
 
     private:
         ring_end& m_in;
-        std::lock_guard<std::mutex> m_lock;
+        std::lock_guard<spin_lock> m_lock;
         parcel_header m_header;
         const std::byte* m_payload = nullptr;
         std::uint64_t m_next = 0;
+        bool m_returns_room = false;
     };
 
     /// Asks the next writer to wake this member.

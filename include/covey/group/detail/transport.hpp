@@ -92,7 +92,7 @@ public:
 
     // ---- hints for operations that wait, shared by those of a group
 
-    std::atomic<std::size_t> running{0};     ///< operations that have begun and not ended
+    std::atomic<unsigned> passes{0};
     std::atomic<unsigned> waits_without_yield{0};
     std::atomic<std::chrono::steady_clock::time_point> last_suspension{};
 

@@ -1,12 +1,14 @@
 // Who asked first goes first, whichever thread each of them runs on.
 #pragma once
 
+#include <covey/core/detail/spin_lock.hpp>
 #include <covey/task/event.hpp>
 
 #include <cstddef>
 #include <list>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <utility>
 
 namespace covey::detail {
@@ -17,6 +19,7 @@ class turns : public std::enable_shared_from_this<turns> {
     struct entry {
         event may_go;
     };
+    using position = std::optional<std::list<entry>::iterator>;  // none: it did not have to queue
 
 public:
     explicit turns(std::size_t at_a_time) noexcept : m_free(at_a_time) {}
@@ -34,30 +37,34 @@ public:
         ~ticket() {
             if (m_of != nullptr) m_of->leave(m_place);
         }
-        explicit operator bool() const noexcept { return m_of != nullptr; }
+        /// Returns false for an empty ticket, and for one whose turn it was when it was taken.
+        bool may_wait() const noexcept { return m_place.has_value(); }
         /// Throws `stopped` if its caller is asked to stop first. Not for an empty one.
-        event::wait_awaiter wait() const noexcept { return m_place->may_go.wait(); }
+        event::wait_awaiter wait() const noexcept { return m_place ? (*m_place)->may_go.wait() : m_of->m_open.wait(); }
 
     private:
         friend class turns;
-        ticket(std::shared_ptr<turns> of, std::list<entry>::iterator place) noexcept : m_of(std::move(of)), m_place(place) {}
+        ticket(std::shared_ptr<turns> of, position place) noexcept : m_of(std::move(of)), m_place(place) {}
 
         std::shared_ptr<turns> m_of;
-        std::list<entry>::iterator m_place;
+        position m_place;
     };
 
     ticket take() {
         const std::lock_guard lock(m_mutex);
+        if (m_free != 0) {
+            --m_free;
+            return {shared_from_this(), std::nullopt};
+        }
         m_all.emplace_back();
-        admit();
         return {shared_from_this(), std::prev(m_all.end())};
     }
 
 private:
-    void leave(std::list<entry>::iterator place) noexcept {
+    void leave(position place) noexcept {
         const std::lock_guard lock(m_mutex);
-        if (place->may_go.is_set()) ++m_free;
-        m_all.erase(place);
+        if (!place || (*place)->may_go.is_set()) ++m_free;
+        if (place) m_all.erase(*place);
         admit();
     }
     /// With the mutex held. Those that may go are the first ones.
@@ -70,7 +77,8 @@ private:
         }
     }
 
-    std::mutex m_mutex;
+    spin_lock m_mutex;
+    event m_open{true};
     std::list<entry> m_all;
     std::size_t m_free;
 };

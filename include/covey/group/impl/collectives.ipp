@@ -37,17 +37,18 @@ public:
           m_key(key_of(number, request, request.partner, request.is_sender)),
           m_remote_key(key_of(number, request, group.rank(), !request.is_sender)),
           m_uses_rings(m_links.rings() != nullptr && request.of.element_bytes <= m_links.rings()->max_payload()),
-          m_plan(plan_operation(request, m_links.hosts(), group.rank())),
-          m_progress(m_plan.transfers.size()),
-          m_reader(m_links.box(), m_key) {
-        m_links.running.fetch_add(1, std::memory_order_relaxed);
+          m_plan(plan_operation(request, m_links.hosts(), group.rank())) {
+        // A small operation in shared memory usually ends without the mailbox.
+        const auto is_plain = [this](const transfer& t) {
+            return t.what == transfer::kind::local || (is_by_ring(t.peer) && t.bytes <= link_fragment);
+        };
+        if (!std::all_of(m_plan.transfers.begin(), m_plan.transfers.end(), is_plain)) reader();
     }
     execution(const execution&) = delete;
     execution& operator=(const execution&) = delete;
 
     /// Afterwards no link reads the user's memory. It waits at most for another thread that is in the middle of one write.
     ~execution() {
-        m_links.running.fetch_sub(1, std::memory_order_relaxed);
         if (m_loans == nullptr) return;
         m_loans->recall.request_stop();
         while (m_loans->count != 0) std::this_thread::yield();
@@ -59,15 +60,15 @@ public:
         m_troubles = m_group.troubles();
         m_has_moved = m_awaits_ring = m_awaits_link = m_wants_room = false;
         m_unlinked = m_missed = nobody;
-        if (m_reader.has_mail()) take_mail();
+        if (has_mail()) take_mail();
         const std::vector<transfer>& all = m_plan.transfers;
         for (std::size_t i = m_first; i < all.size() && all[i].phase == all[m_first].phase; ++i) {
-            if (!m_progress[i].is_done) move(i);
-            if (i == m_first && m_progress[i].is_done && ++m_first == all.size()) break;
+            if (!state_of(i).is_done) move(i);
+            if (i == m_first && state_of(i).is_done && ++m_first == all.size()) break;
         }
         if (m_first == all.size()) return state::finished;
         if (m_has_moved) return state::progressed;
-        if (m_troubles != 0 && !m_reader.has_mail()) {
+        if (m_troubles != 0 && !has_mail()) {
             m_group.check_intact();
             if (m_missed != nobody) m_group.throw_left(m_missed);
         }
@@ -80,27 +81,26 @@ public:
 
     /// Returns the state after one more attempt. If that is `blocked`, `wait` ends when there is news.
     state begin_sleep() {
-        m_reader.begin_sleep(m_wants_room);
+        reader().begin_sleep(m_wants_room);
         m_links.prepare_sleep();
         m_asks_for_room = true;
         const state now = advance();
         m_asks_for_room = false;
         return now;
     }
-    event::wait_awaiter wait() noexcept { return m_reader.wait(); }
-    void end_sleep() noexcept { m_reader.end_sleep(); }
+    event::wait_awaiter wait() noexcept { return m_reader->wait(); }
+    void end_sleep() noexcept { m_reader->end_sleep(); }
+
+    /// Registers the operation with the mailbox at the first call.
+    mailbox::reader& reader() { return m_reader ? *m_reader : m_reader.emplace(m_links.box(), m_key); }
+    /// Returns true if another operation of the group is ready to run, for which the other rank may be waiting.
+    bool others_are_awake() const noexcept { return m_links.box().readers() > m_links.box().sleepers() + (m_reader ? 1 : 0); }
 
 private:
     static constexpr std::uint32_t nobody = UINT32_MAX;
     static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20;
 
-    struct progress {
-        std::size_t done = 0;      // bytes that were consumed, or have left the sender's memory
-        std::size_t issued = 0;    // of a send
-        std::size_t credited = 0;  // the offset in the last credit
-        bool is_issued = false;    // the last fragment too, which may be empty
-        bool is_done = false;
-    };
+    using progress = transfer::progress;
     using fragment_id = std::pair<std::size_t, std::uint64_t>;  // transfer and offset
 
     static operation_key key_of(std::uint64_t number, const group_request& request, std::uint32_t partner, bool is_sender) noexcept {
@@ -108,6 +108,8 @@ private:
         return {number, partner, request.tag, is_sender ? operation_key::role::sender : operation_key::role::receiver};
     }
 
+    bool has_mail() { return (m_reader || m_links.box().has_unclaimed()) && reader().has_mail(); }
+    progress& state_of(std::size_t i) noexcept { return m_plan.transfers[i].state; }
     bool is_by_ring(std::uint32_t rank) const noexcept { return m_uses_rings && m_links.member_of(rank) != transport::no_member; }
     std::size_t window(std::uint32_t rank) const noexcept {
         return 4 * std::max<std::size_t>(m_links.has_rdma_to(rank) ? rdma_fragment : link_fragment, m_request.of.element_bytes);
@@ -118,8 +120,9 @@ private:
     }
     /// Returns how far the gate lets a transfer go; SIZE_MAX if it is open for good.
     std::size_t gate_limit(const transfer& t) const noexcept {
-        if (t.gate == transfer::no_gate || m_progress[t.gate].is_done) return SIZE_MAX;
-        return m_plan.transfers[t.gate].what == transfer::kind::send ? 0 : m_progress[t.gate].done;
+        if (t.gate == transfer::no_gate) return SIZE_MAX;
+        const transfer& gate = m_plan.transfers[t.gate];
+        return gate.state.is_done ? SIZE_MAX : gate.what == transfer::kind::send ? 0 : gate.state.done;
     }
     bool may_reach(const transfer& t, std::size_t end) const noexcept { return gate_limit(t) >= std::max<std::size_t>(end, 1); }
 
@@ -130,7 +133,7 @@ private:
             case transfer::kind::send: return move_out(i);
             case transfer::kind::receive: return move_in(i);
             case transfer::kind::local: {
-                const std::size_t done = m_progress[i].done;
+                const std::size_t done = state_of(i).done;
                 const std::size_t end = std::min(t.bytes, gate_limit(t));
                 if (end > done || end == t.bytes) consume(i, {t.from + done, end - done});
             }
@@ -139,7 +142,7 @@ private:
 
     void consume(std::size_t i, std::span<const std::byte> bytes) {
         const transfer& t = m_plan.transfers[i];
-        progress& p = m_progress[i];
+        progress& p = state_of(i);
         if (!bytes.empty() && t.how != transfer::action::copy) {
             const bool is_reversed = t.how == transfer::action::combine_reversed;
             m_request.how.function(m_request.how.f, t.into + p.done, bytes.data(), bytes.size(), is_reversed);
@@ -171,10 +174,11 @@ private:
         const auto found = std::find_if(all.begin(), all.end(), is_it);
         const std::size_t each = m_request.of.element_bytes;
         if (found != all.end() && h.total != found->bytes) {
-            throw error(errc::bad_argument, concat({describe(m_request.of), ": rank ", from, " sends ", h.total / each, " elements, but rank ",
-                                                    m_group.rank(), " expects ", found->bytes / each, "; their counts must agree"}));
+            throw error(errc::bad_argument,
+                        concat({describe(m_request.of), ": rank ", from, " sends ", h.total / each, " elements, but rank ", m_group.rank(),
+                                " expects ", found->bytes / each, "; their counts must agree"}));
         }
-        if (found == all.end() || h.offset > h.total || h.bytes > h.total - h.offset || h.bytes % each != 0) {
+        if (found == all.end() || h.offset > h.total || h.bytes > h.total - h.offset || h.bytes % m_request.of.element_bytes != 0) {
             throw error(errc::bad_argument, concat({describe(m_request.of), ": rank ", from,
                                                     " follows another algorithm; all ranks must use the same element type and reduction"}));
         }
@@ -182,7 +186,7 @@ private:
     }
 
     void take_mail() {
-        for (parcel& each : m_reader.take()) {
+        for (parcel& each : m_reader->take()) {
             const parcel_header& h = each.header;
             const fragment_id id{match(h, each.from), h.offset};
             if (h.kind == parcel_kind::data) {
@@ -200,11 +204,11 @@ private:
         }
     }
 
-    void add_credit(std::size_t i, std::size_t offset) noexcept { m_progress[i].credited = std::max(m_progress[i].credited, offset); }
+    void add_credit(std::size_t i, std::size_t offset) noexcept { state_of(i).credited = std::max(state_of(i).credited, offset); }
 
     void move_in(std::size_t i) {
         const transfer& t = m_plan.transfers[i];
-        if (const auto at = m_waiting.find({i, m_progress[i].done}); at != m_waiting.end()) {
+        if (const auto at = m_waiting.find({i, state_of(i).done}); at != m_waiting.end()) {
             const parcel& next = at->second;
             if (may_reach(t, next.header.offset + next.header.bytes)) {
                 consume(i, {next.payload.data(), next.header.bytes});
@@ -213,7 +217,7 @@ private:
         } else if (!read_ring(i)) {
             note_waiting_for(t.peer);
         }
-        progress& p = m_progress[i];
+        progress& p = state_of(i);
         const std::size_t size = window(t.peer);
         if (p.credited + size >= t.bytes || p.done - p.credited < size / 2) return;
         if (send_copy(t.peer, header_of(t, parcel_kind::credit, p.done, 0), {})) p.credited = p.done;
@@ -230,7 +234,7 @@ private:
         if (h.key() == m_key) {
             const std::size_t owner = match(h, from);
             const transfer& t = m_plan.transfers[owner];
-            const bool is_next = h.offset == m_progress[owner].done && t.phase == m_plan.transfers[i].phase;
+            const bool is_next = h.offset == state_of(owner).done && t.phase == m_plan.transfers[i].phase;
             if (h.kind == parcel_kind::credit || (is_next && may_reach(t, h.offset + h.bytes))) {
                 h.kind == parcel_kind::credit ? add_credit(owner, h.offset) : consume(owner, head.payload());
                 m_links.pop(head, from);
@@ -245,7 +249,12 @@ private:
     // ---- sending
 
     parcel_header header_of(const transfer& t, parcel_kind kind, std::size_t offset, std::size_t bytes) const noexcept {
-        parcel_header h{.kind = kind, .of = m_request.of, .step = t.step, .bytes = static_cast<std::uint32_t>(bytes), .offset = offset, .total = t.bytes};
+        parcel_header h{.kind = kind,
+                        .of = m_request.of,
+                        .step = t.step,
+                        .bytes = static_cast<std::uint32_t>(bytes),
+                        .offset = offset,
+                        .total = t.bytes};
         h.address(m_remote_key);
         return h;
     }
@@ -284,14 +293,14 @@ private:
     }
 
     void count_sent(std::size_t i, std::size_t bytes) noexcept {
-        progress& p = m_progress[i];
+        progress& p = state_of(i);
         p.done += bytes;
         p.is_done = p.is_issued && p.done == p.issued;
     }
 
     void move_out(std::size_t i) {
         const transfer& t = m_plan.transfers[i];
-        progress& p = m_progress[i];
+        progress& p = state_of(i);
         if (const auto at = m_declined.lower_bound({i, 0}); at != m_declined.end() && at->first.first == i) {
             if (lend(t, at->first.second, at->second)) m_declined.erase(at);
             return;
@@ -304,9 +313,9 @@ private:
         }
         const bool by_ring = is_by_ring(t.peer);
         const bool by_rdma = !by_ring && m_links.prefers_rdma(t.peer, t.bytes);
-        const std::size_t fragment = whole_elements(by_ring ? m_links.rings()->max_payload() : by_rdma ? rdma_fragment : link_fragment);
+        const std::size_t fragment = by_ring ? m_links.rings()->max_payload() : by_rdma ? rdma_fragment : link_fragment;
         const std::size_t offset = p.issued;
-        const std::size_t size = std::min(fragment, t.bytes - offset);
+        const std::size_t size = t.bytes - offset <= fragment ? t.bytes - offset : whole_elements(fragment);
         if (!may_reach(t, offset + size)) return;
         if (offset + size > p.credited + window(t.peer)) {
             if (!read_ring(i)) note_waiting_for(t.peer);
@@ -333,14 +342,13 @@ private:
     const group_request& m_request;
     const operation_key m_key, m_remote_key;
     const bool m_uses_rings;
-    const plan m_plan;
-    std::vector<progress> m_progress;  // by transfer
-    std::size_t m_first = 0;           // the first transfer that is not done
+    plan m_plan;
+    std::size_t m_first = 0;  // the first transfer that is not done
     std::map<fragment_id, parcel> m_waiting;
     std::map<fragment_id, std::size_t> m_declined;
     std::map<fragment_id, std::shared_ptr<const void>> m_registrations;
     std::shared_ptr<loans> m_loans;
-    mailbox::reader m_reader;  // ends before the scratch buffer, because an RDMA read is valid only while it exists
+    std::optional<mailbox::reader> m_reader;  // ends before the scratch buffer, because an RDMA read is valid only while it exists
 
     // What the last `advance` found.
     std::uint32_t m_troubles = 0;
@@ -359,7 +367,7 @@ public:
 
     void reset() noexcept { m_polls = 0; }
 
-    next step() noexcept {
+    next step(const execution& run) noexcept {
         if (++m_polls % polls_per_check != 0) {
             pause();
             return next::poll;
@@ -367,7 +375,7 @@ public:
         const clock::time_point now = clock::now();
         if (m_polls == polls_per_check) m_since = now;
         if (now - m_since > max_time) return next::sleep;
-        if (worker_is_wanted()) return next::reschedule;
+        if (worker_has_work() || run.others_are_awake()) return next::reschedule;
         if (now - m_since < poll_time) return next::poll;
         m_polls += polls_per_check - 1;
         if (const unsigned left = m_links.waits_without_yield.load(std::memory_order_relaxed); left != 0) {
@@ -384,6 +392,9 @@ public:
     /// Returns true about every two milliseconds, because operations in shared memory may never have to suspend.
     bool has_held_worker() noexcept {
         if (m_links.rings() == nullptr) return false;
+        const unsigned passes = m_links.passes.load(std::memory_order_relaxed) + 1;  // a lost update does no harm
+        m_links.passes.store(passes, std::memory_order_relaxed);
+        if (passes % passes_per_check != 0) return false;
         if (clock::now() - m_links.last_suspension.load(std::memory_order_relaxed) < max_hold) return false;
         note_suspension();
         return true;
@@ -394,13 +405,12 @@ public:
 
 private:
     using clock = std::chrono::steady_clock;
-    static constexpr unsigned polls_per_check = 8, waits_after_long_yield = 100;
+    static constexpr unsigned polls_per_check = 8, passes_per_check = 16, waits_after_long_yield = 100;
     static constexpr std::chrono::microseconds poll_time{2}, poll_time_without_yield{20}, max_time{100}, long_yield{1000}, max_hold{2000};
 
-    /// The other rank may be waiting for another operation of this one.
-    bool worker_is_wanted() const noexcept {
+    static bool worker_has_work() noexcept {
         const local_queue* const queue = this_thread_state().queue;
-        return (queue != nullptr && !queue->deque.empty()) || m_links.running.load(std::memory_order_relaxed) > m_links.box().sleepers() + 1;
+        return queue != nullptr && !queue->deque.empty();
     }
 
     transport& m_links;
@@ -413,26 +423,28 @@ private:
 COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
     using group_ops::spin_wait;
     using state = group_ops::execution::state;
-    if (place.turn) co_await place.turn.wait();
+    if (place.turn.may_wait()) co_await place.turn.wait();
     const task_context& context = co_await get_context();
     if (context.stop.stop_requested()) throw stopped{};
     group.check_intact();
     group_ops::transport& links = group.links();
     group_ops::execution run(group, place.number, request);
     spin_wait spin(links);
-    unsigned passes = 0;
     for (state now = run.advance(); now != state::finished;) {
         if (context.stop.stop_requested()) throw stopped{};
         spin_wait::next then = spin_wait::next::poll;
         if (now == state::progressed) {
             spin.reset();
-            if (++passes % 32 == 0 && spin.has_held_worker()) then = spin_wait::next::reschedule;
+            if (spin.has_held_worker()) then = spin_wait::next::reschedule;
         } else if (now == state::needs_link) {
             co_await links.reach(run.unlinked_rank());
         } else {
-            then = run.awaits_only_rings() ? spin.step() : spin_wait::next::sleep;
+            then = run.awaits_only_rings() ? spin.step(run) : spin_wait::next::sleep;
         }
-        if (then == spin_wait::next::reschedule) co_await schedule();
+        if (then == spin_wait::next::reschedule) {
+            run.reader();  // so that other operations know of this one
+            co_await schedule();
+        }
         if (then == spin_wait::next::sleep) {
             now = run.begin_sleep();
             if (now == state::blocked) {

@@ -184,7 +184,9 @@ inline task<void> ask_why_absent(std::shared_ptr<group_state> group, std::uint32
 
 // ---- a group
 
-COVEY_INLINE std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token) { return service.part<groups>().find(token); }
+COVEY_INLINE std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token) {
+    return service.part<groups>().find(token);
+}
 
 inline std::vector<std::pair<peer_id, std::uint32_t>> sorted_ranks(const std::vector<peer_id>& members) {
     std::vector<std::pair<peer_id, std::uint32_t>> all;
@@ -289,7 +291,8 @@ COVEY_INLINE void group_state::lose(std::uint32_t rank, const std::string& why) 
 
 COVEY_INLINE void group_state::check_intact() const {
     if (troubles() == 0) return;
-    if (const std::optional<failure> cause = broken()) throw error(errc::group_broken, concat({"group \"", m_name, "\": ", cause->why}), cause->who);
+    if (const std::optional<failure> cause = broken())
+        throw error(errc::group_broken, concat({"group \"", m_name, "\": ", cause->why}), cause->who);
 }
 
 COVEY_INLINE void group_state::throw_left(std::uint32_t rank) const {
@@ -473,7 +476,8 @@ inline task<void> form_subgroup(std::shared_ptr<group_state> parent, place_in_li
         if (all[rank].color == color) order.emplace_back(all[rank].key, rank);
     }
     std::sort(order.begin(), order.end());
-    roster who{.token = hash_combine(hash_combine(parent->who().token, number), static_cast<std::uint64_t>(color)), .epoch = 1, .members = {}};
+    roster who{
+        .token = hash_combine(hash_combine(parent->who().token, number), static_cast<std::uint64_t>(color)), .epoch = 1, .members = {}};
     for (const auto& each : order) who.members.push_back(parent->who().members[each.second]);
     // `again` finds the survivors by name, so each subgroup has its own.
     std::string name = concat({parent->name(), "/", parent->who().epoch, ".", number, "/", color});

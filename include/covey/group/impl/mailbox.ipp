@@ -12,12 +12,15 @@ COVEY_INLINE mailbox::reader::reader(mailbox& box, const operation_key& key) : m
     m_slot = box.m_slots.try_emplace(key).first;
     COVEY_ASSERT(m_slot->second.owner == nullptr);
     m_slot->second.owner = this;
+    box.m_readers.store(box.readers() + 1, std::memory_order_relaxed);
+    if (!m_slot->second.parcels.empty()) --box.m_unclaimed;
     m_has_mail.store(!m_slot->second.parcels.empty(), std::memory_order_relaxed);
 }
 
 COVEY_INLINE mailbox::reader::~reader() {
     const std::lock_guard lock(m_box.m_mutex);
     if (m_is_asleep) --m_box.m_sleepers;
+    m_box.m_readers.store(m_box.readers() - 1, std::memory_order_relaxed);
     m_box.m_slots.erase(m_slot);
 }
 
@@ -47,6 +50,7 @@ COVEY_INLINE void mailbox::deliver(parcel p) {
     reader* const owner = at->second.owner;
     if (owner == nullptr && p.header.kind != parcel_kind::data) return;
     at->second.parcels.push_back(std::move(p));
+    if (owner == nullptr && at->second.parcels.size() == 1) ++m_unclaimed;
     if (owner == nullptr) return;
     owner->m_has_mail.store(true, std::memory_order_release);
     if (owner->m_is_asleep) owner->m_wake.set();

@@ -9,8 +9,9 @@
 namespace covey::detail {
 
 COVEY_INLINE std::string describe(const operation& o) {
-    static constexpr std::array<std::string_view, 12> names{"barrier", "all_reduce", "reduce_scatter", "broadcast", "all_gather", "a message",
-        "reduce", "gather", "scatter", "all_to_all", "scan", "split"};
+    static constexpr std::array<std::string_view, 12> names{"barrier",    "all_reduce", "reduce_scatter", "broadcast",
+                                                            "all_gather", "a message",  "reduce",         "gather",
+                                                            "scatter",    "all_to_all", "scan",           "split"};
     static constexpr std::array<std::string_view, 4> elements{"elements", "real numbers", "integers", "unsigned integers"};
     static constexpr std::array<std::string_view, 6> reductions{"", " (sum)", " (product)", " (minimum)", " (maximum)", " (a function)"};
     const std::string name(names[static_cast<std::size_t>(o.what) % names.size()]);

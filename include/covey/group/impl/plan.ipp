@@ -94,22 +94,22 @@ private:
 
     // ---- transfers
 
-    std::uint32_t add(transfer t) {
+    std::uint32_t add(transfer::kind what, action how, std::uint32_t peer, std::uint32_t gate, const std::byte* from, std::byte* into,
+                      std::size_t size) {
         std::vector<transfer>& all = m_plan.transfers;
-        const auto last = std::find_if(all.rbegin(), all.rend(), [&](const transfer& e) { return e.what == t.what && e.peer == t.peer; });
-        t.step = last == all.rend() ? 0 : last->step + 1;
-        t.phase = m_phase;
-        all.push_back(t);
+        const auto last = std::find_if(all.rbegin(), all.rend(), [&](const transfer& e) { return e.what == what && e.peer == peer; });
+        const std::uint32_t step = last == all.rend() ? 0 : last->step + 1;
+        all.emplace_back() = {what, how, peer, step, m_phase, gate, from, into, size};
         return static_cast<std::uint32_t>(all.size() - 1);
     }
     std::uint32_t send(std::uint32_t to, const_bytes what, std::uint32_t gate = no_gate) {
-        return add({.what = transfer::kind::send, .peer = to, .gate = gate, .from = what.data(), .bytes = what.size()});
+        return add(transfer::kind::send, action::copy, to, gate, what.data(), nullptr, what.size());
     }
     std::uint32_t receive(std::uint32_t from, bytes into, action how = action::copy, std::uint32_t gate = no_gate) {
-        return add({.what = transfer::kind::receive, .how = how, .peer = from, .gate = gate, .into = into.data(), .bytes = into.size()});
+        return add(transfer::kind::receive, how, from, gate, nullptr, into.data(), into.size());
     }
     std::uint32_t local(const_bytes from, bytes into, action how = action::copy, std::uint32_t gate = no_gate) {
-        return add({.what = transfer::kind::local, .how = how, .gate = gate, .from = from.data(), .into = into.data(), .bytes = from.size()});
+        return add(transfer::kind::local, how, 0, gate, from.data(), into.data(), from.size());
     }
     void next_phase() noexcept { ++m_phase; }
     bytes scratch(std::size_t size) {

@@ -129,7 +129,6 @@ COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, cons
 COVEY_INLINE shared_rings::oldest::oldest(shared_rings& all, std::size_t from) : m_in(all.m_in[from]), m_lock(m_in.mutex) {
     const std::uint64_t position = m_in.position.load(std::memory_order_relaxed);
     std::size_t offset = position & (all.m_capacity - 1);
-    __builtin_prefetch(m_in.data + offset + sizeof m_header);
     const std::uint64_t filled = m_in.shared->written.load() - position;
     if (filled == 0) return;
     std::memcpy(&m_header, m_in.data + offset, sizeof m_header);
@@ -144,10 +143,12 @@ COVEY_INLINE shared_rings::oldest::oldest(shared_rings& all, std::size_t from) :
         throw error(errc::bad_message, "the group's shared memory is corrupt; look for a stray write in one of this host's ranks");
     m_payload = m_in.data + offset + sizeof m_header;
     m_next = position + skipped + size;
+    m_returns_room = (position ^ m_next) >= all.max_payload();
 }
 
 COVEY_INLINE bool shared_rings::oldest::pop() noexcept {
     m_in.position.store(m_next, std::memory_order_relaxed);
+    if (!m_returns_room) return false;
     m_in.shared->read.store(m_next);
     return m_in.shared->wants_room.load() != 0 && m_in.shared->wants_room.exchange(0) != 0;
 }

@@ -33,7 +33,9 @@ class incoming_payload final : public incoming_parts {
 public:
     using value_type = std::byte;
 
-    incoming_payload(buffer_pool& pool, std::size_t bytes) : incoming_parts(bytes), payload(pool.take(bytes)) { input().want(*this, bytes); }
+    incoming_payload(buffer_pool& pool, std::size_t bytes) : incoming_parts(bytes), payload(pool.take(bytes)) {
+        input().want(*this, bytes);
+    }
 
     // The container that wire::apart_input expects; it has its full size from the start.
     void clear() noexcept {}
@@ -291,7 +293,8 @@ COVEY_INLINE transport::transport(group_state& group, call_service& calls)
 
 template <class T>
 task<void> transport::share_with_all(std::vector<T>& by_rank) {
-    group_request request{.of = operation_on<T>(collective::all_gather, by_rank.size()), .data = std::as_writable_bytes(std::span(by_rank))};
+    group_request request{.of = operation_on<T>(collective::all_gather, by_rank.size()),
+                          .data = std::as_writable_bytes(std::span(by_rank))};
     return perform(m_group, m_group.next_collective(), std::move(request));
 }
 
@@ -341,7 +344,8 @@ COVEY_INLINE task<void> transport::map_segment() {
         try {
             rings = make();
         } catch (const std::system_error& e) {
-            m_calls.env().log(log_level::warning, concat({"group \"", m_group.name(), "\" uses links instead of shared memory: ", e.what()}));
+            m_calls.env().log(log_level::warning,
+                              concat({"group \"", m_group.name(), "\" uses links instead of shared memory: ", e.what()}));
         }
     };
 
