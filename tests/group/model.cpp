@@ -66,6 +66,7 @@ public:
     std::vector<std::string> run(const work& f) {
         std::vector<std::string> errors(m_peers.size());
         std::vector<std::thread> threads;
+        threads.reserve(m_peers.size());
         const std::string name = "model" + std::to_string(++m_groups);
         for (const auto& each : m_peers) threads.emplace_back([&] { each->run(rank_main(name, &f, &errors)); });
         for (std::thread& each : threads) each.join();
@@ -132,8 +133,10 @@ task<void> overlap(cpu_group* g) {
     random_source random(chosen_seed());
     for (int round = 0; round < 4; ++round) {
         std::vector<std::vector<std::uint32_t>> all;
+        all.reserve(80);
         for (std::uint32_t i = 0; i < 80; ++i) all.emplace_back(random.chance(0.1) ? 400'001 : 1 + random.below(3000), i);
         std::vector<task<void>> sums;
+        sums.reserve(all.size());
         for (auto& each : all) sums.push_back(g->all_reduce(each, sum));
         // The first is awaited last, and a receive sleeps throughout.
         task<void> first = std::move(sums.front());
@@ -362,16 +365,17 @@ public:
     std::string name() const override { return "copying"; }
     shared share(std::span<std::byte> memory) override {
         if (fails_to_share && ++attempts % 3 == 0) throw error(errc::out_of_memory, "no locked memory");
-        std::vector<std::byte> where(sizeof memory);
-        std::memcpy(where.data(), &memory, sizeof memory);
+        const std::byte* const first = memory.data();
+        std::vector<std::byte> where(sizeof first);
+        std::memcpy(where.data(), static_cast<const void*>(&first), sizeof first);
         return {std::move(where), nullptr};
     }
     task<void> read(std::vector<std::byte> where, std::span<std::byte> to, std::shared_ptr<const void>) override {
         co_await schedule();
         if (fails_to_read && ++attempts % 3 == 0) throw error(errc::link_lost, "the card is down");
-        std::span<std::byte> from;
-        std::memcpy(&from, where.data(), sizeof from);
-        std::memcpy(to.data(), from.data(), to.size());
+        const std::byte* from = nullptr;
+        std::memcpy(static_cast<void*>(&from), where.data(), sizeof from);
+        std::memcpy(to.data(), from, to.size());
     }
 };
 

@@ -58,7 +58,7 @@ inline constexpr std::size_t kind_count = static_cast<std::size_t>(kind::barrier
 class step {
 public:
     step(const cpu_group& g, kind what, std::size_t bytes, std::uint64_t seed)
-        : m_group(g), m_what(what), m_seed(seed), m_random(seed), m_bytes(bytes), m_root(m_random.below(n)) {}
+        : m_group(g), m_what(what), m_seed(seed), m_random(seed), m_bytes(bytes), m_root(m_random.below(m_n)) {}
 
     /// Throws std::logic_error if the result is wrong.
     task<void> run() {
@@ -123,7 +123,7 @@ private:
     /// Returns the inputs of sources `first`, `first + stride` and so on, one after the other.
     words joined(const sizes& counts, std::size_t first = 0, std::size_t stride = 1) const {
         words all;
-        for (std::size_t i = 0; i < n; ++i) {
+        for (std::size_t i = 0; i < m_n; ++i) {
             const words part = inputs(first + i * stride, counts[i]);
             all.insert(all.end(), part.begin(), part.end());
         }
@@ -137,7 +137,7 @@ private:
     }
     /// Returns equal counts, or uneven ones of which some are 0.
     sizes counts_for(bool vary) {
-        sizes all(n, count_for(std::max(m_bytes / n, std::min<std::size_t>(m_bytes, 8))));
+        sizes all(m_n, count_for(std::max(m_bytes / m_n, std::min<std::size_t>(m_bytes, 8))));
         if (!vary) return all;
         for (std::size_t& each : all) each = m_random.chance(0.2) ? 0 : m_random.below(2 * each + 1);
         return all;
@@ -149,8 +149,8 @@ private:
 
     void require(bool is_right) const {
         if (is_right) return;
-        throw std::logic_error("wrong result of kind " + std::to_string(static_cast<int>(m_what)) + " at rank " + std::to_string(me) +
-                               " of " + std::to_string(n) + ", about " + std::to_string(m_bytes) + " bytes, seed " +
+        throw std::logic_error("wrong result of kind " + std::to_string(static_cast<int>(m_what)) + " at rank " + std::to_string(m_me) +
+                               " of " + std::to_string(m_n) + ", about " + std::to_string(m_bytes) + " bytes, seed " +
                                std::to_string(m_seed));
     }
     template <class A, class B>
@@ -160,33 +160,33 @@ private:
 
     template <class T, class Reduction>
     task<void> all_reduce(Reduction how) {
-        std::vector<T> data = inputs<T>(me, count_for<T>(m_bytes));
+        std::vector<T> data = inputs<T>(m_me, count_for<T>(m_bytes));
         co_await m_group.all_reduce(data, how);
-        require_equal(data, folded<T>(0, n - 1, data.size(), how));
+        require_equal(data, folded<T>(0, m_n - 1, data.size(), how));
     }
     /// The order of additions is the algorithm's, but all ranks must get the same bits.
     task<void> all_reduce_reals() {
-        std::vector<double> data = inputs<double>(me, count_for<double>(m_bytes));
+        std::vector<double> data = inputs<double>(m_me, count_for<double>(m_bytes));
         co_await m_group.all_reduce(data, covey::sum);
-        const std::vector<double> expected = folded<double>(0, n - 1, period, covey::sum);
+        const std::vector<double> expected = folded<double>(0, m_n - 1, period, covey::sum);
         for (std::size_t i = 0; i < data.size(); i += 1 + i / 1000) require(std::abs(data[i] - expected[i % period]) < 1e-12);
         std::vector<double> roots = data;
         co_await m_group.broadcast(roots, m_root);
         require_equal(data, roots);
     }
     task<void> reduce() {
-        std::vector<std::int16_t> data = inputs<std::int16_t>(me, count_for<std::int16_t>(m_bytes));
+        std::vector<std::int16_t> data = inputs<std::int16_t>(m_me, count_for<std::int16_t>(m_bytes));
         co_await m_group.reduce(data, covey::minimum, m_root);
-        require_equal(data, folded<std::int16_t>(me == m_root ? 0 : me, me == m_root ? n - 1 : me, data.size(), covey::minimum));
+        require_equal(data, folded<std::int16_t>(m_me == m_root ? 0 : m_me, m_me == m_root ? m_n - 1 : m_me, data.size(), covey::minimum));
     }
     task<void> reduce_scatter(bool vary) {
         const sizes counts = counts_for(true);
-        words data = inputs(me, vary ? total(counts) : count_for(m_bytes));
-        const words expected = folded<word>(0, n - 1, data.size(), covey::product);
+        words data = inputs(m_me, vary ? total(counts) : count_for(m_bytes));
+        const words expected = folded<word>(0, m_n - 1, data.size(), covey::product);
         if (vary) {
             co_await m_group.reduce_scatter(data, counts, covey::product);
-            require_equal(std::span(data).subspan(total(counts, me), counts[me]),
-                          std::span(expected).subspan(total(counts, me), counts[me]));
+            require_equal(std::span(data).subspan(total(counts, m_me), counts[m_me]),
+                          std::span(expected).subspan(total(counts, m_me), counts[m_me]));
         } else {
             co_await m_group.reduce_scatter(data, covey::product);
             require_equal(m_group.part(data), m_group.part(expected));
@@ -194,60 +194,60 @@ private:
     }
     template <class T, class Reduction>
     task<void> scan(Reduction how) {
-        std::vector<T> data = inputs<T>(me, count_for<T>(m_bytes));
+        std::vector<T> data = inputs<T>(m_me, count_for<T>(m_bytes));
         co_await m_group.scan(data, how);
-        require_equal(data, folded<T>(0, me, data.size(), how));
+        require_equal(data, folded<T>(0, m_me, data.size(), how));
     }
     task<void> broadcast() {
-        std::vector<std::uint8_t> data = inputs<std::uint8_t>(me, count_for<std::uint8_t>(m_bytes));
+        std::vector<std::uint8_t> data = inputs<std::uint8_t>(m_me, count_for<std::uint8_t>(m_bytes));
         co_await m_group.broadcast(data, m_root);
         require_equal(data, inputs<std::uint8_t>(m_root, data.size()));
     }
     task<void> all_gather() {
         const std::size_t count = count_for(m_bytes);
-        sizes counts(n);
-        for (std::size_t i = 0; i < n; ++i) counts[i] = count * (i + 1) / n - count * i / n;
+        sizes counts(m_n);
+        for (std::size_t i = 0; i < m_n; ++i) counts[i] = count * (i + 1) / m_n - count * i / m_n;
         words data(count);
-        std::ranges::copy(inputs(me, counts[me]), m_group.part(data).begin());
+        std::ranges::copy(inputs(m_me, counts[m_me]), m_group.part(data).begin());
         co_await m_group.all_gather(data);
         require_equal(data, joined(counts));
     }
     task<void> all_gather_counts() {
         const sizes counts = counts_for(true);
-        const words mine = inputs(me, counts[me]);
+        const words mine = inputs(m_me, counts[m_me]);
         words all(total(counts));
         co_await m_group.all_gather(mine, all, counts);
         require_equal(all, joined(counts));
     }
     task<void> gather(bool vary) {
         const sizes counts = counts_for(vary);
-        const sizes given = me == m_root ? counts : sizes();
-        const words mine = inputs(me, counts[me]);
+        const sizes given = m_me == m_root ? counts : sizes();
+        const words mine = inputs(m_me, counts[m_me]);
         words all(total(given));
         task<void> gathering = vary ? m_group.gather(mine, all, given, m_root) : m_group.gather(mine, all, m_root);
         co_await std::move(gathering);
-        if (me == m_root) require_equal(all, joined(counts));
+        if (m_me == m_root) require_equal(all, joined(counts));
     }
     task<void> scatter(bool vary) {
         const sizes counts = counts_for(vary);
-        const sizes given = me == m_root ? counts : sizes();
-        const words all = me == m_root ? joined(counts) : words();
-        words mine(counts[me]);
+        const sizes given = m_me == m_root ? counts : sizes();
+        const words all = m_me == m_root ? joined(counts) : words();
+        words mine(counts[m_me]);
         task<void> scattering = vary ? m_group.scatter(all, given, mine, m_root) : m_group.scatter(all, mine, m_root);
         co_await std::move(scattering);
-        require_equal(mine, inputs(me, counts[me]));
+        require_equal(mine, inputs(m_me, counts[m_me]));
     }
     /// Source i n + j is what rank i has for rank j.
     task<void> all_to_all(bool vary) {
-        std::vector<sizes> matrix(n, counts_for(false));
+        std::vector<sizes> matrix(m_n, counts_for(false));
         for (sizes& row : matrix) row = vary ? counts_for(true) : row;
-        sizes in_counts(n);
-        for (std::size_t i = 0; i < n; ++i) in_counts[i] = matrix[i][me];
-        const words out = joined(matrix[me], me * n);
+        sizes in_counts(m_n);
+        for (std::size_t i = 0; i < m_n; ++i) in_counts[i] = matrix[i][m_me];
+        const words out = joined(matrix[m_me], m_me * m_n);
         words in(total(in_counts));
-        task<void> exchange = vary ? m_group.all_to_all(out, matrix[me], in, in_counts) : m_group.all_to_all(out, in);
+        task<void> exchange = vary ? m_group.all_to_all(out, matrix[m_me], in, in_counts) : m_group.all_to_all(out, in);
         co_await std::move(exchange);
-        require_equal(in, joined(in_counts, me, n));
+        require_equal(in, joined(in_counts, m_me, m_n));
     }
     task<void> receive_backwards(std::array<words, 3>* in, std::size_t from) {
         co_await m_group.receive((*in)[2], from, cpu_group::max_tag);
@@ -256,13 +256,14 @@ private:
     }
     /// Messages keep their order within a tag, and overtake those of other tags. The partner may be this rank itself.
     task<void> messages() {
-        const std::size_t to = (me + m_root) % n, from = (me + n - m_root) % n;
+        const std::size_t to = (m_me + m_root) % m_n, from = (m_me + m_n - m_root) % m_n;
         std::array<words, 3> out, in;
         for (std::size_t i = 0; i < 3; ++i) {
-            out[i] = inputs(3 * me + i, count_for(i == 1 ? 8 : m_bytes));
+            out[i] = inputs(3 * m_me + i, count_for(i == 1 ? 8 : m_bytes));
             in[i].resize(out[i].size());
         }
         std::vector<task<void>> all;
+        all.reserve(4);
         for (std::size_t i = 0; i < 3; ++i) all.push_back(m_group.send(out[i], to, i == 2 ? cpu_group::max_tag : 7));
         all.push_back(receive_backwards(&in, from));
         co_await covey::when_all(std::move(all));
@@ -270,7 +271,7 @@ private:
     }
 
     const cpu_group& m_group;
-    const std::size_t n = m_group.size(), me = m_group.rank();
+    const std::size_t m_n = m_group.size(), m_me = m_group.rank();
     const kind m_what;
     const std::uint64_t m_seed;
     covey::random_source m_random;

@@ -88,7 +88,7 @@ struct buffers {
             case operation::send_receive: is_right = other.back() == static_cast<float>((rank + ranks - 1) % ranks + 1); break;
             case operation::barrier: break;
         }
-        require(is_right, operation_names[static_cast<std::size_t>(what)].data());
+        require(is_right, std::string(operation_names[static_cast<std::size_t>(what)]).c_str());
         std::fill(data.begin(), data.end(), 0.0F);
     }
 

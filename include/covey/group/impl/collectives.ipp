@@ -185,12 +185,22 @@ private:
         return static_cast<std::size_t>(found - all.begin());
     }
 
+    /// Returns true if a fragment of transfer i can be consumed now.
+    bool is_due(std::size_t i, const parcel_header& h) const noexcept {
+        const transfer& t = m_plan.transfers[i];
+        return t.phase == m_plan.transfers[m_first].phase && h.offset == t.state.done && may_reach(t, h.offset + h.bytes);
+    }
+
     void take_mail() {
         for (parcel& each : m_reader->take()) {
             const parcel_header& h = each.header;
             const fragment_id id{match(h, each.from), h.offset};
             if (h.kind == parcel_kind::data) {
-                m_waiting.emplace(id, std::move(each));
+                if (is_due(id.first, h)) {
+                    consume(id.first, {each.payload.data(), h.bytes});
+                } else {
+                    m_waiting.emplace(id, std::move(each));
+                }
                 continue;
             }
             m_has_moved = true;
@@ -210,7 +220,7 @@ private:
         const transfer& t = m_plan.transfers[i];
         if (const auto at = m_waiting.find({i, state_of(i).done}); at != m_waiting.end()) {
             const parcel& next = at->second;
-            if (may_reach(t, next.header.offset + next.header.bytes)) {
+            if (is_due(i, next.header)) {
                 consume(i, {next.payload.data(), next.header.bytes});
                 m_waiting.erase(at);
             }
@@ -233,14 +243,12 @@ private:
         const parcel_header& h = head.header();
         if (h.key() == m_key) {
             const std::size_t owner = match(h, from);
-            const transfer& t = m_plan.transfers[owner];
-            const bool is_next = h.offset == state_of(owner).done && t.phase == m_plan.transfers[i].phase;
-            if (h.kind == parcel_kind::credit || (is_next && may_reach(t, h.offset + h.bytes))) {
+            if (h.kind == parcel_kind::credit || is_due(owner, h)) {
                 h.kind == parcel_kind::credit ? add_credit(owner, h.offset) : consume(owner, head.payload());
                 m_links.pop(head, from);
                 return m_has_moved = true;
             }
-            if (owner == i && is_next) return true;  // its gate is behind
+            if (owner == i && h.offset == state_of(i).done) return true;  // its gate is behind
         }
         m_links.set_aside(head, from);
         return m_has_moved = true;

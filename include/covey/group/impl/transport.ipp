@@ -13,6 +13,7 @@
 #include <covey/mesh/view.hpp>
 #include <covey/object/carrier.hpp>
 #include <covey/object/detail/rdma_service.hpp>
+#include <covey/task/frame_pool.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/util/backoff.hpp>
 
@@ -189,7 +190,7 @@ public:
 };
 
 /// A call of serve_parcel. It owns itself from `launch` until its answer or failure.
-class flight final : public outgoing_call, work_item {
+class flight final : public outgoing_call, public recycled_frame, work_item {
 public:
     flight(group_state& group, call_service& calls, std::uint32_t to, const parcel_header& header)
         : outgoing_call(deliver_parcel::get(), {}),
