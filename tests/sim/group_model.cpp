@@ -30,6 +30,7 @@ TEST_CASE("collectives match the serial model before and after a rank is killed"
         auto peers = sim_test::start_mesh(sim, n);
         std::vector<cpu_group> groups(n);
         std::vector<std::unique_ptr<started<std::size_t>>> ranks;
+        ranks.reserve(n);
         std::size_t ready = 0;
         for (std::size_t i = 0; i < n; ++i)
             ranks.push_back(std::make_unique<started<std::size_t>>(*peers[i], rank_main(&groups[i], n, seed, &ready)));
@@ -38,7 +39,8 @@ TEST_CASE("collectives match the serial model before and after a rank is killed"
 
         const std::size_t doomed = random.below(n);
         sim.kill(sim.at(static_cast<sim::host_index>(doomed)));
-        static_cast<void>(ranks[doomed].release());  // its coroutine is lost with its machine
+        // NOLINTNEXTLINE(bugprone-unused-return-value): its coroutine is lost with its machine
+        static_cast<void>(ranks[doomed].release());
         peers[doomed]->close();
         REQUIRE(sim.run_until([&] { return std::ranges::all_of(ranks, [](const auto& r) { return !r || r->done(); }); }, 300s));
         for (const auto& each : ranks) {

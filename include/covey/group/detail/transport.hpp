@@ -72,7 +72,8 @@ public:
     /// Waits until there is a link to that rank, and the rank knows the group. Throws what connecting throws.
     task<void> reach(std::uint32_t rank);
     /// Sends a copy. If it does not arrive, the group breaks.
-    void send(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload);
+    void send(const std::shared_ptr<call_channel>& channel, std::uint32_t to, const parcel_header& header,
+              std::span<const std::byte> payload);
     /// Sends from where the payload is, and later tells `owner` that it has `arrived`.
     void lend(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload,
               const operation_key& owner, std::shared_ptr<loans> of);

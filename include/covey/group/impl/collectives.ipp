@@ -64,7 +64,7 @@ public:
         const std::vector<transfer>& all = m_plan.transfers;
         for (std::size_t i = m_first; i < all.size() && all[i].phase == all[m_first].phase; ++i) {
             if (!state_of(i).is_done) move(i);
-            if (i == m_first && state_of(i).is_done && ++m_first == all.size()) break;
+            if (i == m_first && state_of(i).is_done) ++m_first;
         }
         if (m_first == all.size()) return state::finished;
         if (m_has_moved) return state::progressed;
@@ -283,8 +283,8 @@ private:
             }
         } else if (to == m_group.rank()) {
             m_links.box().deliver({h, to, m_links.buffers().copy(bytes)});
-        } else if (std::shared_ptr<call_channel> channel = channel_to(to)) {
-            m_links.send(std::move(channel), to, h, bytes);
+        } else if (const std::shared_ptr<call_channel> channel = channel_to(to)) {
+            m_links.send(channel, to, h, bytes);
         } else {
             return false;
         }
@@ -428,6 +428,7 @@ private:
 
 }  // namespace group_ops
 
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): whoever awaits this owns the group
 COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
     using group_ops::spin_wait;
     using state = group_ops::execution::state;

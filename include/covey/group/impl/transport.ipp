@@ -50,6 +50,7 @@ public:
 /// Serves a call whose arguments are the group's token, a parcel_header and the payload. Unlike an exposed function it runs on the
 /// thread that reads the link, and it answers without waiting for the operation. So a small parcel costs no task switch, and its answer
 /// leaves in one write with the rank's next parcel.
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the call awaits this
 inline task<void> serve_parcel(served_call& call) {
     byte_reader in(call.arguments());
     const auto token = in.number<std::uint64_t>();
@@ -114,6 +115,7 @@ inline task<bool> is_running(std::uint64_t token, operation_key key) {
 using header_bytes = std::array<std::byte, sizeof(parcel_header)>;
 
 /// Reads a fragment from the caller's memory. Returns false if the caller must send it over the link.
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
 inline task<bool> read_parcel(context& about, std::uint64_t token, header_bytes header, std::vector<std::byte> where, operation_key owner) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<group_state> group = find_group(calls, token);
@@ -400,8 +402,8 @@ COVEY_INLINE void transport::prepare_sleep() {
 }
 
 COVEY_INLINE void transport::ring_doorbell(std::uint32_t rank) {
-    if (std::shared_ptr<call_channel> channel = channel_to(rank)) {
-        send(std::move(channel), rank, {.kind = parcel_kind::doorbell}, {});
+    if (const std::shared_ptr<call_channel> channel = channel_to(rank)) {
+        send(channel, rank, {.kind = parcel_kind::doorbell}, {});
     } else if (!m_calls.is_closed()) {
         m_calls.services().spawn_control(ring_until_heard(m_group.shared_from_this(), rank));
     }
@@ -429,7 +431,7 @@ COVEY_INLINE task<void> transport::reach(std::uint32_t rank) {
     co_await m_calls.connect(there, never, deliver_parcel::get());
 }
 
-COVEY_INLINE void transport::send(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header,
+COVEY_INLINE void transport::send(const std::shared_ptr<call_channel>& channel, std::uint32_t to, const parcel_header& header,
                                   std::span<const std::byte> payload) {
     auto call = std::make_unique<flight>(m_group, m_calls, to, header);
     call->copy(payload);
