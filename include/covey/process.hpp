@@ -1,0 +1,2 @@
+// Commands, images and sandboxes. Link covey::process.
+#pragma once
