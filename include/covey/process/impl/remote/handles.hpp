@@ -1,0 +1,89 @@
+// The actors behind the handles of commands and sandboxes on other peers. An actor ends with its last handle, and ends what it holds.
+#pragma once
+
+#include <covey/actor/actor.hpp>
+#include <covey/process/impl/link.hpp>
+#include <covey/process/impl/sandboxes/box.hpp>
+#include <covey/process/sandbox.hpp>
+
+#include <mutex>
+
+namespace covey::detail::processes {
+
+/// Passes an object to the constructor of an actor on this peer, whose arguments must be serializable. Thread-safe.
+template <class T>
+class handover {
+public:
+    explicit handover(std::shared_ptr<T> object) {
+        const std::lock_guard lock(shared.mutex);
+        shared.offered[m_ticket = ++shared.tickets] = std::move(object);
+    }
+    handover(const handover&) = delete;
+    handover& operator=(const handover&) = delete;
+    ~handover() {
+        const std::lock_guard lock(shared.mutex);
+        shared.offered.erase(m_ticket);
+    }
+
+    std::uint64_t ticket() const noexcept { return m_ticket; }
+    /// Throws std::out_of_range for an unknown ticket.
+    static std::shared_ptr<T> get(std::uint64_t ticket) {
+        const std::lock_guard lock(shared.mutex);
+        return shared.offered.at(ticket);
+    }
+
+private:
+    struct table {
+        std::mutex mutex;
+        std::map<std::uint64_t, std::shared_ptr<T>> offered;
+        std::uint64_t tickets = 0;
+    };
+    static inline table shared;
+    std::uint64_t m_ticket = 0;
+};
+
+class process_actor {
+public:
+    explicit process_actor(std::uint64_t ticket) : m_link(handover<link>::get(ticket)) {}
+
+    task<bool> write(std::string bytes, bool is_last) { return m_link->write(std::move(bytes), is_last); }
+    task<std::string> read(bool from_errors) { return m_link->read(from_errors); }
+    task<command_result> end(ending how) { return m_link->end(how); }
+    task<void> signal(int number) { return m_link->signal(number); }
+
+    using runs_beside = methods<&process_actor::write, &process_actor::read, &process_actor::end, &process_actor::signal>;
+
+private:
+    std::shared_ptr<link> m_link;
+};
+
+/// Makes a command copy a file in place of running a program.
+struct file_transfer {
+    action what = action::execute;
+    std::uint32_t mode = 0;
+    std::uint64_t bytes = 0;
+};
+
+class sandbox_actor {
+public:
+    sandbox_actor(std::uint64_t ticket, peer_id self, endpoint address) : m_box(handover<box>::get(ticket)), m_self(self), m_address(address) {}
+
+    task<actor<process_actor>> start(command what, bool is_streamed, file_transfer transfer);
+    task<endpoint> publish(std::uint16_t port, endpoint address);
+    task<end_reason> end(ending how);
+
+    using runs_beside = methods<&sandbox_actor::start, &sandbox_actor::publish, &sandbox_actor::end>;
+
+private:
+    std::shared_ptr<box> m_box;  // the last copy of this pointer stops it
+    peer_id m_self;
+    endpoint m_address;
+};
+
+task<actor<process_actor>> share_link(peer_id self, std::shared_ptr<link> running);
+std::shared_ptr<link> link_to(actor<process_actor> there, const command_spec& spec);
+/// Keeps a call's resources until a command or a sandbox's runtime ends, or the peer closes.
+void hold_until_end(const task_context& here, std::shared_ptr<const void> resources, std::shared_ptr<child> running);
+task<std::shared_ptr<link>> start_inside(actor<sandbox_actor> there, command what, bool is_streamed, file_transfer transfer);
+
+}  // namespace covey::detail::processes

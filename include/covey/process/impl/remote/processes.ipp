@@ -1,0 +1,99 @@
+// Commands on other peers.
+#include <covey/actor/spawn_actor.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/process/impl/remote/handles.hpp>
+
+namespace covey::detail::processes {
+namespace {
+
+class remote_link final : public link {
+public:
+    remote_link(actor<process_actor> there, const command_spec& spec) : link(name_of(spec), spec.max_output), m_actor(std::move(there)) {}
+
+    task<bool> write(std::string bytes, bool is_last) override { return m_actor.call<&process_actor::write>(std::move(bytes), is_last); }
+    task<std::string> read(bool from_errors) override { return m_actor.call<&process_actor::read>(from_errors); }
+    task<command_result> end(ending how) override { return m_actor.call<&process_actor::end>(how); }
+    task<void> signal(int number) override { return m_actor.call<&process_actor::signal>(number); }
+
+private:
+    actor<process_actor> m_actor;
+};
+
+task<void> hold([[maybe_unused]] std::shared_ptr<const void> resources, std::shared_ptr<child> running) {
+    co_await on_io_thread(running->wait());
+}
+
+/// The call's GPUs are numbered among those that this peer sees.
+command with_gpus(command what, std::uint64_t gpus) {
+    constexpr const char* name = "CUDA_VISIBLE_DEVICES";
+    if (gpus == 0 || what.spec().variables.contains(name)) return what;
+    const char* const own = std::getenv(name);
+    std::string_view visible = own != nullptr ? own : "";
+    std::string chosen;
+    for (unsigned i = 0; i < 64; ++i) {
+        const std::string_view device = visible.substr(0, visible.find(','));
+        visible.remove_prefix(std::min(device.size() + 1, visible.size()));
+        if (((gpus >> i) & 1) != 0) chosen += (chosen.empty() ? "" : ",") + (device.empty() ? std::to_string(i) : std::string(device));
+    }
+    return what.variable(name, chosen);
+}
+
+}  // namespace
+
+task<command_result> run_for_caller(context& call, command what) { return process::try_run(with_gpus(std::move(what), call.gpus())); }
+
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
+task<actor<process_actor>> start_for_caller(context& call, command what) {
+    task<launch> preparing = prepare_launch(with_gpus(std::move(what), call.gpus()).spec());
+    launch prepared = co_await std::move(preparing);
+    prepared.has_open_input = true;
+    std::shared_ptr<child> started;
+    auto starting = start_here(std::move(prepared), &started);
+    const std::shared_ptr<link> running = co_await std::move(starting);
+    const task_context& here = co_await get_context();
+    hold_until_end(here, call.resources(), started);
+    co_return co_await share_link(call.self(), running);
+}
+
+task<actor<process_actor>> share_link(peer_id self, std::shared_ptr<link> running) {
+    const handover<link> offer(std::move(running));
+    co_return co_await covey::spawn_actor<process_actor>(on(self), offer.ticket());
+}
+
+std::shared_ptr<link> link_to(actor<process_actor> there, const command_spec& spec) {
+    return std::make_shared<remote_link>(std::move(there), spec);
+}
+
+void hold_until_end(const task_context& here, std::shared_ptr<const void> resources, std::shared_ptr<child> running) {
+    if (resources != nullptr) service_host::of(here).spawn(hold(std::move(resources), std::move(running)));
+}
+
+namespace {
+
+task<process> handle_of(task<actor<process_actor>> starting, command_spec spec) {
+    actor<process_actor> there = co_await std::move(starting);
+    co_return process(link_to(std::move(there), spec));
+}
+
+}  // namespace
+}  // namespace covey::detail::processes
+
+namespace covey {
+
+task<command_result> process::run(const call_options& where, command what) {
+    std::string name = detail::processes::name_of(what.spec());
+    return detail::processes::require_success(std::move(name), try_run(where, std::move(what)));
+}
+
+task<command_result> process::try_run(const call_options& where, command what) {
+    detail::processes::check(what.spec());
+    return remote(where, fn<detail::processes::run_for_caller>, std::move(what));
+}
+
+task<process> process::start(const call_options& where, command what) {
+    detail::processes::check(what.spec());
+    auto starting = remote(where, fn<detail::processes::start_for_caller>, what);
+    return detail::processes::handle_of(std::move(starting), what.spec());
+}
+
+}  // namespace covey
