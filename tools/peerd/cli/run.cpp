@@ -1,6 +1,7 @@
 // `peerd run`.
 #include <peerd/cli/submit.hpp>
 #include <peerd/launch/run_options.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/machines.hpp>
 
 namespace peerd {
@@ -31,6 +32,7 @@ void add_run(command_line& line) {
         const CLI::App* const command = line.app.get_subcommand("run");
         const bool has_peer_count = command->count("--peers") != 0;
         if (!complete_job(chosen.job, command->remaining(), has_peer_count, "peerd run")) return misused;
+        if (const int failure = use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty())) return failure;
         return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, has_peer_count);
     };
     auto [command, options] =
@@ -52,7 +54,7 @@ void add_run(command_line& line) {
         ->check(check_by(variable_name))
         ->allow_extra_args(false);
     add_bundle_options(command, across.bundle);
-    for (const char* const name : {"--files", "--working-dir", "--image"}) command.get_option(name)->needs("--address");
+    for (const char* const name : {"--files", "--working-dir"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);
 }
 

@@ -126,28 +126,12 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
     if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
     name_secrets(spec, options.secrets);
-    const bundle files = collect_bundle(path_of(argv[0]), options.bundle);
+    const bundle files = collect_program(argv[0], options.bundle);
     prepare_volumes(looking, spec.extras);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
     return spec;
-}
-
-void add_bundle_options(CLI::App& command, bundle_options& options) {
-    command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
-        ->type_name("PATH[=NAME]")
-        ->allow_extra_args(false);
-    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
-        ->type_name("DIRECTORY")
-        ->check(CLI::ExistingDirectory);
-    CLI::Option* const library =
-        command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
-            ->type_name("FILE")
-            ->allow_extra_args(false);
-    command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
-    command.add_option("--image", options.image, "OCI image layout, root file system or its tar archive to run in, with bubblewrap")
-        ->type_name("PATH");
 }
 
 void add_secret_option(CLI::App& command, std::vector<std::string>& names) {

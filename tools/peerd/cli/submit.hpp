@@ -24,7 +24,7 @@ struct submit_options {
 
 /// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.
 void add_submit_options(CLI::App& command, submit_options& options);
-/// Adds --files, --working-dir, --library, --no-libraries and --image.
+/// Adds --files, --working-dir, --library, --no-libraries, --image, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Adds --secret.
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);

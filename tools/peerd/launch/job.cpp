@@ -155,6 +155,7 @@ program job::peer_program(unsigned number) const {
     const unsigned idle = m_options.isolate && m_options.peers > 1 ? 1 : 0;
     share_machine(p.environment, m_options.threads, number - std::min(number, idle), m_options.peers - idle, idle);
     if (idle != 0 && number == 0) p.environment.emplace_back("COVEY_GPUS=0");
+    if (m_options.adjust) m_options.adjust(p);
     return p;
 }
 

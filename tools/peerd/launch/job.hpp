@@ -3,6 +3,7 @@
 
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
+#include <peerd/launch/process.hpp>
 
 #include <string>
 #include <vector>
@@ -47,6 +48,8 @@ struct job_options {
     other_hosts* others = nullptr;  ///< more peers, on other machines; null: none
     unsigned max_restarts = 32;     ///< of one worker in a row
     bool isolate = false;           ///< see covey::peer_config::isolate
+    /// Makes the last changes to each process, such as running it in an image; may be empty.
+    std::function<void(program&)> adjust;
 };
 
 /// Starts the processes, passes their output on, and returns the exit code of the main one; 128 + the signal when the main

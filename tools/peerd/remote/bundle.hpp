@@ -18,6 +18,8 @@ struct bundle_options {
     std::vector<std::string> libraries;  ///< those that the program loads with dlopen
     std::string image;                   ///< an OCI image layout, a root file system, or a tar archive of one
     bool no_libraries = false;
+
+    bool has_image() const { return !image.empty(); }
 };
 
 /// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.

@@ -72,6 +72,13 @@ std::string path_of(const std::string& program) {
     return found;
 }
 
+bundle collect_program(const std::string& name, const bundle_options& options) { return collect_bundle(path_of(name), options); }
+
+int use_local_image(job_options&, bundle_options& options, bool has_other_hosts) {
+    if (options.has_image() && !has_other_hosts) throw std::runtime_error("--image requires --address");
+    return 0;
+}
+
 std::vector<std::string> job_environment(const std::vector<std::string>& given) {
     std::vector<std::string> all;
     for (const char* const name : variables_of_a_job) {

@@ -59,7 +59,7 @@ machines::~machines() {
 covey::task<void> machines::join() { co_await m_calls.join(); }
 
 unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers) {
-    const std::string path = path_of(argv[0]);
+    if (!m_options.bundle.has_image()) path_of(argv[0]);  // report a missing program at once
     const covey::mesh::view view = m_looking.view();
     if (m_demand) m_looking.self().run(m_demand->exchange(demand_collectors(view), {}));
     const std::optional<unsigned> shared = m_placement.share_out(view, peers);
@@ -77,7 +77,7 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers)
     m_order.by = own_name();
     m_order.environment = job_environment(m_options.environment);
     try {
-        if (!m_first.empty() || m_demand) m_bundle = collect_bundle(path, m_options.bundle);
+        if (!m_first.empty() || m_demand) m_bundle = collect_program(argv[0], m_options.bundle);
     } catch (const std::exception&) {
         if (!m_first.empty()) throw;
         m_bundle_error = std::current_exception();  // it matters only if a machine joins
@@ -299,7 +299,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
         pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
         job.others = &others;
         job.directory = where.bundle.working_directory;
-        if (!job.directory.empty()) job.file = std::filesystem::absolute(path_of(job.argv[0]));
+        if (!job.directory.empty() && !job.adjust) job.file = std::filesystem::absolute(path_of(job.argv[0]));
         if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
         return run_job(job);
     } catch (const start_failure& failure) {
