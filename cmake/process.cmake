@@ -1,5 +1,41 @@
 # Defines covey::process. Also part of the installed package.
-covey_add_library(process process/impl process/impl/images process/impl/sandboxes)
+covey_add_library(process process/impl process/impl/images process/impl/sandboxes process/impl/remote)
+
+# The agent, which the library embeds and starts for each command and sandbox. Linked statically, it runs in any image.
+covey_folder_sources(covey_agent_source process/impl/agent)
+add_executable(covey_agent EXCLUDE_FROM_ALL ${covey_agent_source})
+target_include_directories(covey_agent PRIVATE ${covey_include_dir})
+target_compile_features(covey_agent PRIVATE cxx_std_20)
+target_compile_definitions(covey_agent PRIVATE COVEY_COMPILED=1)
+covey_library_options(covey_agent)
+target_compile_options(covey_agent PRIVATE -Os -g0 -fno-sanitize=all -ffunction-sections -fdata-sections)
+target_link_options(covey_agent PRIVATE -s -fno-sanitize=all LINKER:--gc-sections)
+include(CheckLinkerFlag)
+check_linker_flag(CXX "-static-pie;-fno-sanitize=all" COVEY_HAVE_STATIC_LIBC)
+if(COVEY_HAVE_STATIC_LIBC)
+  target_link_options(covey_agent PRIVATE -static-pie)
+else()
+  message(STATUS "covey: images for commands and sandboxes must have this system's C and C++ libraries, because it has no static ones")
+endif()
+
+set(covey_agent_bytes ${CMAKE_CURRENT_BINARY_DIR}/covey_agent_bytes)
+add_custom_command(OUTPUT ${covey_agent_bytes}.bin DEPENDS covey_agent VERBATIM
+  COMMAND ${CMAKE_COMMAND} -E copy $<TARGET_FILE:covey_agent> ${covey_agent_bytes}.bin)
+file(CONFIGURE OUTPUT ${covey_agent_bytes}.cpp @ONLY CONTENT [[asm(R"(
+.pushsection .rodata
+.globl covey_agent_bytes, covey_agent_size
+.hidden covey_agent_bytes, covey_agent_size
+.balign 4
+covey_agent_size: .4byte 1f - covey_agent_bytes
+covey_agent_bytes: .incbin "@covey_agent_bytes@.bin"
+1: .popsection
+)");
+]])
+set_source_files_properties(${covey_agent_bytes}.cpp PROPERTIES OBJECT_DEPENDS ${covey_agent_bytes}.bin COMPILE_OPTIONS -fno-lto)
+target_sources(covey_process PRIVATE ${covey_agent_bytes}.cpp)
+set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_remote.cpp PROPERTIES
+  COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
+
 # Control code, optimized for size and compile time.
 set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp
   ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_sandboxes.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)

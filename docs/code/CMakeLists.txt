@@ -18,6 +18,11 @@ foreach(name tasks embed)
   covey_docs_test(${name} docs_${name})
 endforeach()
 
+# test_process runs this one, with an image.
+covey_docs_program(processes)
+target_link_libraries(docs_processes PRIVATE covey::process)
+add_dependencies(test_process docs_processes)
+
 if(TARGET peerd)
   foreach(name calls dataflow services serving pipelines state orders types)
     covey_docs_program(${name})

@@ -1,6 +1,8 @@
 // The cgroup (version 2) of one started program and its descendants.
 #pragma once
 
+#include <covey/util/cgroup.hpp>
+
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -9,22 +11,17 @@
 
 namespace peerd {
 
-inline constexpr const char* cgroup_mount = "/sys/fs/cgroup";
+using covey::util::cgroup_mount;
+using covey::util::cgroup_of;
+using covey::util::kill_cgroup;
+using covey::util::remove_cgroup;
+using covey::util::write_kernel_file;
 
 /// Zero is no limit.
 struct resource_limits {
     std::uint32_t cpus = 0;
     std::uint32_t memory_mib = 0;
 };
-
-/// Writes to an existing file of /sys or /proc, and returns false with errno set on failure. It is safe after fork.
-bool write_kernel_file(const char* path, std::string_view value) noexcept;
-/// Returns the folder of a process's cgroup, or an empty text.
-std::string cgroup_of(pid_t pid);
-/// Kills the processes in and below a cgroup. Linux before 5.14 cannot.
-void kill_cgroup(const std::string& folder);
-/// Removes the cgroups in and below `folder` that have no processes.
-void remove_cgroup(const std::string& folder);
 
 class control_group {
 public:

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/sched/detail/cgroup.hpp>
+#include <covey/util/cgroup.hpp>
 
 #include <cstdint>
 #include <fstream>
@@ -10,15 +11,7 @@
 
 namespace peerd {
 
-/// Returns the value of the line "KEY N" in a file of counters.
-inline std::optional<std::uint64_t> read_counter(const std::string& path, const char* key) {
-    std::ifstream file(path);
-    std::uint64_t count = 0;
-    for (std::string name; file >> name >> count;) {
-        if (name == key) return count;
-    }
-    return std::nullopt;
-}
+using covey::util::read_counter;
 
 inline std::optional<std::uint64_t> read_oom_kills(const std::string& path) { return read_counter(path, "oom_kill"); }
 

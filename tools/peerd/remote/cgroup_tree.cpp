@@ -15,7 +15,6 @@
 #include <utility>
 
 #include <sys/stat.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -23,22 +22,6 @@ namespace peerd {
 namespace {
 
 constexpr const char* daemon_cgroup = "/daemon";
-
-bool is_own_folder(const std::string& folder) {
-    struct stat status{};
-    return stat(folder.c_str(), &status) == 0 && status.st_uid == geteuid();
-}
-
-/// Write access is not enough: root has it everywhere, and a user in all units of their own systemd.
-bool is_delegated(const std::string& folder) {
-    const bool is_machine_root = access((folder + "/cgroup.type").c_str(), F_OK) != 0;
-    if (is_machine_root || access((folder + "/cgroup.subtree_control").c_str(), W_OK) != 0) return false;
-    if (folder == cgroup_mount) return true;  // of a container
-    for (const char* const name : {"user.delegate", "trusted.delegate"}) {
-        if (char value = 0; getxattr(folder.c_str(), name, &value, 1) == 1 && value == '1') return true;
-    }
-    return geteuid() != 0 && is_own_folder(folder) && !is_own_folder(folder + "/..");
-}
 
 bool has_other_processes(const std::string& folder) {
     std::ifstream list(folder + "/cgroup.procs");
@@ -79,8 +62,8 @@ delegation find_delegation() {
         return {"", std::string(cgroup_mount) + " is not cgroup version 2"};
     // Once controllers are enabled, a daemon can only be restarted in the leaf.
     const std::string parent = own.substr(0, own.rfind('/'));
-    delegation found{own.ends_with(daemon_cgroup) && is_delegated(parent) ? parent : own, ""};
-    if (!is_delegated(found.folder)) return {"", own + " is not delegated"};
+    delegation found{own.ends_with(daemon_cgroup) && covey::util::is_delegated_cgroup(parent) ? parent : own, ""};
+    if (!covey::util::is_delegated_cgroup(found.folder)) return {"", own + " is not delegated"};
     if (has_other_processes(own) || has_other_processes(found.folder)) found.obstacle = "other processes use " + found.folder;
     std::ifstream controllers(found.folder + "/cgroup.controllers");
     for (std::string name; controllers >> name;) {

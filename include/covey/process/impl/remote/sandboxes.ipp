@@ -86,7 +86,7 @@ task<sandbox> sandbox::create(image environment, const sandbox_options& options)
                              .memory_mib = options.memory_mib,
                              .resources = options.resources,
                              .where = options.where};
-    detail::processes::box_settings settings{.cores = options.cores,
+    const detail::processes::box_settings settings{.cores = options.cores,
                                              .memory_mib = options.memory_mib,
                                              .max_processes = options.max_processes,
                                              .disk_mib = options.disk_mib,
@@ -94,7 +94,7 @@ task<sandbox> sandbox::create(image environment, const sandbox_options& options)
                                              .allow_sampled_memory = options.allow_sampled_memory,
                                              .host_network = options.host_network,
                                              .runtime = std::string(options.runtime)};
-    return remote(where, fn<detail::processes::create_for_caller>, std::move(environment), std::move(settings));
+    return remote(where, fn<detail::processes::create_for_caller>, std::move(environment), settings);
 }
 
 task<command_result> sandbox::run(command what) const {
