@@ -59,7 +59,7 @@ public:
     [[nodiscard]] image copy(const std::string& source, const std::string& path) const;
     /// Runs a command with the image's /bin/sh, as root and with the host's network, and keeps what it changes. Needs buildah.
     [[nodiscard]] image run(std::string command) const;
-    /// Sets an environment variable for later steps and for programs.
+    /// Sets an environment variable for later steps and for programs. In the value, `$NAME` with the same name is its value so far.
     [[nodiscard]] image variable(const std::string& name, const std::string& value) const;
     /// Sets the absolute path at which later steps and programs start, and creates it.
     [[nodiscard]] image working_directory(const std::string& path) const;
@@ -101,6 +101,7 @@ struct prepare_options {
     bool rebuilds = false;                                    ///< repeat the cached steps, to get newer packages
     std::chrono::milliseconds timeout = std::chrono::hours(2);  ///< for the whole call
     stop_token stop{};                                        ///< ends the build, which then throws `stopped`
+    std::uint64_t max_unused_bytes = std::uint64_t{10} << 30;  ///< of layers that nobody holds, and as much of such root file systems
 };
 
 /// An image that is ready on this host.

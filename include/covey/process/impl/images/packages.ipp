@@ -1,0 +1,316 @@
+// conda and pip. Each step fills one new folder below /covey-env, where bubblewrap shows it, and that folder becomes a layer.
+#include <covey/process/detail/image_builder.hpp>
+#include <covey/process/detail/image_inputs.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+#include <map>
+#include <set>
+
+#include <unistd.h>
+
+namespace covey::detail::images {
+
+namespace {
+
+/// Copies the running interpreter with its standard library, its shared libraries and pip, but without other packages.
+constexpr const char* copy_python_script = R"py(import sys
+del sys.path[0]
+import glob, importlib.util, os, re, shutil, subprocess, sysconfig
+to, name, stdlib = sys.argv[1], "python%d.%d" % sys.version_info[:2], os.path.dirname(os.__file__)
+copy = os.path.join(to, getattr(sys, "platlibdir", "lib"), name)
+unused = {"site-packages", "dist-packages", "sitecustomize.py", "test", "idlelib", "EXTERNALLY-MANAGED"}
+def ignore(folder, names):
+    return [n for n in names if folder == stdlib and n in unused or re.search(r"\.(a|opt-\d\.pyc)$|^libpython", n)]
+shutil.copytree(stdlib, copy, ignore=ignore, ignore_dangling_symlinks=True)
+if os.path.isdir(sysconfig.get_path("include")):
+    shutil.copytree(sysconfig.get_path("include"), f"{to}/include/{name}")
+pip = importlib.util.find_spec("pip")
+if pip and pip.origin:
+    shutil.copytree(os.path.dirname(pip.origin), f"{copy}/pip", dirs_exist_ok=True)
+os.mkdir(f"{to}/bin"), os.mkdir(f"{to}/libraries")
+program = os.path.realpath(getattr(sys, "_base_executable", sys.executable))
+shutil.copy2(program, f"{to}/bin/{name}")
+os.symlink(name, f"{to}/bin/python3"), os.symlink(name, f"{to}/bin/python")
+listed = subprocess.run(["ldd", program, *glob.glob(f"{stdlib}/lib-dynload/*.so")], capture_output=True, text=True).stdout
+for library, path in dict(re.findall(r"^\t([^/\s]+) => (/.*) \(0x", listed, re.M)).items():
+    if not re.match(r"ld-|lib(c|m|mvec|dl|rt|pthread|resolv|util|anl)\.", library):
+        shutil.copy2(path, f"{to}/libraries/{library}")
+)py";
+
+/// Creates a virtual environment that also sees the packages of the running interpreter, and runs pip in it.
+constexpr const char* pip_script = R"py(import sys
+del sys.path[0]
+import importlib.util, os, site, venv
+to, has_pip = sys.argv[1], importlib.util.find_spec("pip")
+if not has_pip and not importlib.util.find_spec("ensurepip"):
+    sys.exit("this Python has no pip; install it (Debian: python3-pip)")
+venv.create(to, symlinks=True, with_pip=not has_pip)
+os.symlink("lib/python%d.%d/site-packages" % sys.version_info[:2], f"{to}/site")
+with open(f"{to}/site/covey-inherited.pth", "w") as file:
+    file.writelines(f"import site; site.addsitedir({each!a})\n" for each in site.getsitepackages() if os.path.isdir(each))
+os.environ["PYTHONPATH"] = ":".join(filter(None, [f"{to}/site", os.environ.get("PYTHONPATH")]))
+python = f"{to}/bin/python"
+os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *sys.argv[2:]])
+)py";
+
+words host_variables() {
+    words all;
+    for (char** each = environ; *each != nullptr; ++each) all.emplace_back(*each);
+    std::sort(all.begin(), all.end());
+    return all;
+}
+
+std::string name_of_variable(const std::string& assignment) { return assignment.substr(0, assignment.find('=')); }
+
+/// The local files that an installation reads.
+class local_inputs {
+public:
+    /// A path that the image in `root` has is the image's.
+    local_inputs(const words& arguments, const std::string& root) {
+        const std::vector<package_input> inputs = scan_package_words(arguments);
+        for (const std::string& word : arguments) {
+            // Of a list, only the contents count.
+            const auto is_local_list = [&](const package_input& each) { return each.is_list && each.path == word && is_local(word, root); };
+            m_key.add_field(std::any_of(inputs.begin(), inputs.end(), is_local_list) ? "" : word);
+        }
+        for (const std::string& each : host_variables()) {
+            if (each.starts_with("PIP_") || each.starts_with("CONDA_OVERRIDE_")) m_key.add_field(each);
+        }
+        for (const package_input& each : inputs) {
+            if (is_local(each.path, root)) add(each, ".");
+        }
+    }
+
+    std::string finish_key() { return m_key.finish(); }
+    const std::set<std::string>& paths() const { return m_paths; }
+
+private:
+    static bool is_local(const std::string& path, const std::string& root) {
+        return type_of_target(path) != 0 && (root.empty() || !path.starts_with('/') || type_of(root + resolve_in(root, path)) == 0);
+    }
+
+    /// pip looks for some paths beside the list that names them, and for others in its working directory.
+    void add(const package_input& input, const std::string& beside) {
+        constexpr std::size_t max_paths = 10'000;
+        for (const std::string& path : {input.path, input.path.starts_with('/') ? input.path : beside + "/" + input.path}) {
+            const unsigned type = type_of_target(path);
+            if (type != S_IFREG && type != S_IFDIR) continue;
+            if (input.is_editable)
+                throw image_error("cannot install " + input.path + " as editable, because other hosts lack its folder; remove -e");
+            if (!m_paths.insert(absolute_path(path)).second) continue;
+            if (m_paths.size() > max_paths) throw image_error("cannot install from more than 10000 local paths");
+            m_key.add_field(type == S_IFREG ? remembered_hash(path) : "");
+            if (type == S_IFDIR) add_contents(m_key, path + "/.", path + "/.", is_build_output);
+            if (type != S_IFREG || !input.is_list) continue;
+            for (const package_input& each : scan_package_list(read_text(path, std::size_t{16} << 20))) add(each, parent_of(path));
+        }
+    }
+
+    /// pip writes these while it installs a folder.
+    static bool is_build_output(const std::string& name) {
+        return name == "build" || name == ".git" || name == ".venv" || name.ends_with(".egg-info") || name.ends_with("__pycache__");
+    }
+
+    hasher m_key;
+    std::set<std::string> m_paths;
+};
+
+/// A command line of bubblewrap for one installation.
+class installation {
+public:
+    /// `root`: of the image, or empty for the host's. The installer fills `prefix`, which `pack` then turns into a layer of `folder`.
+    installation(std::string root, const std::string& prefix, std::string folder) : m_root(std::move(root)), m_folder(std::move(folder)) {
+        make_directories(tree() + prefix);
+        m_mounts[prefix] = {"--bind", tree() + prefix};
+        if (m_root.empty()) return;
+        make_directories(m_folder + ".tmp");
+        m_mounts["/tmp"] = {"--bind", m_folder + ".tmp"};
+        for (const char* const each : {"/dev", "/proc", "/sys"}) m_mounts[each] = {"--dev-bind-try", each};
+        for (const char* const each : host_files_in_image) share(each, false);
+    }
+
+    void mount(const std::string& path, const char* option, const std::string& source) { m_mounts[path] = {option, source}; }
+    void share(const std::string& path, bool is_writable) {
+        if (path.size() > 1 && path.starts_with('/') && type_of_target(path) != 0) mount(path, is_writable ? "--bind" : "--ro-bind", path);
+    }
+    void add_options(std::initializer_list<std::string> options) { m_options.insert(m_options.end(), options); }
+
+    words command(const words& program) const {
+        words argv{"bwrap", "--die-with-parent"};
+        show_entries("", argv);
+        for (const auto& [path, mounted] : m_mounts) argv.insert(argv.end(), {mounted.first, mounted.second, path});
+        argv.insert(argv.end(), m_options.begin(), m_options.end());
+        argv.emplace_back("--");
+        argv.insert(argv.end(), program.begin(), program.end());
+        return argv;
+    }
+
+    layered_image pack(const build_context& context) const {
+        layered_image result;
+        result.layers.push_back(pack_layer(context, tree(), m_folder));
+        return result;
+    }
+
+private:
+    std::string tree() const { return m_folder + ".tree"; }
+
+    /// Rebuilds from their entries the folders that need new mount points.
+    void show_entries(const std::string& directory, words& argv) const {
+        for (const std::string& name : names_in(m_root + directory + "/")) {
+            std::string path = directory;
+            path.append("/").append(name);
+            if (m_mounts.contains(path) || (m_root.empty() && path == prepared_image::packages_path)) continue;
+            const auto below = m_mounts.lower_bound(path + "/");
+            const unsigned type = type_of(m_root + path);
+            if (type == S_IFLNK) {
+                argv.insert(argv.end(), {"--symlink", link_target(m_root + path), path});
+            } else if (type == S_IFDIR && below != m_mounts.end() && below->first.starts_with(path + "/")) {
+                show_entries(path, argv);
+            } else {
+                argv.insert(argv.end(), {m_root.empty() ? "--dev-bind-try" : "--ro-bind", m_root + path, path});
+            }
+        }
+    }
+
+    std::string m_root;
+    std::string m_folder;
+    std::map<std::string, std::pair<const char*, std::string>> m_mounts;  // by path: the option and the source
+    words m_options;
+};
+
+/// Passes this host's proxies and settings of pip into an image, with the certificates and folders that they name.
+void share_pip_settings(installation& inside) {
+    const char* const home = std::getenv("HOME");
+    const char* const chosen = std::getenv("PIP_CONFIG_FILE");
+    const std::string user = home != nullptr ? home : "";
+    std::string settings;
+    for (const std::string& each : host_variables()) {
+        const std::string name = name_of_variable(each);
+        if (name.starts_with("PIP_")) settings.append(each).append("\n");
+        if (!name.starts_with("PIP_") && !name.ends_with("_PROXY") && !name.ends_with("_proxy")) inside.add_options({"--unsetenv", name});
+    }
+    for (const std::string& each : words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
+        if (each.empty() || (type_of_target(each) != S_IFREG && each != "/dev/null")) continue;
+        inside.mount("/tmp/.pip.conf", "--ro-bind", each);
+        inside.add_options({"--setenv", "PIP_CONFIG_FILE", each == "/dev/null" ? each : "/tmp/.pip.conf"});
+        settings += read_text(each, 1 << 16);
+        break;
+    }
+    for (const std::string& word : split(settings, "= \t\r\n")) {
+        if (!word.starts_with("/dev/")) inside.share(word.starts_with("file://") ? word.substr(7) : word, false);
+    }
+    inside.add_options({"--setenv", "HOME", "/tmp"});
+}
+
+/// Without a base, the hosts may have another Python or none, so the image gets this machine's.
+void add_host_python(const build_context& context, layered_image& to) {
+    const std::string prefix = std::string(prepared_image::packages_path) + "/python";
+    const std::string failure = "cannot copy this machine's Python for pip";
+    const std::string identity = context.run({"python3", "-ISc", "import os, sys; print(os.__file__, sys.version)"}, failure);
+    const layer_maker copy = [&](const std::string& folder) {
+        context.report("copying this machine's Python");
+        make_directories(folder + ".tree" + prefix);
+        context.run({"python3", "-c", copy_python_script, folder + ".tree" + prefix}, failure, tool_output::shown);
+        return installation("", prefix, folder).pack(context);
+    };
+    add_layers(to, cached_build(context, hash_of_fields({"python", identity, copy_python_script}), context.options().rebuilds, copy));
+    to.prepend("PATH", prefix + "/bin");
+    to.prepend("LD_LIBRARY_PATH", prefix + "/libraries");
+}
+
+std::string joined(const words& all) {
+    std::string text;
+    for (const std::string& each : all) text.append(text.empty() ? "" : " ").append(each);
+    return text;
+}
+
+/// Returns what activation sets, apart from the state of the shell.
+words activated_variables(const std::string& printed) {
+    const words before = host_variables();
+    words added = split(printed, {"\0", 1});
+    std::erase_if(added, [&](const std::string& each) {
+        const std::string name = name_of_variable(each);
+        const bool is_of_shell = name == "PATH" || name == "PWD" || name == "OLDPWD" || name == "SHLVL" || name == "PS1" ||
+                                 name.starts_with('_') || name.starts_with("CONDA_") || name.starts_with("MAMBA_");
+        return is_of_shell || name == each || name.find('\n') != std::string::npos || std::binary_search(before.begin(), before.end(), each);
+    });
+    return added;
+}
+
+}  // namespace
+
+void add_conda(const build_context& context, layered_image& to, const words& arguments) {
+    const std::string prefix = std::string(prepared_image::packages_path) + "/conda";
+    if (to.variable("CONDA_PREFIX") == prefix) throw image_error("an image has one conda environment; name all its packages in one step");
+    const layer_maker install = [&](const std::string& folder) {
+        const std::string failure = "cannot install with micromamba (" + joined(arguments) + ")";
+        const std::string program = require_tool("micromamba", failure);
+        context.report("installing with micromamba: " + joined(arguments));
+        // micromamba wants to create the prefix itself.
+        installation on_host("", prepared_image::packages_path, folder);
+        on_host.add_options({"--unsetenv", "PYTHONPATH", "--setenv", "PYTHONNOUSERSITE", "1"});
+        words command{program, "create", "--yes", "--always-copy", "--prefix", prefix};
+        command.insert(command.end(), arguments.begin(), arguments.end());
+        context.run(on_host.command(command), failure, tool_output::shown);
+        const std::string printed = context.run(on_host.command({program, "run", "--prefix", prefix, "env", "-0"}), failure);
+        layered_image result = on_host.pack(context);
+        result.environment = activated_variables(printed);
+        return result;
+    };
+    const std::string key = hash_of_fields({"conda", local_inputs(arguments, "").finish_key()});
+    const layered_image added = cached_build(context, key, context.options().rebuilds, install);
+    add_layers(to, added);
+    for (const std::string& each : added.environment) to.set_variable(name_of_variable(each), each.substr(each.find('=') + 1));
+    to.prepend("PATH", prefix + "/bin");
+    to.set_variable("CONDA_PREFIX", prefix);
+}
+
+void add_pip(const build_context& context, layered_image& to, const words& arguments) {
+    const std::string failure = "cannot install with pip (" + joined(arguments) + ")";
+    held_folder root = unpack(context, to);
+    const auto find_python = [&] {
+        const std::string found = find_program(to, root.path, "python3");
+        return found.empty() ? find_program(to, root.path, "python") : found;
+    };
+    if (find_python().empty() && !to.has_base) {
+        add_host_python(context, to);
+        root = unpack(context, to);
+    }
+    const std::string python = find_python();
+    if (python.empty()) throw image_error(failure + ": the image has no python3 in its PATH; add one, for example with conda");
+    to.set_variable("PYTHONNOUSERSITE", "1");
+    const std::string prefix = std::string(prepared_image::packages_path) + "/pip-" + std::to_string(to.layers.size());
+    local_inputs inputs(arguments, to.has_base ? root.path : "");
+    const layer_maker install = [&](const std::string& folder) {
+        context.report("installing with pip: " + joined(arguments));
+        installation inside(to.has_base ? root.path : "", prefix, folder);
+        if (to.has_base) {
+            share_pip_settings(inside);
+            for (const std::string& each : inputs.paths()) inside.share(each, true);
+            const std::string start = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;
+            inside.add_options({"--dir", start, "--chdir", start, "--setenv", "PATH", to.search_path()});
+        } else {
+            const std::string packages = prepared_image::packages_path + std::string("/");
+            for (const std::string& each : names_in(root.path + packages)) inside.mount(packages + each, "--ro-bind", root.path + packages += each);
+            inside.add_options({"--unsetenv", "PYTHONPATH", "--unsetenv", "PYTHONHOME"});
+        }
+        for (const std::string& each : to.environment) {
+            const std::string name = name_of_variable(each);
+            const char* const further = !to.has_base && (name == "PATH" || name == "LD_LIBRARY_PATH") ? std::getenv(name.c_str()) : nullptr;
+            inside.add_options({"--setenv", name, to.variable(name) + (further != nullptr ? std::string(":") + further : "")});
+        }
+        words command{python, "-c", pip_script, prefix};
+        command.insert(command.end(), arguments.begin(), arguments.end());
+        context.run(inside.command(command), failure, tool_output::shown);
+        return inside.pack(context);
+    };
+    const std::string key = hash_of_fields({"pip", to.digest(), inputs.finish_key(), pip_script});
+    add_layers(to, cached_build(context, key, context.options().rebuilds, install));
+    // The scripts of lower layers, such as torchrun, name their own interpreter.
+    if (to.has_base || !to.variable("CONDA_PREFIX").empty()) to.prepend("PYTHONPATH", prefix + "/site");
+    to.prepend("PATH", prefix + "/bin");
+    to.set_variable("VIRTUAL_ENV", prefix);
+}
+
+}  // namespace covey::detail::images

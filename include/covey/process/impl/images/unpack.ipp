@@ -1,0 +1,145 @@
+// Unpacked root file systems, in images-v1/HASH.
+#include <covey/process/detail/image_builder.hpp>
+#include <covey/process/detail/image_inputs.hpp>
+
+#include <atomic>
+#include <cerrno>
+#include <system_error>
+
+#include <fcntl.h>
+#include <unistd.h>
+
+namespace covey::detail::images {
+
+namespace {
+
+std::string root_path(const build_context& context, const words& hashes, std::size_t count) {
+    hasher name;
+    for (std::size_t i = 0; i < count; ++i) name.add(hashes[i]);
+    return context.cache() + "/images-v1/" + name.finish();
+}
+
+bool has_working_bubblewrap(const build_context& context) {
+    static std::atomic<bool> has_worked{false};
+    try {
+        if (!has_worked) context.run({"bwrap", "--ro-bind", "/", "/", "/bin/sh", "-c", ":"}, "cannot run bubblewrap");
+        has_worked = true;
+    } catch (const image_error&) {
+        // A machine that only submits jobs need not have it.
+    }
+    return has_worked;
+}
+
+/// Layers replace files and never change them, so two roots can share theirs.
+void link_tree(const std::string& from, const std::string& to) {
+    walk(from, [&](const std::string& path, const struct stat& info) {
+        const std::string copy = to + path.substr(from.size());
+        if ((S_ISDIR(info.st_mode) ? mkdir(copy.c_str(), 0755) : linkat(AT_FDCWD, path.c_str(), AT_FDCWD, copy.c_str(), 0)) != 0)
+            throw std::system_error(errno, std::generic_category(), copy);
+        return true;
+    });
+}
+
+/// Creates `root` with as many of the lowest layers as the cache has unpacked, and returns their number.
+std::size_t start_root(const build_context& context, const words& hashes, const std::string& root) {
+    for (std::size_t count = hashes.size(); count-- > 1;) {
+        const std::optional<held_folder> lower = hold_folder(root_path(context, hashes, count));
+        if (!lower) continue;
+        try {
+            link_tree(lower->path, root);
+            return count;
+        } catch (const std::system_error&) {
+            remove_tree(root);  // this file system has no hard links, or too few
+        }
+    }
+    make_directories(root);
+    return 0;
+}
+
+/// The root is mounted read-only, so mount points must exist beforehand.
+void add_mount_points(const std::string& root) {
+    for (const char* const each : {spare_mount_point, "/dev", "/proc", "/sys", "/tmp", "/etc"}) {
+        if (type_of(root + each) == S_IFDIR) continue;
+        remove_tree(root + each);
+        make_directories(root + each);
+    }
+    chmod((root + "/tmp").c_str(), 01777);  // for the commands of later steps
+    for (const char* const each : host_files_in_image) write_text(root + each, "");
+}
+
+}  // namespace
+
+/// GNU tar does not leave an empty folder. Under bubblewrap it could not: nothing else is writable.
+void extract_archive(const build_context& context, const std::string& archive, const std::string& to) {
+    const std::string failure = "cannot unpack the image";
+    require_tool("tar", failure);
+    make_directories(to);
+    words argv;
+    if (has_working_bubblewrap(context)) argv = {"bwrap", "--ro-bind", "/", "/", "--bind", to, to, "--cap-drop", "ALL", "--die-with-parent"};
+    argv.insert(argv.end(), {"tar", "--extract", "--force-local", "--file", archive, "--directory", to, "--no-same-owner",
+                             "--no-same-permissions", "--delay-directory-restore", "--anchored", "--exclude=dev/*", "--exclude=./dev/*"});
+    context.run(argv, failure + " with tar");
+}
+
+void merge_layer(const std::string& from, const std::string& root) {
+    constexpr std::string_view whiteout = ".wh.";
+    chmod(from.c_str(), S_IRWXU);
+    const words names = names_in(from);
+    const std::string sources = from + "/";
+    const std::string targets = root + "/";
+    // Whiteouts hide only what lower layers have, so they come first.
+    for (const std::string& name : names) {
+        if (!name.starts_with(whiteout)) continue;
+        const std::string hidden = name.substr(whiteout.size());
+        if (hidden.empty() || hidden == "." || hidden == "..") throw image_error("the image has an invalid whiteout, " + name);
+        for (const std::string& each : name == ".wh..wh..opq" ? names_in(root) : words{hidden}) remove_tree(targets + each);
+    }
+    for (const std::string& name : names) {
+        if (name.starts_with(whiteout)) continue;
+        const std::string source = sources + name;
+        const std::string target = targets + name;
+        const bool is_directory = type_of(source) == S_IFDIR;
+        if (!is_directory || type_of(target) != S_IFDIR) remove_tree(target);
+        if (is_directory) {
+            make_directories(target);
+            merge_layer(source, target);
+        } else if (rename(source.c_str(), target.c_str()) != 0) {
+            throw std::system_error(errno, std::generic_category(), target);
+        }
+    }
+}
+
+held_folder unpack(const build_context& context, const words& hashes, const std::function<std::string(std::size_t)>& path_of) {
+    const std::string path = root_path(context, hashes, hashes.size());
+    if (std::optional<held_folder> found = hold_folder(path)) return std::move(*found);
+    const util::descriptor alone = lock_key(context, "root", path.substr(path.rfind('/') + 1));
+    if (std::optional<held_folder> found = hold_folder(path)) return std::move(*found);
+    const scratch_directory scratch(context.scratch());
+    const std::string root = scratch.path() + "/root";
+    const std::string extracted = scratch.path() + "/layer";
+    for (std::size_t i = start_root(context, hashes, root); i < hashes.size(); ++i) {
+        context.report("unpacking layer " + std::to_string(i + 1) + " of " + std::to_string(hashes.size()));
+        extract_archive(context, path_of(i), extracted);
+        merge_layer(extracted, root);
+        remove_tree(extracted);
+    }
+    add_mount_points(root);
+    return publish_folder(context, root, path);
+}
+
+held_folder unpack(const build_context& context, const layered_image& what) {
+    return unpack(context, what.hashes(), [&](std::size_t i) { return what.layers[i].path; });
+}
+
+std::string find_program(const layered_image& what, const std::string& root, const std::string& name) {
+    const bool is_path = name.find('/') != std::string::npos;
+    for (std::string& path : is_path ? words{name} : split(what.search_path(), ":")) {
+        if (!is_path) path.append("/").append(name);
+        const std::string file = root + resolve_in(root, path);
+        struct stat info{};
+        if (path.starts_with('/') && lstat(file.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & S_IXUSR) != 0) return path;
+    }
+    return {};
+}
+
+}  // namespace covey::detail::images
