@@ -1,5 +1,7 @@
 # Defines covey::process. Also part of the installed package.
-covey_add_library(process process/impl process/impl/images process/impl/sandboxes process/impl/remote)
+covey_add_library(process process/impl process/impl/sandboxes process/impl/remote)
+covey_add_library(process_images process/impl/images)  # all that peerd needs
+target_link_libraries(covey_process PUBLIC covey::process_images)
 
 # The agent, which the library embeds and starts for each command and sandbox. Linked statically, it runs in any image.
 covey_folder_sources(covey_agent_source process/impl/agent)
@@ -33,12 +35,11 @@ covey_agent_bytes: .incbin "@covey_agent_bytes@.bin"
 ]])
 set_source_files_properties(${covey_agent_bytes}.cpp PROPERTIES OBJECT_DEPENDS ${covey_agent_bytes}.bin COMPILE_OPTIONS -fno-lto)
 target_sources(covey_process PRIVATE ${covey_agent_bytes}.cpp)
-set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_remote.cpp PROPERTIES
-  COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
 
 # Control code, optimized for size and compile time.
 set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp
-  ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_sandboxes.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
+  ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_sandboxes.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_remote.cpp
+  PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
 
 # Without nlohmann::json, the base of an image can only be a root file system.
 if(NOT TARGET nlohmann_json::nlohmann_json)
@@ -46,7 +47,7 @@ if(NOT TARGET nlohmann_json::nlohmann_json)
 endif()
 if(TARGET nlohmann_json::nlohmann_json)
   set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp APPEND PROPERTY COMPILE_DEFINITIONS COVEY_PROCESS_JSON)
-  target_link_libraries(covey_process PRIVATE nlohmann_json::nlohmann_json)
+  target_link_libraries(covey_process_images PRIVATE nlohmann_json::nlohmann_json)
 endif()
 # Lets peerd drop the functions that it does not use.
 set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:-ffunction-sections>)

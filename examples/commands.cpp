@@ -26,5 +26,5 @@ covey::task<int> print_sizes(std::vector<std::string> files) {
 }
 
 int main(int argc, char** argv) {
-    return covey::run(argc, argv, [](covey::peer& self) { return print_sizes({self.args().begin(), self.args().end()}); });
+    return covey::run(argc, argv, [](covey::peer& self) { return print_sizes({self.args().begin() + 1, self.args().end()}); });
 }

@@ -1,9 +1,10 @@
 // Runs an untrusted shell script in a sandbox, on any peer.
-//   sandbox [IMAGE [SCRIPT]]    IMAGE is a registry reference, an archive, or a folder with a root file system
+//   sandbox IMAGE SCRIPT    IMAGE is a registry reference, an archive, or a folder with a root file system
 #include <covey/covey.hpp>
 #include <covey/process.hpp>
 
 #include <cstdio>
+#include <stdexcept>
 #include <string>
 
 using namespace std::chrono_literals;
@@ -21,7 +22,7 @@ covey::task<int> run_untrusted(std::string reference, std::string script) {
 
 int main(int argc, char** argv) {
     return covey::run(argc, argv, [](covey::peer& self) {
-        const auto args = self.args();
-        return run_untrusted(args.empty() ? "busybox" : args[0], args.size() < 2 ? "echo hello from $(hostname); ps" : args[1]);
+        if (self.args().size() != 3) throw std::invalid_argument("usage: sandbox IMAGE SCRIPT");
+        return run_untrusted(self.args()[1], self.args()[2]);
     });
 }

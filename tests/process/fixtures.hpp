@@ -109,6 +109,7 @@ struct two_peers {
     static covey::peer_config config(std::vector<std::string> seeds) {
         covey::peer_config made;
         made.threads = 1;
+        made.memory_mib = 1024;
         made.profile = "lan";
         if (!seeds.empty()) made.resources = {{"licences", 1}};
         made.join = std::move(seeds);

@@ -139,7 +139,7 @@ TEST_CASE("a sandbox cannot read the cluster key or a secret") {
     const std::string key = "5eac7e75eac7e75eac7e75eac7e75eac7e75eac7e75eac7e75eac7e75eac7e70";
     const std::string file = busybox.folder().write("cluster.key", key + "\n");
     fs::permissions(file, fs::perms::owner_read);
-    const std::string script = "cat " + file + "; env; cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline | tr '\\0' ' '; id -u";
+    const std::string script = "cat " + file + "; env; cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline | tr '\\0' ' '; id";
     std::vector<std::string> argv{covey_test::program("process_owner"), "run", busybox.root(), script};
     if (::geteuid() == 0 && GENERATE(false, true)) {  // bubblewrap needs a user namespace for others
         fs::copy_file(argv[0], busybox.folder().file("owner"));
@@ -152,7 +152,7 @@ TEST_CASE("a sandbox cannot read the cluster key or a secret") {
     INFO(owner.out() + owner.err());
     CHECK(code == 0);
     CHECK_THAT(owner.out(), Contains("No such file") && Contains("HOME=/sandbox") && !Contains("5eac7e7") && !Contains("COVEY_KEY") &&
-                                !Contains(" 0\n"));
+                                Contains("uid=") && !Contains("uid=0"));
 }
 
 TEST_CASE("a sandbox reaches no loopback port, and can publish its own") {
@@ -253,6 +253,25 @@ TEST_CASE("another runtime can isolate a sandbox, and is checked") {
     CHECK_THROWS_WITH(with("exec \"$1\" serve"), Contains("process 1"));
     CHECK_THROWS_WITH(with("echo no licence >&2; exit 5"), Contains("exit code 5\nno licence"));
     CHECK_THROWS_AS(on.create({.runtime = "covey-no-such-runtime"}), sandbox_error);
+}
+
+TEST_CASE("gVisor can isolate a sandbox", "[long]") {
+    const busybox_image busybox;
+    if (!busybox) return;
+    if (::geteuid() != 0 || !covey::sync_wait(covey::process::try_run(shell("runsc --version"))).status.ok())
+        return covey_test::skip("it needs root and runsc");
+    hosts on(busybox);
+    const sandbox box = on.create({.max_processes = 20, .disk_mib = 2, .runtime = covey_test::program("gvisor-runtime")});
+    CHECK_THAT(on.output_of(box, "dmesg"), Contains("gVisor"));
+    on.near.run(box.write_file("note", "kept\n"));
+    CHECK(on.output_of(box, "cat note /etc/greeting") == "kept\nfrom the image\n");
+    CHECK(!on.attempt(box, "head -c 3000000 /dev/zero > big").status.ok());
+    CHECK(on.near.run(box.try_run(command("sleep", "600").timeout(100ms))).status.reason == end_reason::timed_out);
+    const covey::process echo = on.near.run(box.start(command("nc", "-ll", "-p", "8080", "-e", "cat")));
+    const covey::endpoint published = on.near.run(box.publish(8080));
+    CHECK(eventually([&] { return exchange(published.port, "ping") == "ping"; }));
+    CHECK_THAT(on.attempt(box, "for i in $(seq 30); do sleep 600 & done").errors, Contains("can't fork"));
+    CHECK(on.near.run(box.stop()) == end_reason::stopped);
 }
 
 TEST_CASE("commands and sandboxes do not outlive their owner", "[waits]") {

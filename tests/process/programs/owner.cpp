@@ -5,6 +5,7 @@
 #include <covey/process.hpp>
 
 #include <cstdio>
+#include <filesystem>
 #include <string>
 #include <vector>
 
@@ -39,8 +40,8 @@ covey::task<int> run(covey::image root, covey::command script, covey::sandbox_op
 
 int main(int argc, char** argv) {
     return covey::run(argc, argv, [](covey::peer& self) {
-        const std::vector<std::string> args(self.args().begin(), self.args().end());
-        const covey::image root = covey::image::from(args.at(1));
+        const std::vector<std::string> args(self.args().begin() + 1, self.args().end());
+        const covey::image root = covey::image::from(std::filesystem::canonical(args.at(1)));  // never a registry
         const covey::command script("sh", "-c", args.at(2));
         if (args[0] == "hold") return hold(self.members().back().id(), root, script);
         covey::sandbox_options options{.timeout = 1h};

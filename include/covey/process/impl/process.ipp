@@ -43,15 +43,33 @@ task<void> stop_quietly(std::shared_ptr<link> running) {
     } catch (const std::exception&) {}  // its peer is lost, and with it the command
 }
 
-/// Each running command keeps up to five descriptors open.
-semaphore& run_permits() {
-    static auto* const permits = [] {
+/// A command's share of the limit of open files, of which it keeps up to five.
+class run_permit {
+public:
+    run_permit() = default;
+    run_permit(const run_permit&) = delete;
+    run_permit& operator=(const run_permit&) = delete;
+    ~run_permit() {
+        if (m_taken != 0) shares().release(m_taken);
+    }
+
+    task<void> acquire() {
         rlimit files{};
         ::getrlimit(RLIMIT_NOFILE, &files);
-        return new semaphore(std::clamp<rlim_t>(files.rlim_cur / 8, 1, 1024));
-    }();
-    return *permits;
-}
+        const std::size_t share = (all_shares - 1) / std::clamp<rlim_t>(files.rlim_cur / 8, 1, 1024) + 1;
+        co_await shares().acquire(share);
+        m_taken = share;
+    }
+
+private:
+    static constexpr std::size_t all_shares = 1 << 20;
+    static semaphore& shares() {
+        static auto* const instance = new semaphore(all_shares);
+        return *instance;
+    }
+
+    std::size_t m_taken = 0;
+};
 
 stream<std::string> pieces_of(std::shared_ptr<link> running, bool from_errors) {
     for (;;) {
@@ -136,8 +154,8 @@ task<command_result> process::try_run(command what) {
     using namespace detail::processes;
     task<launch> preparing = prepare_launch(what.spec());
     launch prepared = co_await std::move(preparing);
-    co_await run_permits().acquire();
-    const std::unique_ptr<semaphore, void (*)(semaphore*)> permit(&run_permits(), [](semaphore* all) { all->release(); });
+    run_permit permit;
+    co_await permit.acquire();
     auto starting = start_here(std::move(prepared));
     auto running = co_await std::move(starting);
     co_return co_await run_to_end(std::move(running));

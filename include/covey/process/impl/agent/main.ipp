@@ -3,12 +3,16 @@
 //   covey-agent serve    is process 1 of a sandbox
 #include <covey/process/impl/agent/server.hpp>
 
+#include <sys/syscall.h>
+
 int main(int argc, char** argv) {
     namespace processes = covey::detail::processes;
     sigset_t all;
     ::sigfillset(&all);
     ::sigprocmask(SIG_SETMASK, &all, nullptr);
-    for (int number = 1; number < NSIG; ++number) std::signal(number, SIG_DFL);
+    // The system call also resets the C library's own signals, which posix_spawn leaves ignored.
+    const std::array<std::uint64_t, 4> default_action{};
+    for (int number = 1; number < NSIG; ++number) ::syscall(SYS_rt_sigaction, number, default_action.data(), nullptr, NSIG / 8);
     ::prctl(PR_SET_NAME, "covey-agent");
     // A command inherits nothing that its owner left open.
     for (const int number : processes::agent::numbered_entries("/proc/self/fd")) {
