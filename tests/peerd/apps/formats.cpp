@@ -21,11 +21,22 @@ TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
     CHECK(manifest.blobs().size() == 4);
     CHECK(manifest.files.at(1).offset == 3);
     CHECK(manifest.encode() == stored);
-    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":2")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":3")), Contains("upgrade"));
     for (const char* const path : {"../x", "/etc/x", "a/../../x", "", ".", "a//b", "a\\u0000b"}) {
         for (const char* const field : {"data/run.sh", "libw.so", "app"})
             CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, field, path)), Contains("invalid bundle"));
     }
+}
+
+TEST_CASE("a version 2 bundle opens") {
+    const std::string stored = sample("bundle-v2");
+    const auto manifest = peerd::bundle_manifest::decode(stored);
+    CHECK(manifest.blobs() == manifest.layers);
+    CHECK(manifest.command == "/covey-env/pip-1/bin/python");
+    CHECK(manifest.directory == "/srv");
+    CHECK_FALSE(manifest.has_base);
+    CHECK(manifest.encode() == stored);
+    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "/srv", "srv")), Contains("not absolute"));
 }
 
 TEST_CASE("version 1 schedules and apps open") {

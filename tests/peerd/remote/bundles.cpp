@@ -142,12 +142,12 @@ TEST_CASE("a layer does not write or remove through the links of a lower one") {
     fs::create_symlink(files.file("outside"), files.file("root/door"));
     files.write("layer/door/.wh.kept", "");
     files.write("layer/door/new", "2");
-    peerd::merge_layer(files.file("layer"), files.file("root"));
+    covey::detail::images::merge_layer(files.file("layer"), files.file("root"));
     CHECK(fs::exists(files.file("outside/kept")));
     CHECK_FALSE(fs::exists(files.file("outside/new")));
     CHECK(read_file(files.file("root/door/new")) == "2");
     files.write("bad/.wh...", "");
-    CHECK_THROWS_WITH(peerd::merge_layer(files.file("bad"), files.file("root")), Contains("invalid whiteout"));
+    CHECK_THROWS_WITH(covey::detail::images::merge_layer(files.file("bad"), files.file("root")), Contains("invalid whiteout"));
 }
 
 TEST_CASE("a program runs in an OCI image with whiteouts, and in a root file system") {

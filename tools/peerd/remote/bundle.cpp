@@ -1,20 +1,14 @@
 #include <peerd/remote/bundle.hpp>
 
-#include <peerd/launch/tool.hpp>
 #include <peerd/remote/image.hpp>
 #include <peerd/remote/libraries.hpp>
 
 #include <algorithm>
-#include <cerrno>
-#include <ctime>
 #include <filesystem>
 #include <fstream>
 #include <map>
 #include <set>
 #include <stdexcept>
-#include <system_error>
-
-#include <sys/stat.h>
 
 namespace peerd {
 
@@ -22,46 +16,50 @@ namespace {
 
 namespace fs = std::filesystem;
 
-/// Returns one of 4096 symbolic links, each of which holds the identity and the hash of one file. Empty: there is no private cache.
-fs::path remembered_hash_slot(const struct stat& file) {
-    try {
-        const program_store cache(fs::path(program_store::usual_directory()).replace_filename("hashes-v1"), 0);
-        return fs::path(cache.directory()) / std::to_string((file.st_ino ^ file.st_dev) % 4096);
-    } catch (const std::runtime_error&) {
-        return {};
-    }
-}
-
-/// Every write changes a file's ctime, unless it falls into the same clock tick as the previous one. So new files are not remembered.
-std::string remembered_hash(const std::string& path) {
-    struct stat info{};
-    if (stat(path.c_str(), &info) != 0) throw std::system_error(errno, std::generic_category(), path);
-    const bool is_settled = info.st_ctim.tv_sec + 2 < std::time(nullptr);
-    const fs::path slot = is_settled ? remembered_hash_slot(info) : fs::path();
-    const std::string identity = std::to_string(info.st_dev) + "-" + std::to_string(info.st_ino) + "-" + std::to_string(info.st_size) +
-                                 "-" + std::to_string(info.st_ctim.tv_sec) + "-" + std::to_string(info.st_ctim.tv_nsec) + "-";
-    std::error_code ignored;
-    const std::string known = fs::read_symlink(slot, ignored);
-    if (known.starts_with(identity) && is_hash(known.substr(identity.size()))) return known.substr(identity.size());
-    std::string hash = hash_of_file(path);
-    fs::remove(slot, ignored);
-    fs::create_symlink(identity + hash, slot, ignored);
-    return hash;
-}
-
 class bundle_collector {
 public:
-    explicit bundle_collector(const std::string& program) : m_program(program) {
+    bundle_collector(const std::string& program, bool is_in_image) {
         m_manifest.name = fs::path(program).filename();
-        m_manifest.program = add_blob(program);
+        if (is_in_image) {
+            m_manifest.command = program;
+        } else {
+            m_manifest.program = add_blob(program);
+        }
     }
 
-    void add_libraries(const std::vector<std::string>& plugins) {
-        for (const auto& [name, path] : find_libraries(m_program, plugins)) {
+    void add_libraries(const std::string& program, const std::vector<std::string>& plugins) {
+        for (const auto& [name, path] : find_libraries(program, plugins)) {
             const library_source source = source_of_library(name);
             if (source != library_source::host) m_manifest.libraries.push_back({name, add_blob(path), source != library_source::bundle});
         }
     }
+
+    bundle collect(const bundle_options& options) {
+        if (!options.working_directory.empty()) add_working_directory(options.working_directory);
+        for (const std::string& each : options.files) add_named_files(each);
+        bundle all;
+        if (options.has_image()) all.image = build_image(options);
+        if (all.image) add_image(*all.image);
+        add_files();
+        all.program = all.hash = m_manifest.program;
+        all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
+        all.version = m_manifest.version();
+        if (all.has_files || !m_manifest.libraries.empty()) {
+            const std::string encoded = m_manifest.encode();
+            bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
+            all.hash = add_data(encoded);
+        }
+        auto last = m_blobs.extract(all.hash);
+        for (auto& [hash, each] : m_blobs) all.blobs.push_back(std::move(each));
+        all.blobs.push_back(std::move(last.mapped()));
+        return all;
+    }
+
+private:
+    static constexpr std::size_t max_files = 100'000;
+    static constexpr int max_depth = 32;
+    static constexpr std::uint64_t max_packed_file_bytes = 64 << 10;
+    static constexpr std::size_t pack_bytes = std::size_t{2} << 20;
 
     void add_working_directory(const std::string& directory) {
         if (!fs::is_directory(directory)) throw std::runtime_error("--working-dir " + directory + " is not a directory");
@@ -83,54 +81,17 @@ public:
         add_tree(source, name, fs::canonical(source), 0);
     }
 
-    void add_image(const std::string& image) {
-        if (fs::exists(image + "/oci-layout")) {
-            oci_image layout = read_oci_layout(image);
-            for (const std::string& hash : layout.layers) {
-                const fs::path path = fs::path(image) / "blobs/sha256" / hash;
-                if (add_blob(path) != hash) throw std::runtime_error(path.string() + " is damaged: it does not match its digest");
-            }
-            m_manifest.layers = std::move(layout.layers);
-            m_manifest.environment = std::move(layout.environment);
-        } else if (fs::is_directory(image)) {
-            const auto folder =
-                std::make_shared<scratch_directory>(fs::path(program_store::usual_directory()).replace_filename("archives"));
-            const std::string archive = folder->path() + "/root.tar";
-            run_tool({"tar", "--create", "--force-local", "--file", archive, "--directory", image, "--format=gnu", "--sort=name",
-                      "--mtime=@0", "--owner=0", "--group=0", "--numeric-owner", "--one-file-system", "."},
-                     "cannot pack " + image);
-            m_manifest.layers = {add_blob(archive)};
-            m_blobs[m_manifest.layers.front()].folder = folder;
-        } else {
-            m_manifest.layers = {add_blob(image)};
-        }
+    void add_image(const layered_image& image) {
+        for (const auto& [hash, path] : image.layers) m_blobs.emplace(hash, bundle::blob{hash, fs::file_size(path), path, {}});
+        m_manifest.layers = image.hashes();
+        m_manifest.environment = image.environment;
+        m_manifest.has_base = image.has_base;
+        if (!m_manifest.command.empty()) m_manifest.directory = image.directory;
     }
-
-    bundle finish() {
-        add_files();
-        bundle all;
-        all.program = all.hash = m_manifest.program;
-        all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
-        if (all.has_files || !m_manifest.libraries.empty()) {
-            const std::string encoded = m_manifest.encode();
-            bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
-            all.hash = add_data(encoded);
-        }
-        auto last = m_blobs.extract(all.hash);
-        for (auto& [hash, each] : m_blobs) all.blobs.push_back(std::move(each));
-        all.blobs.push_back(std::move(last.mapped()));
-        return all;
-    }
-
-private:
-    static constexpr std::size_t max_files = 100'000;
-    static constexpr int max_depth = 32;
-    static constexpr std::uint64_t max_packed_file_bytes = 64 << 10;
-    static constexpr std::size_t pack_bytes = std::size_t{2} << 20;
 
     std::string add_blob(const std::string& path) {
-        std::string hash = remembered_hash(path);
-        m_blobs.emplace(hash, bundle::blob{hash, fs::file_size(path), path, {}, {}});
+        std::string hash = covey::detail::images::remembered_hash(path);
+        m_blobs.emplace(hash, bundle::blob{hash, fs::file_size(path), path, {}});
         return hash;
     }
 
@@ -138,7 +99,7 @@ private:
         hasher content;
         content.add(data);
         std::string hash = content.finish();
-        m_blobs.emplace(hash, bundle::blob{hash, data.size(), {}, data, {}});
+        m_blobs.emplace(hash, bundle::blob{hash, data.size(), {}, data});
         return hash;
     }
 
@@ -197,7 +158,6 @@ private:
         for (const std::size_t index : std::exchange(m_packed, {})) m_manifest.files[index].blob = hash;
     }
 
-    std::string m_program;
     bundle_manifest m_manifest;
     std::map<std::string, bundle::blob> m_blobs;
     std::map<std::string, fs::path> m_sources;  // by destination
@@ -217,12 +177,15 @@ std::vector<std::string> bundle::parts() const {
 }
 
 bundle collect_bundle(const std::string& program, const bundle_options& options) {
-    bundle_collector collector(program);
-    if (!options.no_libraries) collector.add_libraries(options.libraries);
-    if (!options.working_directory.empty()) collector.add_working_directory(options.working_directory);
-    for (const std::string& each : options.files) collector.add_named_files(each);
-    if (!options.image.empty()) collector.add_image(options.image);
-    return collector.finish();
+    bundle_collector collector(program, false);
+    if (!options.no_libraries) collector.add_libraries(program, options.libraries);
+    return collector.collect(options);
+}
+
+bundle collect_image_bundle(const std::string& command, const bundle_options& options) {
+    if (!options.libraries.empty())
+        throw std::runtime_error("--library is for a program of this machine, but " + command + " is the image's; use --files");
+    return bundle_collector(command, true).collect(options);
 }
 
 }  // namespace peerd

@@ -10,21 +10,31 @@
 #include <string_view>
 #include <vector>
 
+namespace covey::detail::images {
+struct layered_image;
+}
+
 namespace peerd {
+
+using covey::detail::images::layered_image;
 
 struct bundle_options {
     std::vector<std::string> files;      ///< "SOURCE" or "SOURCE=DESTINATION"
     std::string working_directory;       ///< its contents become the job's working directory
     std::vector<std::string> libraries;  ///< those that the program loads with dlopen
-    std::string image;                   ///< an OCI image layout, a root file system, or a tar archive of one
+    std::string image;                   ///< as for covey::image::from
     bool no_libraries = false;
+    std::string conda;  ///< an environment file
+    std::string pip;    ///< a requirements file
+    bool rebuilds = false;
+    std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
 
-    bool has_image() const { return !image.empty(); }
+    bool has_image() const { return !image.empty() || !conda.empty() || !pip.empty(); }
 };
 
 /// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.
 struct bundle_manifest {
-    static constexpr unsigned version = 1;
+    static constexpr unsigned max_version = 2;
     static constexpr std::string_view magic{"\0covey-bundle\n", 14};
     static constexpr std::size_t max_bytes = std::size_t{32} << 20;
 
@@ -43,12 +53,18 @@ struct bundle_manifest {
     };
 
     std::string name;     ///< of the program's file
-    std::string program;  ///< its blob
+    std::string program;  ///< its blob; empty if there is a `command`
     std::vector<library> libraries;
     std::vector<file> files;
     std::vector<std::string> layers;       ///< tar archives, lowest first
     std::vector<std::string> environment;  ///< of the image, "NAME=value"
+    // Version 2:
+    std::string command;    ///< the path of a program of the image
+    std::string directory;  ///< of the image, in which that starts if the job has no files
+    bool has_base = true;   ///< false: the layers only add packages to the host's system
 
+    /// Returns the oldest format that can express it.
+    unsigned version() const { return command.empty() && has_base ? 1 : 2; }
     std::string encode() const;
     /// Throws std::runtime_error for a damaged or newer manifest, and for a path that leaves the job's folder.
     static bundle_manifest decode(std::string_view bytes);
@@ -62,13 +78,14 @@ struct bundle {
         std::uint64_t bytes = 0;
         std::string path;  ///< empty: `data` has the content
         std::string data;
-        std::shared_ptr<scratch_directory> folder;  ///< owns `path` if that is temporary
     };
 
     std::string hash;         ///< of the manifest, or of a program that needs nothing else
     std::string program;      ///< the hash of the program alone
     bool has_files = false;   ///< or an image
     std::vector<blob> blobs;  ///< the one named by `hash` is last
+    unsigned version = 1;     ///< of the manifest
+    std::shared_ptr<const layered_image> image;  ///< keeps the files of the layers
 
     /// Returns the hashes of all other blobs, for job_spec::blobs.
     std::vector<std::string> parts() const;
@@ -76,6 +93,8 @@ struct bundle {
 
 /// Reads and hashes everything that `program`, a path, needs. Blocks. Throws std::runtime_error.
 bundle collect_bundle(const std::string& program, const bundle_options& options);
+/// The same for a program of the image, at the path `command`.
+bundle collect_image_bundle(const std::string& command, const bundle_options& options);
 
 /// Returns nothing if the file is a plain program. Throws as `decode`.
 std::optional<bundle_manifest> read_manifest(const std::string& path);

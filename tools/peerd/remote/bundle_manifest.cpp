@@ -25,6 +25,9 @@ void check_manifest(const bundle_manifest& manifest) {
     for (const std::string& each : manifest.blobs()) require_in_manifest(is_hash(each), "a part has no SHA-256 hash");
     for (const std::string& each : manifest.environment)
         require_in_manifest(each.find('=') != std::string::npos, "a variable has no value");
+    for (const std::string& each : {manifest.command, manifest.directory})
+        require_in_manifest(each.empty() || each.starts_with('/'), "a path in the image is not absolute");
+    require_in_manifest(manifest.version() == 1 || !manifest.layers.empty(), "the image has no layers");
 }
 
 }  // namespace
@@ -41,8 +44,13 @@ bool is_contained_path(std::string_view path) {
 
 std::string bundle_manifest::encode() const {
     using nlohmann::json;
-    json all = {{"version", version},         {"name", name},           {"program", program},        {"layers", layers},
+    json all = {{"version", version()},         {"name", name},           {"program", program},        {"layers", layers},
                 {"libraries", json::array()}, {"files", json::array()}, {"environment", environment}};
+    if (version() >= 2) {
+        all["command"] = command;
+        all["directory"] = directory;
+        all["base"] = has_base;
+    }
     for (const library& each : libraries)
         all["libraries"].push_back({{"name", each.name}, {"blob", each.blob}, {"fallback", each.is_fallback}});
     for (const file& each : files) {
@@ -63,8 +71,14 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
     try {
         const json all = json::parse(bytes.substr(magic.size()));
         require_in_manifest(all.at("version").is_number_unsigned(), "the version is not a number");
-        if (const auto stored = all.at("version").get<std::uint64_t>(); stored != version)
+        const auto stored = all.at("version").get<std::uint64_t>();
+        if (stored == 0 || stored > max_version)
             throw std::runtime_error("the bundle has format version " + std::to_string(stored) + "; upgrade peerd on this machine");
+        if (stored >= 2) {
+            all.at("command").get_to(manifest.command);
+            all.at("directory").get_to(manifest.directory);
+            all.at("base").get_to(manifest.has_base);
+        }
         all.at("name").get_to(manifest.name);
         all.at("program").get_to(manifest.program);
         all.at("layers").get_to(manifest.layers);
@@ -83,7 +97,7 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
 
 std::vector<std::string> bundle_manifest::blobs() const {
     std::set<std::string> all(layers.begin(), layers.end());
-    all.insert(program);
+    if (command.empty()) all.insert(program);
     for (const library& each : libraries) all.insert(each.blob);
     for (const file& each : files) {
         if (!each.blob.empty()) all.insert(each.blob);

@@ -1,6 +1,8 @@
 #include <peerd/remote/bundle_transfer.hpp>
 
+#include <peerd/launch/job.hpp>
 #include <peerd/remote/deploy.hpp>
+#include <peerd/remote/image.hpp>
 #include <peerd/remote/job_host.hpp>
 #include <peerd/remote/workspace.hpp>
 
@@ -8,6 +10,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
 
+#include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <sstream>
@@ -18,7 +21,7 @@
 namespace peerd {
 
 /// Returns the newest manifest format that this daemon opens.
-std::uint32_t bundle_format() { return bundle_manifest::version; }
+std::uint32_t bundle_format() { return bundle_manifest::max_version; }
 
 namespace {
 
@@ -41,14 +44,25 @@ covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
     }
 }
 
-covey::task<bool> opens_bundles(covey::peer_id daemon) {
+/// Returns 0 for a daemon that predates bundles.
+covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
     try {
-        const std::uint32_t format = co_await covey::remote(covey::on(daemon), bundle_format);
-        co_return format >= bundle_manifest::version;
+        co_return co_await covey::remote(covey::on(daemon), bundle_format);
     } catch (const covey::error& e) {
         if (e.code() != covey::errc::unknown_function) throw;
     }
-    co_return false;
+    co_return 0;
+}
+
+/// Finds a program that the image, if there is one, does not have.
+std::string local_path_of(const std::string& program, const bundle_options& options) {
+    try {
+        return path_of(program);
+    } catch (start_failure& failure) {
+        const std::string missing = program + ": no such program";
+        if (options.has_image() && failure.what.starts_with(missing)) failure.what.insert(missing.size(), " in the image or on this machine");
+        throw;
+    }
 }
 
 }  // namespace
@@ -72,11 +86,29 @@ std::string path_of(const std::string& program) {
     return found;
 }
 
-bundle collect_program(const std::string& name, const bundle_options& options) { return collect_bundle(path_of(name), options); }
+bundle collect_program(const std::string& name, const bundle_options& options) {
+    bundle_options complete = options;
+    if (options.has_image()) complete.built = build_image(options);
+    const std::string command = complete.built ? program_in_image(*complete.built, name) : "";
+    return command.empty() ? collect_bundle(local_path_of(name, options), complete) : collect_image_bundle(command, complete);
+}
 
-int use_local_image(job_options&, bundle_options& options, bool has_other_hosts) {
-    if (options.has_image() && !has_other_hosts) throw std::runtime_error("--image requires --address");
-    return 0;
+int use_local_image(job_options& job, bundle_options& options, bool has_other_hosts) {
+    if (!options.has_image()) return 0;
+    try {
+        options.built = build_image(options);
+        const std::string command = program_in_image(*options.built, job.argv[0]);
+        const std::string file = command.empty() ? std::filesystem::absolute(local_path_of(job.argv[0], options)).string() : command;
+        // A program that was compiled for this machine needs the image only elsewhere.
+        const bool has_packages = !options.conda.empty() || !options.pip.empty();
+        if (has_other_hosts && command.empty() && !has_packages && covey::detail::images::read_text(file, 4) == "\177ELF") return 0;
+        const auto folder = std::make_shared<const workspace>(file, !command.empty(), options);
+        job.adjust = [folder](program& what) { folder->apply(what); };
+        return 0;
+    } catch (const start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        return failure.exit_code;
+    }
 }
 
 std::vector<std::string> job_environment(const std::vector<std::string>& given) {
@@ -96,7 +128,10 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given) 
 }
 
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
-    const bool is_whole = co_await opens_bundles(to);
+    const std::uint32_t format = co_await bundle_format_of(to);
+    const bool is_whole = format >= what.version;
+    if (!is_whole && what.version > 1)
+        throw std::runtime_error("this peerd is too old for --conda, --pip and the programs of an image; upgrade it");
     if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
     sent_bundle sent;
     sent.hash = is_whole ? what.hash : what.program;

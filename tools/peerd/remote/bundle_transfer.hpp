@@ -13,7 +13,7 @@ struct launch_options;
 
 /// Finds a program as exec does. Throws start_failure.
 std::string path_of(const std::string& program);
-/// Collects the program that a command line names. Blocks. Throws start_failure and std::runtime_error.
+/// Collects the program that a command line names: the image's, or else this machine's. Blocks. Throws start_failure and std::runtime_error.
 bundle collect_program(const std::string& name, const bundle_options& options);
 /// Sets `job.adjust` if the processes on this machine are to run in the image. Returns 0, or an exit code after printing the reason.
 int use_local_image(job_options& job, bundle_options& options, bool has_other_hosts);

@@ -1,127 +1,84 @@
 #include <peerd/remote/image.hpp>
 
 #include <peerd/launch/tool.hpp>
-
-#include <nlohmann/json.hpp>
+#include <peerd/remote/libraries.hpp>
 
 #include <algorithm>
-#include <filesystem>
-#include <fstream>
+#include <cstdlib>
 #include <stdexcept>
 
-#include <fcntl.h>
-#include <sys/file.h>
-#include <sys/stat.h>
-#include <sys/utsname.h>
+#include <unistd.h>
 
 namespace peerd {
 
 namespace {
 
-namespace fs = std::filesystem;
+namespace images = covey::detail::images;
 
-constexpr std::size_t max_unused_images = 2;
-constexpr const char* host_files_in_image[] = {"/etc/resolv.conf", "/etc/hosts"};
-
-std::string oci_hash(const nlohmann::json& reference) {
-    const std::string digest = reference.at("digest");
-    if (!digest.starts_with("sha256:") || !is_hash(digest.substr(7)))
-        throw std::runtime_error("the image has a digest that is not SHA-256");
-    return digest.substr(7);
+images::build_context context_of_user(bool rebuilds) {
+    return images::build_context({.progress_fd = STDERR_FILENO, .checks_registry = true, .rebuilds = rebuilds});
 }
 
-nlohmann::json oci_document(const std::string& directory, const nlohmann::json& reference) {
-    const std::string hash = oci_hash(reference);
-    const std::string path = directory + "/blobs/sha256/" + hash;
-    if (hash_of_file(path) != hash) throw std::runtime_error(path + " is damaged: it does not match its digest");
-    return nlohmann::json::parse(std::ifstream(path));
-}
+/// A program inherits the signals that its wrapper ignores, and an image may have nothing that resets them. So the host's env does that,
+/// with the host's loader and libraries.
+struct signal_reset {
+    std::vector<std::string> mounts;
+    std::vector<std::string> command;  // empty if this host's env cannot do it
 
-nlohmann::json choose_oci_manifest(const nlohmann::json& index) {
-    utsname system{};
-    uname(&system);
-    const std::string machine = system.machine;
-    const std::string wanted = machine == "x86_64" ? "amd64" : machine == "aarch64" ? "arm64" : machine;
-    std::vector<nlohmann::json> fitting;
-    for (const nlohmann::json& each : index.at("manifests")) {
-        if (!each.contains("platform") || (each["platform"].at("architecture") == wanted && each["platform"].at("os") == "linux"))
-            fitting.push_back(each);
+    signal_reset() {
+        const std::string env = "/usr/bin/env";
+        const std::string folder = workspace_in_image + "/host/";
+        try {
+            run_tool({env, reset_signals_option, "/bin/sh", "-c", ":"}, env);
+            std::map<std::string, std::string> files = find_libraries(env, {});
+            files["env"] = env;
+            if (const std::string loader = read_elf(env).interpreter; !loader.empty()) {
+                files["loader"] = loader;
+                command = {folder + "loader", "--library-path", folder};
+            }
+            command.insert(command.end(), {folder + "env", reset_signals_option});
+            mounts = {"--tmpfs", folder};
+            for (const auto& [name, path] : files) mounts.insert(mounts.end(), {"--ro-bind", path, folder + name});
+        } catch (const std::runtime_error&) {
+            // Programs that do not handle SIGTERM are then killed after the grace period.
+        }
     }
-    if (fitting.size() == 1) return fitting.front();
-    throw std::runtime_error("the image layout has " + std::to_string(fitting.size()) + " images for linux/" + wanted +
-                             "; export exactly one");
+};
+
+const signal_reset& host_signal_reset() {
+    static const signal_reset found;
+    return found;
 }
 
-bool is_real_directory(const fs::path& path) { return fs::is_directory(fs::symlink_status(path)); }
-
-std::vector<std::string> names_in_directory(const fs::path& directory) {
-    std::vector<std::string> names;
-    for (const fs::directory_entry& each : fs::directory_iterator(directory)) names.push_back(each.path().filename());
-    return names;
-}
-
-/// tar sees nothing writable but the empty directory, whatever the archive holds.
-void extract_layer(const std::string& archive, const std::string& to) {
-    fs::create_directory(to);
-    run_tool({"bwrap",
-              "--ro-bind",
-              "/",
-              "/",
-              "--bind",
-              to,
-              to,
-              "--cap-drop",
-              "ALL",
-              "--die-with-parent",
-              "tar",
-              "--extract",
-              "--force-local",
-              "--file",
-              archive,
-              "--directory",
-              to,
-              "--no-same-owner",
-              "--no-same-permissions",
-              "--delay-directory-restore",
-              "--anchored",
-              "--exclude=dev/*",
-              "--exclude=./dev/*"},
-             "cannot unpack the image with bubblewrap and tar");
-}
-
-/// The root is mounted read-only, so mount points must exist beforehand.
-void add_mount_points(const std::string& root) {
-    for (const char* const each : {unpacked_image::mount_point, "/dev", "/proc", "/sys", "/tmp", "/etc"}) {
-        if (is_real_directory(root + each)) continue;
-        remove_tree(root + each);
-        fs::create_directory(root + each);
+/// The image is read-only, but programs keep caches in their home. What the build has put into root's stays visible there.
+void add_home(std::vector<std::string>& environment, const std::string& root, const std::string& workspace, const folder_mounts& mounts) {
+    const char* const inherited = std::getenv("HOME");
+    const auto is_in_home = [&](const auto& mount) { return (mount.first + "/").starts_with(std::string(inherited) + "/"); };
+    if (!value_after(environment, "HOME").empty() || (inherited != nullptr && std::any_of(mounts.begin(), mounts.end(), is_in_home))) return;
+    environment.push_back("HOME=" + workspace_in_image + "/home");
+    const std::string home = workspace + "/home/";
+    images::make_directories(home);
+    if (images::type_of(root + "/root") != S_IFDIR) return;
+    for (const std::string& name : images::names_in(root + "/root")) {
+        [[maybe_unused]] const int may_exist = symlink(("/root/" + name).c_str(), (home + name).c_str());
     }
-    for (const char* const each : host_files_in_image) {
-        remove_tree(root + each);
-        const std::ofstream empty(root + each);
-    }
-}
-
-descriptor lock_image(const std::string& path, int how) {
-    descriptor directory(open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    return directory && flock(directory.get(), how) == 0 && fs::exists(path) ? std::move(directory) : descriptor();
-}
-
-/// Moves them into `trash` first, so that a partly removed image is never found.
-void evict_images(const fs::path& images, const fs::path& trash) {
-    std::map<fs::path, descriptor> unused;
-    std::vector<std::pair<fs::file_time_type, fs::path>> by_age;
-    for (const fs::directory_entry& each : fs::directory_iterator(images)) {
-        descriptor lock = lock_image(each.path(), LOCK_EX | LOCK_NB);
-        if (!lock) continue;
-        unused.emplace(each.path(), std::move(lock));
-        by_age.emplace_back(each.last_write_time(), each.path());
-    }
-    std::sort(by_age.begin(), by_age.end());
-    for (std::size_t i = 0; i + max_unused_images < by_age.size(); ++i) fs::rename(by_age[i].second, trash / by_age[i].second.filename());
 }
 
 }  // namespace
+
+std::string value_after(const std::vector<std::string>& changes, const std::string& name, std::string value) {
+    for (const std::string& each : changes) {
+        if (each.starts_with(name) && each[name.size()] == '=') value = each.substr(name.size() + 1);
+    }
+    return value;
+}
+
+void prepend_folders(std::vector<std::string>& changes, const std::string& name, const std::string& folders) {
+    const char* const inherited = std::getenv(name.c_str());
+    const std::string further = value_after(changes, name, inherited != nullptr ? inherited : name == "PATH" ? images::default_path : "");
+    std::erase_if(changes, [&](const std::string& each) { return each.starts_with(name + "="); });
+    changes.push_back(name + "=" + folders + (further.empty() ? "" : ":") + further);
+}
 
 std::string require_blob(program_store& store, const std::string& hash) {
     std::optional<std::string> path = store.find(hash);
@@ -129,85 +86,73 @@ std::string require_blob(program_store& store, const std::string& hash) {
     return std::move(*path);
 }
 
-oci_image read_oci_layout(const std::string& directory) {
-    constexpr int max_nested_indexes = 4;
-    try {
-        nlohmann::json document = nlohmann::json::parse(std::ifstream(directory + "/index.json"));
-        for (int i = 0; i < max_nested_indexes && document.contains("manifests"); ++i)
-            document = oci_document(directory, choose_oci_manifest(document));
-        oci_image image;
-        for (const nlohmann::json& each : document.at("layers")) image.layers.push_back(oci_hash(each));
-        if (image.layers.empty()) throw std::runtime_error("the image in " + directory + " has no layers");
-        const nlohmann::json config = oci_document(directory, document.at("config"));
-        const nlohmann::json::json_pointer variables("/config/Env");
-        if (config.contains(variables) && !config[variables].is_null()) config[variables].get_to(image.environment);
-        return image;
-    } catch (const nlohmann::json::exception& e) {
-        throw std::runtime_error(directory + " is not a valid OCI image layout: " + e.what());
-    }
+std::shared_ptr<const layered_image> build_image(const bundle_options& options) {
+    if (options.built) return options.built;
+    covey::image wanted;
+    if (!options.image.empty()) wanted = covey::image::from(options.image == "scratch" ? "./scratch" : options.image);
+    if (!options.conda.empty()) wanted = wanted.conda({"--file", images::absolute_path(options.conda)});
+    if (!options.pip.empty()) wanted = wanted.pip({"--requirement", images::absolute_path(options.pip)});
+    return std::make_shared<const layered_image>(images::builder::build(context_of_user(options.rebuilds), wanted));
 }
 
-void merge_layer(const std::string& layer, const std::string& root) {
-    constexpr std::string_view whiteout = ".wh.";
-    chmod(layer.c_str(), S_IRWXU);
-    const std::vector<std::string> names = names_in_directory(layer);
-    const fs::path from = layer;
-    const fs::path to = root;
-    // Whiteouts hide only what lower layers have, so they come first.
-    for (const std::string& name : names) {
-        if (!name.starts_with(whiteout)) continue;
-        const std::string hidden = name.substr(whiteout.size());
-        if (hidden.empty() || hidden == "." || hidden == "..") throw std::runtime_error("the image has an invalid whiteout, " + name);
-        for (const std::string& each : name == ".wh..wh..opq" ? names_in_directory(to) : std::vector{hidden}) remove_tree(to / each);
+held_folder unpack_image(const layered_image& what) { return images::unpack(context_of_user(false), what); }
+
+held_folder unpack_image(program_store& store, const std::vector<std::string>& layers) {
+    const images::build_context context({.cache_directory = store.directory(), .max_unused_bytes = std::uint64_t{4} << 30});
+    return images::unpack(context, layers, [&](std::size_t i) { return require_blob(store, layers[i]); });
+}
+
+std::string program_in_image(const layered_image& what, const std::string& name) {
+    if (!name.starts_with('/') && name.find('/') != std::string::npos) return {};
+    return images::find_program(what, unpack_image(what).path, name);
+}
+
+image_launcher::image_launcher(const std::string& root, std::vector<std::string> environment, const std::string& workspace,
+                               const folder_mounts& mounts)
+    : m_command(bubblewrap(!host_signal_reset().command.empty())), m_environment(std::move(environment)) {
+    bind_root(m_command, root, mounts);
+    m_command.insert(m_command.end(), {"--bind", workspace, workspace_in_image, "--tmpfs", "/tmp"});
+    m_command.insert(m_command.end(), {"--dev-bind", "/dev", "/dev", "--bind", "/proc", "/proc", "--ro-bind-try", "/sys", "/sys"});
+    for (const char* const each : images::host_files_in_image) m_command.insert(m_command.end(), {"--ro-bind-try", each, each});
+    bind_folders(m_command, mounts);
+    images::make_directories(workspace + "/host");
+    m_command.insert(m_command.end(), host_signal_reset().mounts.begin(), host_signal_reset().mounts.end());
+    const std::string driver = workspace_in_image + "/driver/";
+    for (const covey::gpu_driver_file& each : covey::gpu_driver_files()) {
+        if (!std::exchange(m_has_driver, true)) m_command.insert(m_command.end(), {"--tmpfs", driver});
+        m_command.insert(m_command.end(), {"--ro-bind", each.source, driver + each.name});
     }
-    for (const std::string& name : names) {
-        if (name.starts_with(whiteout)) continue;
-        const bool is_directory = is_real_directory(from / name);
-        if (!is_directory || !is_real_directory(to / name)) remove_tree(to / name);
-        if (is_directory) {
-            fs::create_directory(to / name);
-            merge_layer(from / name, to / name);
+    if (m_has_driver) images::make_directories(workspace + "/driver");
+    add_home(m_environment, root, workspace, mounts);
+}
+
+void image_launcher::wrap(program& what, const std::string& file, const std::string& directory,
+                          const std::vector<std::string>& options) const {
+    std::vector<std::string> argv = m_command;
+    argv.insert(argv.end(), options.begin(), options.end());
+    std::vector<std::string> inside = host_signal_reset().command;
+    if (file.find('=') != std::string::npos) inside.clear();  // env would take it for a variable
+    // The image's variables are for the program, not for its wrappers. The job's own take precedence.
+    for (const std::string& each : m_environment) {
+        const std::size_t end = each.find('=');
+        const auto sets_it = [&](const std::string& change) { return change.starts_with(each.substr(0, end + 1)); };
+        if (std::any_of(what.environment.begin(), what.environment.end(), sets_it)) continue;
+        if (each.starts_with("LD_PRELOAD=") && !inside.empty()) {
+            inside.push_back(each);
         } else {
-            fs::rename(from / name, to / name);
+            argv.insert(argv.end(), {"--setenv", each.substr(0, end), each.substr(end + 1)});
         }
     }
-}
-
-unpacked_image::unpacked_image(program_store& store, const std::vector<std::string>& layers) {
-    hasher name;
-    for (const std::string& each : layers) name.add(each);
-    const std::string images = store.directory() + "/images-v1";
-    m_root = images + "/" + name.finish();
-    m_lock = lock_image(m_root, LOCK_SH);
-    if (!m_lock) {
-        const scratch_directory scratch(store.workspaces());
-        const std::string root = scratch.path() + "/root";
-        const std::string layer = scratch.path() + "/layer";
-        fs::create_directory(root);
-        fs::create_directories(images);
-        evict_images(images, scratch.path());
-        for (const std::string& each : layers) {
-            extract_layer(require_blob(store, each), layer);
-            merge_layer(layer, root);
-            remove_tree(layer);
-        }
-        add_mount_points(root);
-        m_lock = lock_image(root, LOCK_SH);
-        syncfs(m_lock.get());
-        if (rename(root.c_str(), m_root.c_str()) != 0) m_lock = lock_image(m_root, LOCK_SH);  // another job was faster
-        if (!m_lock) throw std::runtime_error("cannot keep the unpacked image in " + images);
-    }
-    futimens(m_lock.get(), nullptr);
-}
-
-std::vector<std::string> unpacked_image::command(const std::string& workspace, const folder_mounts& mounts) const {
-    std::vector<std::string> argv = bubblewrap();
-    bind_root(argv, m_root, mounts);
-    argv.insert(argv.end(), {"--bind", workspace, mount_point, "--tmpfs", "/tmp"});
-    argv.insert(argv.end(), {"--dev-bind", "/dev", "/dev", "--bind", "/proc", "/proc", "--ro-bind-try", "/sys", "/sys"});
-    for (const char* const each : host_files_in_image) argv.insert(argv.end(), {"--ro-bind-try", each, each});
-    bind_folders(argv, mounts);
-    return argv;
+    const std::string driver = ":" + workspace_in_image + "/driver";
+    std::string libraries = value_after(what.environment, "LD_LIBRARY_PATH", value_after(m_environment, "LD_LIBRARY_PATH"));
+    libraries = workspace_in_image + "/lib" + (m_has_driver ? driver + "/lib" : "") + (libraries.empty() ? "" : ":") + libraries;
+    const std::string path = value_after(what.environment, "PATH", value_after(m_environment, "PATH", images::default_path));
+    argv.insert(argv.end(), {"--setenv", "LD_LIBRARY_PATH", libraries, "--setenv", "PATH", path + (m_has_driver ? driver + "/bin" : "")});
+    argv.insert(argv.end(), {"--chdir", directory, "--"});
+    argv.insert(argv.end(), inside.begin(), inside.end());
+    what.argv[0] = file;
+    what.argv.insert(what.argv.begin(), argv.begin(), argv.end());
+    what.file.clear();
 }
 
 }  // namespace peerd

@@ -2,6 +2,8 @@
 
 #include <peerd/launch/tool.hpp>
 
+#include <covey/process/detail/image_builder.hpp>
+
 #include <filesystem>
 #include <set>
 #include <stdexcept>
@@ -27,9 +29,11 @@ std::string existing_part(const std::string& root, const std::string& path) {
 
 }  // namespace
 
-std::vector<std::string> bubblewrap() {
+std::vector<std::string> bubblewrap(bool ignores_interrupts) {
     // bubblewrap must outlive a request to end, or its command would be killed before it has drained.
-    return {"/bin/sh", "-c", R"(trap '' TERM; exec bwrap "$@")", "bwrap", "--die-with-parent"};
+    const std::string signals = ignores_interrupts ? "TERM INT" : "TERM";
+    const std::string file = covey::detail::images::require_tool("bwrap", "cannot run in an image");
+    return {"/bin/sh", "-c", "trap '' " + signals + R"(; exec "$0" "$@")", file, "--die-with-parent"};
 }
 
 void bind_root(std::vector<std::string>& argv, const std::string& root, const folder_mounts& mounts) {
@@ -51,10 +55,13 @@ void bind_root(std::vector<std::string>& argv, const std::string& root, const fo
 }
 
 void bind_folders(std::vector<std::string>& argv, const folder_mounts& mounts) {
-    for (const auto& [path, source] : mounts) argv.insert(argv.end(), {"--bind", source, path});
+    for (const auto& [path, source] : mounts)
+        argv.insert(argv.end(), {path == covey::prepared_image::packages_path ? "--ro-bind" : "--bind", source, path});
 }
 
 std::vector<std::string> host_command(const folder_mounts& mounts) {
+    const std::string failure = mounts.contains(covey::prepared_image::packages_path) ? "--conda and --pip need bubblewrap and user namespaces" : "a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead";
+    covey::detail::images::require_tool("bwrap", failure);
     folder_mounts resolved;
     for (const auto& [given, source] : mounts) {
         const std::string path = std::filesystem::weakly_canonical(given);
@@ -65,12 +72,12 @@ std::vector<std::string> host_command(const folder_mounts& mounts) {
         if (!existing_part("", path).empty()) std::filesystem::create_directories(path, not_writable);
         resolved[path] = source;
     }
-    std::vector<std::string> argv = bubblewrap();
+    std::vector<std::string> argv = bubblewrap(true);
     bind_root(argv, "", resolved);
     bind_folders(argv, resolved);
     // The shell keeps env from taking a program's name for a variable.
-    argv.insert(argv.end(), {"--", "/usr/bin/env", "--default-signal=TERM", "/bin/sh", "-c", R"(exec "$@")", "sh"});
-    run_tool(argv, "a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead");
+    argv.insert(argv.end(), {"--", "/usr/bin/env", reset_signals_option, "/bin/sh", "-c", R"(exec "$@")", "sh"});
+    run_tool(argv, failure);
     return argv;
 }
 

@@ -1,7 +1,5 @@
 #include <peerd/remote/program_store.hpp>
 
-#include <covey/util/hex.hpp>
-
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
@@ -13,8 +11,6 @@
 #include <vector>
 
 #include <fcntl.h>
-#include <openssl/evp.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -23,7 +19,6 @@ namespace peerd {
 namespace {
 
 namespace fs = std::filesystem;
-using covey::detail::descriptor;
 
 constexpr std::string_view partial_end = ".part";
 /// A program that is still being received by then has been given up by a process that was killed.
@@ -33,83 +28,12 @@ std::string text_of(int error) { return std::generic_category().message(error); 
 
 std::string in_mib(std::uint64_t bytes) { return std::to_string((bytes + (1u << 20) - 1) >> 20) + " MiB"; }
 
-descriptor lock_directory(const std::string& path, int how) {
-    descriptor directory(open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    return directory && flock(directory.get(), how) == 0 ? std::move(directory) : descriptor();
-}
-
 }  // namespace
 
-bool is_hash(std::string_view text) { return text.size() == 64 && text.find_first_not_of("0123456789abcdef") == std::string_view::npos; }
-
-void remove_tree(const std::string& path) {
-    std::error_code why;
-    if (fs::is_directory(fs::symlink_status(path, why))) {
-        chmod(path.c_str(), S_IRWXU);
-        for (fs::directory_iterator each(path, why); each != fs::directory_iterator(); each.increment(why)) remove_tree(each->path());
-    }
-    fs::remove(path, why);
-}
-
-scratch_directory::scratch_directory(const std::string& parent) : m_path(parent + "/XXXXXX") {
-    fs::create_directories(parent);
-    remove_abandoned(parent);
-    const descriptor no_removals = lock_directory(parent, LOCK_SH);
-    if (mkdtemp(m_path.data()) == nullptr) throw std::system_error(errno, std::generic_category(), parent);
-    m_lock = lock_directory(m_path, LOCK_SH);
-}
-
-void scratch_directory::remove_abandoned(const std::string& parent) {
-    const descriptor no_additions = lock_directory(parent, LOCK_EX | LOCK_NB);
-    if (!no_additions) return;
-    std::error_code why;
-    for (const fs::directory_entry& each : fs::directory_iterator(parent, why)) {
-        if (lock_directory(each.path(), LOCK_EX | LOCK_NB)) remove_tree(each.path());
-    }
-}
-
-struct hasher::state {
-    EVP_MD_CTX* context = EVP_MD_CTX_new();
-    ~state() { EVP_MD_CTX_free(context); }
-};
-
-hasher::hasher() : m_state(std::make_unique<state>()) {
-    if (m_state->context == nullptr || EVP_DigestInit_ex(m_state->context, EVP_sha256(), nullptr) != 1)
-        throw std::runtime_error("OpenSSL has no SHA-256 here");
-}
-hasher::~hasher() = default;
-hasher::hasher(hasher&&) noexcept = default;
-
-void hasher::add(std::string_view bytes) {
-    if (EVP_DigestUpdate(m_state->context, bytes.data(), bytes.size()) != 1) throw std::runtime_error("OpenSSL cannot hash");
-}
-
-std::string hasher::finish() {
-    unsigned char digest[32];
-    if (EVP_DigestFinal_ex(m_state->context, digest, nullptr) != 1) throw std::runtime_error("OpenSSL cannot hash");
-    return covey::util::to_hex(std::as_bytes(std::span(digest)));
-}
-
-std::string hash_of_file(const std::string& path) {
-    const descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!file) throw std::system_error(errno, std::generic_category(), path);
-    hasher seen;
-    std::vector<char> bytes(std::size_t{1} << 18);
-    for (;;) {
-        const ssize_t n = read(file.get(), bytes.data(), bytes.size());
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) throw std::system_error(errno, std::generic_category(), path);
-        if (n == 0) return seen.finish();
-        seen.add({bytes.data(), static_cast<std::size_t>(n)});
-    }
-}
-
 std::string program_store::usual_directory() {
-    const char* const cache = std::getenv("XDG_CACHE_HOME");
-    if (cache != nullptr && *cache == '/') return std::string(cache) + "/covey/programs";
-    const char* const home = std::getenv("HOME");
-    if (home != nullptr && *home == '/') return std::string(home) + "/.cache/covey/programs";
-    throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
+    const std::string cache = covey::detail::images::user_cache_directory();
+    if (cache.empty()) throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
+    return cache + "/programs";
 }
 
 program_store::program_store(std::string directory, std::uint64_t bytes_max)

@@ -1,6 +1,7 @@
 // Programs that others have sent to this machine, each under the SHA-256 of its bytes.
 #pragma once
 
+#include <covey/process/detail/image_files.hpp>
 #include <covey/util/files.hpp>
 
 #include <cstdint>
@@ -14,48 +15,11 @@
 
 namespace peerd {
 
-/// SHA-256 of bytes that come in pieces.
-class hasher {
-public:
-    hasher();
-    ~hasher();
-    hasher(hasher&&) noexcept;
-    hasher& operator=(hasher&&) = delete;
-
-    void add(std::string_view bytes);
-    /// 64 hex digits. Once.
-    std::string finish();
-
-private:
-    struct state;
-    std::unique_ptr<state> m_state;
-};
-
-/// Throws std::system_error when it cannot be read.
-std::string hash_of_file(const std::string& path);
-
-/// Returns true for 64 lowercase hex digits.
-bool is_hash(std::string_view text);
-
-/// Removes a tree without following links, even if its directories are read-only.
-void remove_tree(const std::string& path);
-
-/// A new directory in `parent` that is removed with the object. Those of dead processes are removed when the next one is made.
-class scratch_directory {
-public:
-    /// Throws std::system_error.
-    explicit scratch_directory(const std::string& parent);
-    ~scratch_directory() { remove_tree(m_path); }
-    scratch_directory(const scratch_directory&) = delete;
-    scratch_directory& operator=(const scratch_directory&) = delete;
-
-    const std::string& path() const noexcept { return m_path; }
-    static void remove_abandoned(const std::string& parent);
-
-private:
-    std::string m_path;
-    covey::detail::descriptor m_lock;
-};
+using covey::detail::images::hash_of_file;
+using covey::detail::images::hasher;
+using covey::detail::images::is_hash;
+using covey::detail::images::remove_tree;
+using covey::detail::images::scratch_directory;
 
 /// A folder that only its owner may enter. A file is hashed before its first use, and again whenever it has been modified. Files with
 /// further hard links are in use and are not evicted. Thread-safe; several processes may share the folder.

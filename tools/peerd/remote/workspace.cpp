@@ -45,30 +45,16 @@ void place_binary(const std::string& blob, const fs::path& to) {
         throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
 }
 
-/// Returns the value that these changes give a variable. `prefix`: "NAME=".
-std::string value_after(const std::vector<std::string>& changes, std::string_view prefix, std::string value = "") {
-    for (const std::string& each : changes) {
-        if (each.starts_with(prefix)) value = each.substr(prefix.size());
-    }
-    return value;
-}
-
-/// Returns ":" and the library path that these changes lead to, or an empty string.
-std::string further_library_path(const std::vector<std::string>& changes, const char* inherited) {
-    const std::string path = value_after(changes, "LD_LIBRARY_PATH=", inherited != nullptr ? inherited : "");
-    return path.empty() ? path : ":" + path;
-}
-
-/// Mounts in an image the host's folders that the daemon names in variables.
-void bind_daemon_folders(std::vector<std::string>& argv, const std::vector<std::string>& environment) {
-    const std::string root = unpacked_image::mount_point;
-    const std::string storage = value_after(environment, "COVEY_JOB_STORAGE=");
+/// Mounts in an image the host's files that the launcher names in variables.
+void bind_launcher_files(std::vector<std::string>& argv, const std::vector<std::string>& environment) {
+    const std::string& root = workspace_in_image;
+    const std::string storage = value_after(environment, "COVEY_JOB_STORAGE");
     if (storage.starts_with('/') && !storage.starts_with("/dev/null/")) {
         std::error_code reported_by_bubblewrap;
         fs::create_directories(storage, reported_by_bubblewrap);
         argv.insert(argv.end(), {"--bind", storage, root + "/storage", "--setenv", "COVEY_JOB_STORAGE", root + "/storage"});
     }
-    if (const std::string apps = value_after(environment, "COVEY_APPS_FILE="); apps.ends_with(app_addresses_file)) {
+    if (const std::string apps = value_after(environment, "COVEY_APPS_FILE"); apps.ends_with(app_addresses_file)) {
         const fs::path inside = root + app_addresses_file;
         argv.insert(argv.end(),
                     {"--ro-bind-try", fs::path(apps).parent_path(), inside.parent_path(), "--setenv", "COVEY_APPS_FILE", inside});
@@ -84,10 +70,52 @@ workspace::workspace(program_store& store, const std::string& hash) : m_file(req
         throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
     m_folder.emplace(store.workspaces());
     fill(store, *manifest);
-    if (!manifest->layers.empty()) m_image = std::make_unique<unpacked_image>(store, manifest->layers);
-    if (m_image) m_wrapper = m_image->command(m_folder->path(), m_mounts);
-    m_is_bundle = true;
+    if (manifest->layers.empty()) return;
+    covey::detail::images::require_tool("bwrap", "cannot run in an image");
     m_image_environment = manifest->environment;
+    m_image_directory = manifest->directory;
+    use_image(unpack_image(store, manifest->layers), manifest->has_base);
+}
+
+workspace::workspace(const std::string& file, bool is_in_image, const bundle_options& options)
+    : m_file(file), m_image_environment(options.built->environment) {
+    if (options.built->has_base) {
+        m_folder.emplace(covey::detail::images::user_cache_directory() + "/images/workspaces");
+        if (is_in_image && options.files.empty() && options.working_directory.empty()) m_image_directory = options.built->directory;
+        for (const char* const each : {"/bin", "/lib", "/work"}) fs::create_directory(m_folder->path() + each);
+        const std::string work = fs::absolute(options.working_directory.empty() ? "." : options.working_directory);
+        m_originals = {"--bind", work, workspace_in_image + "/work", "--tmpfs", workspace_in_image + "/bin", "--tmpfs", workspace_in_image + "/lib"};
+        if (!is_in_image) show_program(options);
+    }
+    use_image(unpack_image(*options.built), options.built->has_base);
+}
+
+void workspace::show_program(const bundle_options& options) {
+    const std::string file = std::exchange(m_file, workspace_in_image + "/bin" + m_file.substr(m_file.rfind('/')));
+    m_originals.insert(m_originals.end(), {"--ro-bind", file, m_file});
+    if (options.no_libraries) return;
+    const std::string folder = workspace_in_image + "/lib/";
+    for (const auto& [name, path] : find_libraries(file, options.libraries)) {
+        if (source_of_library(name) != library_source::host) m_originals.insert(m_originals.end(), {"--ro-bind", fs::absolute(path), folder + name});
+    }
+}
+
+void workspace::use_image(const held_folder& root, bool has_base) {
+    m_image_hold = root.hold;
+    if (has_base) {
+        m_root = root.path;
+    } else {
+        m_mounts[covey::prepared_image::packages_path] = root.path + covey::prepared_image::packages_path;
+    }
+    update_wrapper();
+}
+
+void workspace::update_wrapper() {
+    if (m_root.empty()) {
+        m_wrapper = host_command(m_mounts);
+    } else {
+        m_image = std::make_unique<image_launcher>(m_root, m_image_environment, m_folder.value().path(), m_mounts);
+    }
 }
 
 workspace::~workspace() = default;
@@ -96,11 +124,16 @@ workspace::~workspace() = default;
 void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     const fs::path root = m_folder->path();
     for (const char* const each : {"bin", "lib", "work"}) fs::create_directory(root / each);
-    m_file = "/bin/" + manifest.name;
-    place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
+    const bool is_on_host = manifest.layers.empty() || !manifest.has_base;
+    m_libraries = root / "lib";
+    m_file = manifest.command;
+    if (m_file.empty()) {
+        m_file = (is_on_host ? m_folder->path() : workspace_in_image) + "/bin/" + manifest.name;
+        place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
+    }
     std::map<std::string, fs::path> placed;  // all names of a library must lead to one file, or it is loaded twice
     for (const bundle_manifest::library& each : manifest.libraries) {
-        if (each.is_fallback && manifest.layers.empty() && host_has_library(each.name)) continue;
+        if (each.is_fallback && is_on_host && host_has_library(each.name)) continue;
         const auto [first, is_new] = placed.emplace(each.blob, root / "lib" / each.name);
         if (is_new) {
             place_binary(require_blob(store, each.blob), first->second);
@@ -129,7 +162,7 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
     fs::create_directories(folder);
     if (is_absolute) {
         m_mounts[path] = folder;
-        m_wrapper = m_image ? m_image->command(m_folder->path(), m_mounts) : host_command(m_mounts);
+        update_wrapper();
     } else {
         m_has_files = true;
     }
@@ -137,12 +170,17 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
 }
 
 void workspace::apply_on_host(program& what) const {
-    what.file = m_is_bundle ? m_folder->path() + m_file : m_file;
+    what.file = m_file;
     if (m_has_files) what.directory = m_folder->path() + "/work";
-    if (m_is_bundle) {
-        const std::string further = further_library_path(what.environment, std::getenv("LD_LIBRARY_PATH"));
-        what.environment.push_back("LD_LIBRARY_PATH=" + m_folder->path() + "/lib" + further);
+    for (const std::string& each : m_image_environment) {
+        const std::string name = each.substr(0, each.find('='));
+        if (name == "PATH" || name == "LD_LIBRARY_PATH" || name == "PYTHONPATH") {
+            prepend_folders(what.environment, name, each.substr(name.size() + 1));
+        } else if (value_after(what.environment, name).empty()) {
+            what.environment.push_back(each);
+        }
     }
+    if (!m_libraries.empty()) prepend_folders(what.environment, "LD_LIBRARY_PATH", m_libraries);
     if (m_wrapper.empty()) return;
     what.argv[0] = std::exchange(what.file, {});
     what.argv.insert(what.argv.begin(), m_wrapper.begin(), m_wrapper.end());
@@ -150,22 +188,16 @@ void workspace::apply_on_host(program& what) const {
 
 void workspace::apply(program& what) const {
     if (!m_image) return apply_on_host(what);
-    const std::string root = unpacked_image::mount_point;
-    // The image's variables are for the program, not for bubblewrap. The job's own take precedence.
-    std::vector<std::string> argv = m_wrapper;
-    for (const std::string& each : m_image_environment) {
-        const std::size_t end = each.find('=');
-        const auto sets_it = [&](const std::string& change) { return change.starts_with(each.substr(0, end + 1)); };
-        if (std::none_of(what.environment.begin(), what.environment.end(), sets_it))
-            argv.insert(argv.end(), {"--setenv", each.substr(0, end), each.substr(end + 1)});
+    std::vector<std::string> options = m_originals;
+    bind_launcher_files(options, what.environment);
+    const char* const inherited = std::getenv("COVEY_KEY_FILE");
+    const std::string key = value_after(what.environment, "COVEY_KEY_FILE", inherited != nullptr ? inherited : "");
+    if (!m_originals.empty() && !key.empty() && !key.starts_with("/proc/")) {
+        const std::string inside = workspace_in_image + "/bin/.key";
+        options.insert(options.end(), {"--ro-bind-try", fs::absolute(key), inside, "--setenv", "COVEY_KEY_FILE", inside});
     }
-    bind_daemon_folders(argv, what.environment);
-    std::string further = further_library_path(what.environment, nullptr);
-    if (further.empty()) further = further_library_path(m_image_environment, nullptr);
-    argv.insert(argv.end(), {"--setenv", "LD_LIBRARY_PATH", root + "/lib" + further, "--chdir", root + "/work", "--", root + m_file});
-    argv.insert(argv.end(), what.argv.begin() + 1, what.argv.end());
-    what.argv = std::move(argv);
-    what.file.clear();
+    const bool starts_in_image = !m_has_files && m_image_directory.size() > 1;
+    m_image->wrap(what, m_file, starts_in_image ? m_image_directory : workspace_in_image + "/work", options);
 }
 
 }  // namespace peerd
