@@ -2,7 +2,8 @@
 """Measures how soon a cached program starts after `peerd submit`, and how soon a stopped app answers a request.
 
 The build links it as bin/bench_jobs, next to peerd and serve_echo. The submitted program is `date`, which prints the time at which it
-runs. Its baseline is `peerd run date`, and that of the stopped app is the running one.
+runs. Its baseline is `peerd run date`, and that of the stopped app is the running one. The image is built from a
+Containerfile with this machine's `date`, and pulled from a registry on loopback; that needs buildah, skopeo and docker-registry.
 """
 
 import argparse
@@ -10,6 +11,9 @@ import contextlib
 import csv
 import http.client
 import json
+import os
+import re
+import shutil
 import statistics
 import subprocess
 import sys
@@ -90,6 +94,47 @@ def measure_submit(daemons: int, repeat: int, directory: str) -> list[Row]:
         return [figure(f"submit, {where}", "ms", times, 200, "peerd run", baseline), figure(f"idle memory, {where}", "MB", [resident_mb(pid)], 20)]
 
 
+@contextlib.contextmanager
+def registry(folder: Path) -> Iterator[str]:
+    """Yields the address of a new registry."""
+    (folder / "registry.yml").write_text(f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {folder}/registry\nhttp:\n  addr: 127.0.0.1:0\n")
+    command = ["env", "OTEL_TRACES_EXPORTER=none", "docker-registry", "serve", str(folder / "registry.yml")]
+    with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as server:
+        try:
+            for _ in range(300):
+                if found := re.search(r"listening on ([\d.:]+)", (folder / "log").read_text()):
+                    yield found[1]
+                    return
+                time.sleep(0.1)
+            raise TimeoutError("the registry does not start")
+        finally:
+            server.terminate()
+
+
+def measure_images(repeat: int, directory: str) -> list[Row]:
+    if missing := [name for name in ("buildah", "skopeo", "docker-registry", "bwrap") if not shutil.which(name)]:
+        print("images are not measured without", ", ".join(missing))
+        return []
+    with contextlib.ExitStack() as running:
+        folder = Path(running.enter_context(tempfile.TemporaryDirectory(dir=directory))).absolute()
+        (folder / "root").mkdir()
+        (folder / "Containerfile").write_text("FROM scratch\nCOPY root /\n")
+        (folder / "storage.conf").write_text(f'[storage]\ndriver="vfs"\ngraphroot="{folder}/buildah"\nrunroot="{folder}/run"\n')
+        os.environ.update(XDG_CACHE_HOME=f"{folder}/cache", CONTAINERS_STORAGE_CONF=f"{folder}/storage.conf")
+        libraries = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", "/bin/date"], text=True))
+        subprocess.run(["cp", "--parents", "-L", "/bin/date", *libraries, folder / "root"], check=True)
+        name = running.enter_context(registry(folder)) + "/date:1"
+        subprocess.run(["buildah", "build", "--isolation=chroot", "--tls-verify=false", "--tag", f"docker://{name}", folder],
+                       check=True, capture_output=True)
+        mesh, _ = running.enter_context(cluster(1, directory))
+        rows = []
+        for kind, image in (("a registry", name), ("a Containerfile", f"{folder}/Containerfile")):
+            start_ms(["submit", *mesh, "--image", image])
+            times = [start_ms(["submit", *mesh, "--image", image]) for _ in range(repeat)]
+            rows.append(figure(f"submit, cached image of {kind}", "ms", times, 300))
+    return rows
+
+
 def request_ms(address: str) -> float:
     start = time.perf_counter()
     with contextlib.closing(http.client.HTTPConnection(address, timeout=60)) as connection:
@@ -124,10 +169,14 @@ def main() -> None:
     parser.add_argument("--repeat", type=int, default=11)
     parser.add_argument("--directory", default="build", help="on the disk to measure")
     parser.add_argument("--csv", type=Path, metavar="FILE", help="append the figures")
+    parser.add_argument("--only-images", action="store_true")
     given = parser.parse_args()
-    rows = [row for daemons in (1, 3) for row in measure_submit(daemons, given.repeat, given.directory)]
-    rows.append(measure_app(given.repeat, given.directory))
-    if given.csv:
+    rows = []
+    if not given.only_images:
+        rows += [row for daemons in (1, 3) for row in measure_submit(daemons, given.repeat, given.directory)]
+        rows.append(measure_app(given.repeat, given.directory))
+    rows += measure_images(given.repeat, given.directory)
+    if given.csv and rows:
         append_rows(given.csv, rows)
 
 

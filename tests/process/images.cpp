@@ -238,6 +238,7 @@ TEST_CASE("the inputs of a build are found in its texts") {
     for (const auto& each : internals::scan_package_list(read_file(COVEY_TESTS_DIR "/fuzz/corpus/image_inputs/requirements")))
         paths.push_back(each.path);
     CHECK(paths == words{"\"more files.txt\"", "more files.txt", "wheels", "./lib", "/srv/a b.whl"});
+    CHECK(internals::scan_package_list("prefix: /opt/env\nvariables:\n  DATA: /data\n").empty());
 
     for (const auto& each : fs::directory_iterator(COVEY_TESTS_DIR "/fuzz/corpus/image_inputs")) {
         for (unsigned seed = 0; seed < 1000; ++seed) {

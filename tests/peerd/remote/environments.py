@@ -199,8 +199,8 @@ def programs():
     peerd("stop", "graceful")
     job.expect("(drained)")
 
-    for where in ([], ["--address", os.environ["COVEY_ADDRESS"], "-n", "1"]):
-        assert submit(*where, *image, "only-here", command="run")[0] == "/srv/app\n"
+    assert submit(*image, "only-here", command="run")[0] == "/srv/app\n"
+    assert submit("--address", os.environ["COVEY_ADDRESS"], "-n", "1", *image, "only-here", command="run")[0] == "/srv/app\n"
     assert submit("--image", "root", "sh", "-c", "cat note > copy; echo /opt/*", command="run")[0] == "/opt/tools\n"
     assert Path("copy").read_text() == "a note\n"
     assert submit("--image", "root", "ls", "/opt", command="run")[0] == "tools\n"
@@ -212,6 +212,8 @@ def programs():
 
 def make_context(text):
     need("buildah")
+    if subprocess.run(["buildah", "info"], capture_output=True, check=False).returncode != 0:
+        skip("buildah does not work for this user")
     make_root("project/root", "sh", "cat", "sleep")
     write("project/settings/a.conf", text + "\n")
     write("project/Containerfile", """FROM scratch
@@ -353,8 +355,8 @@ def pip():
 
 def pip_in_image():
     """pip adds to the packages of the image's own Python, which is the system's here."""
-    standard = next(iter(Path("/usr/lib").glob("python3.*/os.py")), None)
-    if standard is None or not Path("/usr/lib/python3/dist-packages/pip").is_dir():
+    standard = Path("/usr/lib", Path("/usr/bin/python3").resolve().name, "os.py")
+    if not standard.exists() or not Path("/usr/lib/python3/dist-packages/pip").is_dir():
         skip("it needs Debian's python3 and python3-pip")
     start()
     make_root("root", "sh")

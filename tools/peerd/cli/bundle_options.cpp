@@ -15,9 +15,12 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
             ->type_name("FILE")
             ->allow_extra_args(false);
     command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
-    command.add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
+    command
+        .add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
         ->type_name("IMAGE");
-    command.add_option("--conda", options.conda, "Environment file whose packages micromamba installs")->type_name("FILE")->check(CLI::ExistingFile);
+    command.add_option("--conda", options.conda, "Environment file whose packages micromamba installs")
+        ->type_name("FILE")
+        ->check(CLI::ExistingFile);
     command.add_option("--pip", options.pip, "Requirements file whose packages pip installs")->type_name("FILE")->check(CLI::ExistingFile);
     command.add_flag("--rebuild", options.rebuilds, "Build the image and install the packages again, even if they are cached");
 }

@@ -80,11 +80,11 @@ struct bundle {
         std::string data;
     };
 
-    std::string hash;         ///< of the manifest, or of a program that needs nothing else
-    std::string program;      ///< the hash of the program alone
-    bool has_files = false;   ///< or an image
-    std::vector<blob> blobs;  ///< the one named by `hash` is last
-    unsigned version = 1;     ///< of the manifest
+    std::string hash;                            ///< of the manifest, or of a program that needs nothing else
+    std::string program;                         ///< the hash of the program alone
+    bool has_files = false;                      ///< or an image
+    std::vector<blob> blobs;                     ///< the one named by `hash` is last
+    unsigned version = 1;                        ///< of the manifest
     std::shared_ptr<const layered_image> image;  ///< keeps the files of the layers
 
     /// Returns the hashes of all other blobs, for job_spec::blobs.

@@ -44,7 +44,7 @@ bool is_contained_path(std::string_view path) {
 
 std::string bundle_manifest::encode() const {
     using nlohmann::json;
-    json all = {{"version", version()},         {"name", name},           {"program", program},        {"layers", layers},
+    json all = {{"version", version()},       {"name", name},           {"program", program},        {"layers", layers},
                 {"libraries", json::array()}, {"files", json::array()}, {"environment", environment}};
     if (version() >= 2) {
         all["command"] = command;

@@ -60,7 +60,8 @@ std::string local_path_of(const std::string& program, const bundle_options& opti
         return path_of(program);
     } catch (start_failure& failure) {
         const std::string missing = program + ": no such program";
-        if (options.has_image() && failure.what.starts_with(missing)) failure.what.insert(missing.size(), " in the image or on this machine");
+        if (options.has_image() && failure.what.starts_with(missing))
+            failure.what.insert(missing.size(), " in the image or on this machine");
         throw;
     }
 }
@@ -128,6 +129,7 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given) 
 }
 
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
+    constexpr std::uint64_t min_reported_bytes = 32 << 20;
     const std::uint32_t format = co_await bundle_format_of(to);
     const bool is_whole = format >= what.version;
     if (!is_whole && what.version > 1)
@@ -139,6 +141,8 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
         if (!is_whole && each.hash != what.program) continue;
         const bool is_there = co_await covey::remote(covey::on(to), has_program, each.hash);
         if (is_there) continue;
+        if (what.image && each.bytes >= min_reported_bytes)
+            std::fprintf(stderr, "image: sending %.0f MiB\n", static_cast<double>(each.bytes) / (1 << 20));
         covey::stream<std::string> pieces = pieces_of_blob(each);
         co_await covey::remote(covey::on(to), take_program, each.hash, each.bytes, std::move(pieces));
         sent.bytes += each.bytes;

@@ -54,7 +54,8 @@ const signal_reset& host_signal_reset() {
 void add_home(std::vector<std::string>& environment, const std::string& root, const std::string& workspace, const folder_mounts& mounts) {
     const char* const inherited = std::getenv("HOME");
     const auto is_in_home = [&](const auto& mount) { return (mount.first + "/").starts_with(std::string(inherited) + "/"); };
-    if (!value_after(environment, "HOME").empty() || (inherited != nullptr && std::any_of(mounts.begin(), mounts.end(), is_in_home))) return;
+    if (!value_after(environment, "HOME").empty() || (inherited != nullptr && std::any_of(mounts.begin(), mounts.end(), is_in_home)))
+        return;
     environment.push_back("HOME=" + workspace_in_image + "/home");
     const std::string home = workspace + "/home/";
     images::make_directories(home);

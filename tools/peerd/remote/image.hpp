@@ -27,7 +27,8 @@ inline const std::string workspace_in_image = covey::detail::images::spare_mount
 class image_launcher {
 public:
     /// `environment`: of the image. Adds folders to `workspace`. Blocks. Throws std::runtime_error.
-    image_launcher(const std::string& root, std::vector<std::string> environment, const std::string& workspace, const folder_mounts& mounts);
+    image_launcher(const std::string& root, std::vector<std::string> environment, const std::string& workspace,
+                   const folder_mounts& mounts);
 
     /// Makes `what` run `file` in `directory`, which are paths inside. `options`: further ones of bubblewrap.
     void wrap(program& what, const std::string& file, const std::string& directory, const std::vector<std::string>& options) const;

@@ -60,7 +60,9 @@ void bind_folders(std::vector<std::string>& argv, const folder_mounts& mounts) {
 }
 
 std::vector<std::string> host_command(const folder_mounts& mounts) {
-    const std::string failure = mounts.contains(covey::prepared_image::packages_path) ? "--conda and --pip need bubblewrap and user namespaces" : "a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead";
+    const std::string failure = mounts.contains(covey::prepared_image::packages_path)
+                                    ? "--conda and --pip need bubblewrap and user namespaces"
+                                    : "a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead";
     covey::detail::images::require_tool("bwrap", failure);
     folder_mounts resolved;
     for (const auto& [given, source] : mounts) {

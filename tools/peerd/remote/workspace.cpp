@@ -84,7 +84,8 @@ workspace::workspace(const std::string& file, bool is_in_image, const bundle_opt
         if (is_in_image && options.files.empty() && options.working_directory.empty()) m_image_directory = options.built->directory;
         for (const char* const each : {"/bin", "/lib", "/work"}) fs::create_directory(m_folder->path() + each);
         const std::string work = fs::absolute(options.working_directory.empty() ? "." : options.working_directory);
-        m_originals = {"--bind", work, workspace_in_image + "/work", "--tmpfs", workspace_in_image + "/bin", "--tmpfs", workspace_in_image + "/lib"};
+        m_originals = {
+            "--bind", work, workspace_in_image + "/work", "--tmpfs", workspace_in_image + "/bin", "--tmpfs", workspace_in_image + "/lib"};
         if (!is_in_image) show_program(options);
     }
     use_image(unpack_image(*options.built), options.built->has_base);
@@ -96,7 +97,8 @@ void workspace::show_program(const bundle_options& options) {
     if (options.no_libraries) return;
     const std::string folder = workspace_in_image + "/lib/";
     for (const auto& [name, path] : find_libraries(file, options.libraries)) {
-        if (source_of_library(name) != library_source::host) m_originals.insert(m_originals.end(), {"--ro-bind", fs::absolute(path), folder + name});
+        if (source_of_library(name) != library_source::host)
+            m_originals.insert(m_originals.end(), {"--ro-bind", fs::absolute(path), folder + name});
     }
 }
 

@@ -187,7 +187,8 @@ void add_contents(hasher& to, const std::string& top, const std::string& path, c
         to.add_field(std::to_string(info.st_mode));
         const bool is_readable = access(each.c_str(), R_OK) == 0;  // the tool reports it if it needs the file
         if (S_ISLNK(info.st_mode)) to.add_field(link_target(each));
-        if (S_ISREG(info.st_mode) && is_readable) to.add_field(info.st_size < min_remembered_bytes ? hash_of_file(each) : remembered_hash(each));
+        if (S_ISREG(info.st_mode) && is_readable)
+            to.add_field(info.st_size < min_remembered_bytes ? hash_of_file(each) : remembered_hash(each));
         return is_readable;
     });
 }
@@ -207,7 +208,8 @@ layered_image build_base(const build_context& context, const std::string& base) 
     }
     const unsigned type = type_of_target(base);
     if (type == S_IFREG) return is_containerfile(base) ? build_containerfile(context, base) : open_archive(context, base);
-    if (type != S_IFDIR) throw image_error("cannot use the image " + base + (type == 0 ? ": no such file or folder" : ": not a regular file"));
+    if (type != S_IFDIR)
+        throw image_error("cannot use the image " + base + (type == 0 ? ": no such file or folder" : ": not a regular file"));
     if (type_of(base + "/oci-layout") != 0) return read_oci_layout(base);
     for (const char* const name : {"/Containerfile", "/Dockerfile"}) {
         if (type_of(base + name) != 0 && type_of(base + "/usr") == 0) return build_containerfile(context, base + name);

@@ -104,7 +104,8 @@ void add_variable(layered_image& to, const std::string& name, const std::string&
     const std::string old = name == "PATH" ? to.search_path() : to.variable(name);
     std::string value;
     for (std::string_view left = given; !left.empty();) {
-        const bool is_plain = left.starts_with("$" + name) && (left.size() == name.size() + 1 || !is_shell_name(left.substr(1, name.size() + 1)));
+        const bool is_plain =
+            left.starts_with("$" + name) && (left.size() == name.size() + 1 || !is_shell_name(left.substr(1, name.size() + 1)));
         const std::size_t length = is_plain ? name.size() + 1 : left.starts_with("${" + name + "}") ? name.size() + 3 : 0;
         value += length != 0 ? old : left.substr(0, 1);
         left.remove_prefix(std::max<std::size_t>(length, 1));
@@ -118,7 +119,8 @@ void check_step(const step& each, bool has_base) {
     const bool is_list = kind == step_kind::apt || kind == step_kind::pip || kind == step_kind::conda;
     const std::size_t count = kind == step_kind::file ? 3 : kind == step_kind::variable ? 2 : 1;
     const bool has_path = kind == step_kind::file || kind == step_kind::directory;
-    if (kind > step_kind::directory || (is_list ? each.words.empty() : each.words.size() != count) || (has_path && !each.words[0].starts_with('/')))
+    if (kind > step_kind::directory || (is_list ? each.words.empty() : each.words.size() != count) ||
+        (has_path && !each.words[0].starts_with('/')))
         throw image_error("the image has a step that this build of covey does not know");
     if (!has_base && kind != step_kind::pip && kind != step_kind::conda && kind != step_kind::variable)
         throw image_error("an image with files, commands or apt packages needs a base; start with covey::image::from");

@@ -99,7 +99,8 @@ image image::copy(const std::string& source, const std::string& path) const {
         bytes += bytes_of_a_name + (S_ISREG(info.st_mode) ? static_cast<std::size_t>(info.st_size) : 0);
         if (bytes > max_bytes) throw image_error("cannot copy " + source + " into the image: it exceeds 64 MiB; use a Containerfile");
         const char* const type = S_ISDIR(info.st_mode) ? "directory" : (info.st_mode & S_IXUSR) != 0 ? "executable" : "file";
-        changed.m_steps.push_back(images::file_step(to + each.substr(top.size()), type, S_ISDIR(info.st_mode) ? "" : images::read_text(each, max_bytes)));
+        changed.m_steps.push_back(
+            images::file_step(to + each.substr(top.size()), type, S_ISDIR(info.st_mode) ? "" : images::read_text(each, max_bytes)));
         return true;
     };
     try {

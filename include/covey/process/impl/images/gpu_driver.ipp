@@ -32,7 +32,8 @@ std::vector<gpu_driver_file> gpu_driver_files() {
         if (folder.find("/stubs") != std::string::npos || images::type_of_target(folder + "/libcuda.so.1") != S_IFREG) continue;
         if (access(folder.c_str(), R_OK) != 0) continue;
         for (const std::string& name : images::names_in(folder)) {
-            for (const char* const prefix : {"libcuda.so", "libcudadebugger.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so", "libdxcore.so"}) {
+            for (const char* const prefix :
+                 {"libcuda.so", "libcudadebugger.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so", "libdxcore.so"}) {
                 if (name.starts_with(prefix) && !name.starts_with("libnvidia-container")) add(folder, name, "lib/");
             }
         }

@@ -78,7 +78,8 @@ public:
 
 private:
     void add_image(const std::string& name) {
-        if (name == "scratch" || has_only(name, "0123456789") || std::find(m_stages.begin(), m_stages.end(), name) != m_stages.end()) return;
+        if (name == "scratch" || has_only(name, "0123456789") || std::find(m_stages.begin(), m_stages.end(), name) != m_stages.end())
+            return;
         (parse_reference(name).is_loopback ? m_uses_loopback : m_may_download) = true;
     }
 
@@ -140,7 +141,8 @@ std::vector<package_input> scan_package_words(const std::vector<std::string>& al
             word.erase(0, option.size() + (word.starts_with("--") ? 1 : 0));
             if (word.empty()) continue;
         }
-        const bool is_list = option == "-r" || option == "-c" || option == "--requirement" || option == "--constraint" || option == "--file";
+        const bool is_list =
+            option == "-r" || option == "-c" || option == "--requirement" || option == "--constraint" || option == "--file";
         const std::string path = path_in_word(word);
         if (is_list && path != word && !has_any(word, {"\0", 1})) found.push_back({word, true, false});  // a name may have any character
         const bool is_editable = option == "-e" || option == "--editable";
@@ -155,7 +157,7 @@ std::vector<package_input> scan_package_words(const std::vector<std::string>& al
 std::vector<package_input> scan_package_list(std::string_view text) {
     std::vector<package_input> found;
     for (const std::vector<std::string>& line : logical_lines(text)) {
-        if (line[0] == "prefix:" || line[0] == "name:") continue;  // where an exported environment came from
+        if (line[0].ends_with(':')) continue;  // a setting of an environment file, such as its prefix or a variable
         // A quoted path may have spaces.
         std::vector<std::string> joined;
         bool is_quoted = false;

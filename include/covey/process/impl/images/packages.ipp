@@ -190,7 +190,8 @@ void share_pip_settings(installation& inside) {
         if (name.starts_with("PIP_")) settings.append(each).append("\n");
         if (!name.starts_with("PIP_") && !name.ends_with("_PROXY") && !name.ends_with("_proxy")) inside.add_options({"--unsetenv", name});
     }
-    for (const std::string& each : words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
+    for (const std::string& each :
+         words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
         if (each.empty() || (type_of_target(each) != S_IFREG && each != "/dev/null")) continue;
         inside.mount("/tmp/.pip.conf", "--ro-bind", each);
         inside.add_options({"--setenv", "PIP_CONFIG_FILE", each == "/dev/null" ? each : "/tmp/.pip.conf"});
@@ -233,7 +234,8 @@ words activated_variables(const std::string& printed) {
         const std::string name = name_of_variable(each);
         const bool is_of_shell = name == "PATH" || name == "PWD" || name == "OLDPWD" || name == "SHLVL" || name == "PS1" ||
                                  name.starts_with('_') || name.starts_with("CONDA_") || name.starts_with("MAMBA_");
-        return is_of_shell || name == each || name.find('\n') != std::string::npos || std::binary_search(before.begin(), before.end(), each);
+        return is_of_shell || name == each || name.find('\n') != std::string::npos ||
+               std::binary_search(before.begin(), before.end(), each);
     });
     return added;
 }
@@ -292,7 +294,8 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
             inside.add_options({"--dir", start, "--chdir", start, "--setenv", "PATH", to.search_path()});
         } else {
             const std::string packages = prepared_image::packages_path + std::string("/");
-            for (const std::string& each : names_in(root.path + packages)) inside.mount(packages + each, "--ro-bind", root.path + packages += each);
+            for (const std::string& each : names_in(root.path + packages))
+                inside.mount(packages + each, "--ro-bind", root.path + packages += each);
             inside.add_options({"--unsetenv", "PYTHONPATH", "--unsetenv", "PYTHONHOME"});
         }
         for (const std::string& each : to.environment) {

@@ -75,7 +75,8 @@ void extract_archive(const build_context& context, const std::string& archive, c
     require_tool("tar", failure);
     make_directories(to);
     words argv;
-    if (has_working_bubblewrap(context)) argv = {"bwrap", "--ro-bind", "/", "/", "--bind", to, to, "--cap-drop", "ALL", "--die-with-parent"};
+    if (has_working_bubblewrap(context))
+        argv = {"bwrap", "--ro-bind", "/", "/", "--bind", to, to, "--cap-drop", "ALL", "--die-with-parent"};
     argv.insert(argv.end(), {"tar", "--extract", "--force-local", "--file", archive, "--directory", to, "--no-same-owner",
                              "--no-same-permissions", "--delay-directory-restore", "--anchored", "--exclude=dev/*", "--exclude=./dev/*"});
     context.run(argv, failure + " with tar");
