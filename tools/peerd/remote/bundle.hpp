@@ -78,6 +78,7 @@ struct bundle {
         std::uint64_t bytes = 0;
         std::string path;  ///< empty: `data` has the content
         std::string data;
+        std::shared_ptr<scratch_directory> folder{};  ///< owns `path` if that is temporary
     };
 
     std::string hash;                            ///< of the manifest, or of a program that needs nothing else
