@@ -58,6 +58,8 @@ SETUPS = [
     Setup("object", "memcpy", ONE, shown_as="`memcpy`"),
     Setup("object", "Asio", TCP),
     Setup("parallel", "oneTBB", ONE),
+    Setup("process", "bubblewrap", ONE, shown_as="`bwrap` alone"),
+    Setup("process", "posix_spawn", ONE, shown_as="`posix_spawn`"),
     Setup("relay", "nginx proxy", TCP),
     Setup("relay", "no idle connections", TCP),
     Setup("rl", "Stable-Baselines3", ONE),

@@ -28,8 +28,8 @@ void spawn_and_wait(std::vector<std::string> words) {
 
 /// Each top-level folder is a mount, so it has those of a distribution.
 void make_root(const std::string& root) {
-    for (const char* const each : {"bin", "boot", "dev", "etc", "home", "lib", "lib64", "media", "mnt", "opt", "proc", "root", "run", "sbin",
-                                   "srv", "sys", "tmp", "usr", "var"})
+    for (const char* const each : {"bin", "boot", "dev", "etc", "home", "lib", "lib64", "media", "mnt", "opt", "proc", "root", "run",
+                                   "sbin", "srv", "sys", "tmp", "usr", "var"})
         fs::create_directories(root + "/" + each);
     fs::copy_file("/bin/busybox", root + "/bin/true");
 }
@@ -38,7 +38,10 @@ void make_root(const std::string& root) {
 
 int main(int argc, char** argv) {
     const bench::arguments given(argc, argv, {"--directory", "--repeat", "--csv"});
-    if (!bench::fs::exists("/bin/busybox")) return std::puts("left out: it needs busybox-static") < 0 ? 1 : 0;
+    if (!bench::fs::exists("/bin/busybox") || !bench::fs::exists("/usr/bin/bwrap")) {
+        std::puts("nothing to measure: it needs busybox-static and bubblewrap");
+        return 77;
+    }
     const std::string folder = bench::fs::absolute(given.text("--directory", "build") + "/bench-process-" + std::to_string(::getpid()));
     const std::string root = folder + "/root";
     bench::make_root(root);
@@ -64,7 +67,8 @@ int main(int argc, char** argv) {
             bench::spawn_and_wait({"bwrap", "--unshare-all", "--ro-bind", root, "/", "--proc", "/proc", "--dev", "/dev", "/bin/true"});
         }));
     }
-    const auto add = [&](const char* name, const bench::samples& ours, const bench::samples& rival, const char* rival_name, bench::goal goal) {
+    const auto add = [&](const char* name, const bench::samples& ours, const bench::samples& rival, const char* rival_name,
+                         bench::goal goal) {
         const bench::figure& line = out.add(bench::compare(name, self.threads(), "ms", ours, rival, rival_name, goal));
         std::printf("%-30s %6.2f ms  p99 %6.2f ms  %-12s %6.2f ms  %s %s\n", name, ours.median(), ours.quantile(0.99), rival_name,
                     rival.median(), line.goal_text().c_str(), line.verdict());

@@ -51,5 +51,6 @@ covey::task<int> all(covey::image image, std::string folder) {
 }
 
 int main(int argc, char** argv) {
-    return covey::run(argc, argv, [](covey::peer& self) { return all(covey::image::from(std::filesystem::canonical(self.args()[1])), self.args()[2]); });
+    return covey::run(
+        argc, argv, [](covey::peer& self) { return all(covey::image::from(std::filesystem::canonical(self.args()[1])), self.args()[2]); });
 }

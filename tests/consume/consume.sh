@@ -76,7 +76,7 @@ case $way in
         configure_project -DCONSUME=fetch_content -DCOVEY_URL="file://$work_dir/covey.git"
         build peerd
         check_app
-        run_programs header_only compiled lean gpu fabric http app_call data durable train
+        run_programs header_only compiled lean gpu fabric http app_call data process durable train
         ;;
     no_peerd) # without peerd's dependencies the project configures, the target says what to install, and peerd-run builds
         configure_project -DCONSUME=fetch_content -DCOVEY_URL=unused -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" \
@@ -96,7 +96,7 @@ case $way in
         for package in "$work_dir"/packages/*.deb; do dpkg-deb -x "$package" "$work_dir/prefix"; done
         configure_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/prefix/usr"
         check_app
-        run_programs lean gpu fabric http app_call data durable train
+        run_programs lean gpu fabric http app_call data process durable train
         ;;
     source_header)
         echo '#include <covey/src.hpp>' > "$work_dir/project/app/covey.cpp"

@@ -59,7 +59,8 @@ TEST_CASE("a command gets its variables and directory, and nothing else of its o
     CHECK(output_of(command("ls", "/proc/self/fd")) == "0\n1\n2\n3\n");
     ::close(leaked);
     const auto before = std::signal(SIGCHLD, SIG_IGN);
-    CHECK(output_of(command("grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status")) == "SigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n");
+    CHECK(output_of(command("grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status")) ==
+          "SigBlk:\t0000000000000000\nSigIgn:\t0000000000000000\n");
     std::signal(SIGCHLD, before);
 }
 

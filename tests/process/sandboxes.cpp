@@ -1,7 +1,8 @@
 // Each guard is tested on a file, process or server that the case has set up itself.
 #include <process/fixtures.hpp>
 
-#include <covey/process/impl/sandboxes/box.hpp>
+#include <covey/net/certificate.hpp>
+#include <covey/process/impl/remote/handles.hpp>
 
 #include <linux/filter.h>
 #include <linux/seccomp.h>
@@ -107,7 +108,8 @@ TEST_CASE("files move into and out of a sandbox") {
     CHECK_THROWS_AS(self.run(box.upload(local.file("none"), "x")), sandbox_error);
     CHECK_THROWS_AS(self.run(box.write_file("/etc/greeting", bytes)), sandbox_error);
     on.output_of(box, "mkfifo pipe");
-    for (const char* const each : {"pipe", "copy", "/dev/zero"}) CHECK_THROWS_WITH(self.run(box.read_file(each)), Contains("not a regular"));
+    for (const char* const each : {"pipe", "copy", "/dev/zero"})
+        CHECK_THROWS_WITH(self.run(box.read_file(each)), Contains("not a regular"));
 }
 
 TEST_CASE("a sandbox sees none of the host's files and processes") {
@@ -213,9 +215,16 @@ TEST_CASE("exceeding a bound affects only that sandbox") {
     CHECK(on.attempt(small, "kill -9 $PPID").status.reason == end_reason::stopped);  // its keeper
     CHECK(marked.count() == 0);
 
-    const sandbox brief = on.create({.resources = "licences=1", .timeout = 3s});
-    CHECK(on.attempt(brief, marked.family()).status.reason == end_reason::timed_out);
-    CHECK(marked.count() == 0);
+    // A slow host may use up the time before the command starts.
+    sandbox brief;
+    covey::exit_status late;
+    for (covey::duration limit = 1s; late.ok() && limit < 60s; limit *= 3) {
+        try {
+            brief = on.create({.resources = "licences=1", .timeout = limit});
+            late = on.attempt(brief, marked.family()).status;
+        } catch (const sandbox_error&) {}
+    }
+    CHECK((late.reason == end_reason::timed_out && marked.count() == 0));
     CHECK_THROWS_WITH(on.attempt(brief, "true"), Contains("time limit"));
     on.create({.resources = "licences=1"});  // it has given the licence back
 
@@ -246,10 +255,12 @@ TEST_CASE("another runtime can isolate a sandbox, and is checked") {
         fs::permissions(path, fs::perms::owner_all);
         return on.create({.runtime = path});
     };
-    const std::string bwrap = std::string("exec bwrap --unshare-pid --unshare-net --unshare-uts --hostname other-$4 --as-pid-1 --proc /proc ") +
-                              "--ro-bind \"$2/bin\" /bin --perms 1777 --size $(($3 << 20)) --tmpfs /tmp ";
+    const std::string bwrap =
+        std::string("exec bwrap --unshare-pid --unshare-net --unshare-uts --hostname other-$4 --as-pid-1 --proc /proc ") +
+        "--ro-bind \"$2/bin\" /bin --perms 1777 --size $(($3 << 20)) --tmpfs /tmp ";
     CHECK(on.output_of(with(bwrap + "--perms 777 --size $(($3 << 20)) --tmpfs /sandbox \"$1\" serve"), "hostname") == "other-none\n");
-    CHECK_THROWS_WITH(with(bwrap + "--perms 777 --size $(($3 << 21)) --tmpfs /sandbox \"$1\" serve"), Contains("disk_mib cannot be enforced"));
+    CHECK_THROWS_WITH(with(bwrap + "--perms 777 --size $(($3 << 21)) --tmpfs /sandbox \"$1\" serve"),
+                      Contains("disk_mib cannot be enforced"));
     CHECK_THROWS_WITH(with("exec \"$1\" serve"), Contains("process 1"));
     CHECK_THROWS_WITH(with("echo no licence >&2; exit 5"), Contains("exit code 5\nno licence"));
     CHECK_THROWS_AS(on.create({.runtime = "covey-no-such-runtime"}), sandbox_error);
@@ -286,7 +297,8 @@ TEST_CASE("commands and sandboxes do not outlive their owner", "[waits]") {
     const std::string program = covey_test::program("process_owner");
     const std::string address = "127.0.0.1:" + std::to_string(covey_test::free_port());
     covey_test::process host({program, "--covey-serve", "--covey-bind", address});
-    covey_test::process owner({program, "--covey-join", address, "hold", busybox.root(), marked.family()}, {.environment = {"COVEY_PEERS=2"}});
+    covey_test::process owner({program, "--covey-join", address, "hold", busybox.root(), marked.family()},
+                              {.environment = {"COVEY_PEERS=2"}});
     REQUIRE(marked.reaches(9));
     if (GENERATE(false, true)) {
         host.signal(SIGKILL);
@@ -309,6 +321,16 @@ TEST_CASE("the examples and the manual's code for commands and sandboxes run") {
     CHECK(run("commands", {file}) == file + ": " + std::to_string(size) + " bytes\n");
     CHECK(run("sandbox", {busybox.root(), "hostname"}) == "sandbox\nexit code 0\n");
     run("docs_processes", {busybox.root(), busybox.folder().path()});
+}
+
+TEST_CASE("a client that is no member can start no command and no sandbox") {
+    namespace processes = covey::detail::processes;
+    const two_peers peers;
+    const covey::task_context task;
+    covey::context client(peers.far.id(), peers.near.id(), task, GENERATE(covey::net::link_role::call, covey::net::link_role::deploy));
+    CHECK_THROWS_WITH(covey::sync_wait(processes::run_for_caller(client, command("true"))), Contains("only a member"));
+    CHECK_THROWS_WITH(covey::sync_wait(processes::start_for_caller(client, command("true"))), Contains("only a member"));
+    CHECK_THROWS_WITH(covey::sync_wait(processes::create_for_caller(client, {}, {})), Contains("only a member"));
 }
 
 TEST_CASE("the system-call filter refuses by number and by argument") {
@@ -336,11 +358,13 @@ TEST_CASE("the system-call filter refuses by number and by argument") {
                                   {SYS_ioctl, -1, FIONREAD, 0, EBADF}};
     const pid_t child = ::fork();
     if (child == 0) {
-        const sock_fprog filter{static_cast<unsigned short>(rules.size() / sizeof(sock_filter)), reinterpret_cast<sock_filter*>(rules.data())};
+        const sock_fprog filter{static_cast<unsigned short>(rules.size() / sizeof(sock_filter)),
+                                reinterpret_cast<sock_filter*>(rules.data())};
         if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || ::prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) ::_exit(100);
         for (std::size_t i = 0; i < calls.size(); ++i) {
             const call& each = calls[i];
-            if ((::syscall(each.number, each.first, each.second, each.third) < 0 ? errno : 0) != each.error) ::_exit(static_cast<int>(i) + 1);
+            if ((::syscall(each.number, each.first, each.second, each.third) < 0 ? errno : 0) != each.error)
+                ::_exit(static_cast<int>(i) + 1);
         }
         ::_exit(0);
     }

@@ -7,10 +7,9 @@
 template struct covey::expose_exception<covey::process_error>;
 template struct covey::expose_exception<covey::command_failed>;
 template struct covey::expose_exception<covey::sandbox_error>;
+template struct covey::expose_exception<covey::image_error>;
 
 namespace covey {
-
-
 
 std::string exit_status::describe() const {
     switch (reason) {

@@ -10,6 +10,9 @@
 
 namespace covey::detail::processes {
 
+/// Throws errc::auth_failed for a client, whose certificate allows calls but not running programs. Every remote function here checks it.
+void require_member(const context& call);
+
 /// Passes an object to the constructor of an actor on this peer, whose arguments must be serializable. Thread-safe.
 template <class T>
 class handover {
@@ -46,14 +49,19 @@ class process_actor {
 public:
     explicit process_actor(std::uint64_t ticket) : m_link(handover<link>::get(ticket)) {}
 
-    task<bool> write(std::string bytes, bool is_last) { return m_link->write(std::move(bytes), is_last); }
-    task<std::string> read(bool from_errors) { return m_link->read(from_errors); }
-    task<command_result> end(ending how) { return m_link->end(how); }
-    task<void> signal(int number) { return m_link->signal(number); }
+    task<bool> write(context& call, std::string bytes, bool is_last) { return link_for(call).write(std::move(bytes), is_last); }
+    task<std::string> read(context& call, bool from_errors) { return link_for(call).read(from_errors); }
+    task<command_result> end(context& call, ending how) { return link_for(call).end(how); }
+    task<void> signal(context& call, int number) { return link_for(call).signal(number); }
 
     using runs_beside = methods<&process_actor::write, &process_actor::read, &process_actor::end, &process_actor::signal>;
 
 private:
+    link& link_for(const context& call) const {
+        require_member(call);
+        return *m_link;
+    }
+
     std::shared_ptr<link> m_link;
 };
 
@@ -66,19 +74,23 @@ struct file_transfer {
 
 class sandbox_actor {
 public:
-    sandbox_actor(std::uint64_t ticket, peer_id self, endpoint address) : m_box(handover<box>::get(ticket)), m_self(self), m_address(address) {}
+    sandbox_actor(std::uint64_t ticket, endpoint address) : m_box(handover<box>::get(ticket)), m_address(address) {}
 
-    task<actor<process_actor>> start(command what, bool is_streamed, file_transfer transfer);
-    task<endpoint> publish(std::uint16_t port, endpoint address);
-    task<end_reason> end(ending how);
+    task<actor<process_actor>> start(context& call, command what, bool is_streamed, file_transfer transfer);
+    task<endpoint> publish(context& call, std::uint16_t port, endpoint address);
+    task<end_reason> end(context& call, ending how);
 
     using runs_beside = methods<&sandbox_actor::start, &sandbox_actor::publish, &sandbox_actor::end>;
 
 private:
     std::shared_ptr<box> m_box;  // the last copy of this pointer stops it
-    peer_id m_self;
     endpoint m_address;
 };
+
+// The remote functions.
+task<command_result> run_for_caller(context& call, command what);
+task<actor<process_actor>> start_for_caller(context& call, command what);
+task<sandbox> create_for_caller(context& call, image environment, box_settings settings);
 
 task<actor<process_actor>> share_link(peer_id self, std::shared_ptr<link> running);
 std::shared_ptr<link> link_to(actor<process_actor> there, const command_spec& spec);

@@ -1,6 +1,7 @@
 // Commands on other peers.
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/net/certificate.hpp>
 #include <covey/process/impl/remote/handles.hpp>
 
 namespace covey::detail::processes {
@@ -40,10 +41,19 @@ command with_gpus(command what, std::uint64_t gpus) {
 
 }  // namespace
 
-task<command_result> run_for_caller(context& call, command what) { return process::try_run(with_gpus(std::move(what), call.gpus())); }
+void require_member(const context& call) {
+    if (call.caller() != call.self() && call.caller_role() != net::link_role::peer)
+        throw error(errc::auth_failed, "only a member may use commands and sandboxes");
+}
+
+task<command_result> run_for_caller(context& call, command what) {
+    require_member(call);
+    return process::try_run(with_gpus(std::move(what), call.gpus()));
+}
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<actor<process_actor>> start_for_caller(context& call, command what) {
+    require_member(call);
     task<launch> preparing = prepare_launch(with_gpus(std::move(what), call.gpus()).spec());
     launch prepared = co_await std::move(preparing);
     prepared.has_open_input = true;

@@ -36,6 +36,7 @@ task<T> holding([[maybe_unused]] actor<sandbox_actor> there, task<T> work) {
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<sandbox> create_for_caller(context& call, image environment, box_settings settings) {
+    require_member(call);
     task<std::shared_ptr<box>> creating = box::create(std::move(environment), std::move(settings));
     const std::shared_ptr<box> created = co_await std::move(creating);
     const auto stop = [created](box*) { kill_in_background(created->runtime()); };
@@ -43,11 +44,13 @@ task<sandbox> create_for_caller(context& call, image environment, box_settings s
     const task_context& here = co_await get_context();
     hold_until_end(here, call.resources(), created->runtime());
     const endpoint address = call.members().front().address();
-    actor<sandbox_actor> host = co_await covey::spawn_actor<sandbox_actor>(on(call.self()), offer.ticket(), call.self(), address);
+    actor<sandbox_actor> host = co_await covey::spawn_actor<sandbox_actor>(on(call.self()), offer.ticket(), address);
     co_return sandbox(std::move(host), created->is_memory_sampled());
 }
 
-task<actor<process_actor>> sandbox_actor::start(command what, bool is_streamed, file_transfer transfer) {
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
+task<actor<process_actor>> sandbox_actor::start(context& call, command what, bool is_streamed, file_transfer transfer) {
+    require_member(call);
     launch prepared = m_box->launch_inside(what.spec());
     prepared.has_open_input = is_streamed;
     prepared.has_output_reader = is_streamed && transfer.what == action::read_file;  // a download
@@ -56,17 +59,22 @@ task<actor<process_actor>> sandbox_actor::start(command what, bool is_streamed, 
     prepared.wanted.fixed.file_bytes = transfer.bytes;
     auto starting = start_here(std::move(prepared));
     const std::shared_ptr<link> running = co_await std::move(starting);
-    co_return co_await share_link(m_self, running);
+    co_return co_await share_link(call.self(), running);
 }
 
-task<endpoint> sandbox_actor::publish(std::uint16_t port, endpoint address) {
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
+task<endpoint> sandbox_actor::publish(context& call, std::uint16_t port, endpoint address) {
+    require_member(call);
     if (address.address == endpoint{}.address) address.address = m_address.address;
     address.port = co_await on_io_thread(m_box->publish(port, address));
     if (address.is_unspecified() && m_address.is_v4()) address.address = m_address.address;
     co_return address;
 }
 
-task<end_reason> sandbox_actor::end(ending how) { return on_io_thread(how == ending::stop ? m_box->stop() : m_box->wait()); }
+task<end_reason> sandbox_actor::end(context& call, ending how) {
+    require_member(call);
+    return on_io_thread(how == ending::stop ? m_box->stop() : m_box->wait());
+}
 
 task<std::shared_ptr<link>> start_inside(actor<sandbox_actor> there, command what, bool is_streamed, file_transfer transfer) {
     check_for_sandbox(what.spec());
@@ -87,13 +95,13 @@ task<sandbox> sandbox::create(image environment, const sandbox_options& options)
                              .resources = options.resources,
                              .where = options.where};
     const detail::processes::box_settings settings{.cores = options.cores,
-                                             .memory_mib = options.memory_mib,
-                                             .max_processes = options.max_processes,
-                                             .disk_mib = options.disk_mib,
-                                             .timeout = options.timeout,
-                                             .allow_sampled_memory = options.allow_sampled_memory,
-                                             .host_network = options.host_network,
-                                             .runtime = std::string(options.runtime)};
+                                                   .memory_mib = options.memory_mib,
+                                                   .max_processes = options.max_processes,
+                                                   .disk_mib = options.disk_mib,
+                                                   .timeout = options.timeout,
+                                                   .allow_sampled_memory = options.allow_sampled_memory,
+                                                   .host_network = options.host_network,
+                                                   .runtime = std::string(options.runtime)};
     return remote(where, fn<detail::processes::create_for_caller>, std::move(environment), settings);
 }
 
