@@ -68,7 +68,8 @@ launch launch_of(command_spec spec, const std::vector<std::string>& inherited) {
     std::map<std::string, std::optional<std::string>> variables;
     for (const std::string& each : inherited) {
         const std::size_t equals = each.find('=');
-        if (spec.inherits_variables && equals != std::string::npos && is_text(each)) variables[each.substr(0, equals)] = each.substr(equals + 1);
+        if (spec.inherits_variables && equals != std::string::npos && is_text(each))
+            variables[each.substr(0, equals)] = each.substr(equals + 1);
     }
     for (const auto& [name, value] : spec.variables) variables[name] = value;
     launch made;
@@ -253,7 +254,8 @@ task<void> child::conclude(std::optional<message> report) {
 
 task<void> child::reap_agent() {
     constexpr util::backoff pauses{std::chrono::milliseconds(1), std::chrono::seconds(10)};
-    for (std::uint64_t i = 0; m_agent != 0 && i < 100 && ::waitpid(m_agent, nullptr, WNOHANG) == 0; ++i) co_await schedule_after(pauses.at(i));
+    for (std::uint64_t i = 0; m_agent != 0 && i < 100 && ::waitpid(m_agent, nullptr, WNOHANG) == 0; ++i)
+        co_await schedule_after(pauses.at(i));
 }
 
 task<void> child::pump(captured* from) {

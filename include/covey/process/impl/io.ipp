@@ -136,7 +136,7 @@ task<bool> async_file::write(std::string_view bytes) {
         if (size > 0) bytes.remove_prefix(static_cast<std::size_t>(size));
         if (!bytes.empty()) co_await wait(true);
     }
-    co_return m_file && bytes.empty();
+    co_return m_file&& bytes.empty();
 }
 
 task<std::optional<message>> async_file::receive() {

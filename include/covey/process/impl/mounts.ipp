@@ -57,7 +57,8 @@ launch launch_with_packages(command_spec spec, const prepared_image& prepared) {
     launch made = launch_of(std::move(spec), variables);
     made.wrapper = {"bwrap"};
     bind_entries(made.wrapper, "", {{prepared_image::packages_path, true}}, "--dev-bind-try");
-    made.wrapper.insert(made.wrapper.end(), {"--ro-bind-try", prepared.root + prepared_image::packages_path, prepared_image::packages_path});
+    made.wrapper.insert(made.wrapper.end(),
+                        {"--ro-bind-try", prepared.root + prepared_image::packages_path, prepared_image::packages_path});
     return made;
 }
 
@@ -73,7 +74,8 @@ launch launch_with_base(command_spec spec, const prepared_image& prepared) {
         append_to_list(variables, "LD_LIBRARY_PATH", "/covey/driver/lib");
         append_to_list(variables, "PATH", "/covey/driver/bin");
     }
-    if (const char* const devices = std::getenv("CUDA_VISIBLE_DEVICES")) variables.push_back(std::string("CUDA_VISIBLE_DEVICES=") + devices);
+    if (const char* const devices = std::getenv("CUDA_VISIBLE_DEVICES"))
+        variables.push_back(std::string("CUDA_VISIBLE_DEVICES=") + devices);
 
     std::string start = prepared.working_directory;
     if (start.empty() || start == "/") {

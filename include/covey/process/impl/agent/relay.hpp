@@ -21,7 +21,8 @@ public:
         address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
         const int yes = 1;
         ::setsockopt(m_sides[1].socket.get(), IPPROTO_TCP, TCP_NODELAY, &yes, sizeof yes);
-        m_has_failed = ::connect(m_sides[1].socket.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) != 0 && errno != EINPROGRESS;
+        m_has_failed =
+            ::connect(m_sides[1].socket.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) != 0 && errno != EINPROGRESS;
     }
 
     /// Adds two entries.

@@ -46,7 +46,7 @@ private:
         ::umask(022);
         if (::chdir(sandbox_home) != 0) return with_errno(std::string("cannot enter ") + sandbox_home);
         for (const char* const folder : {sandbox_home, "/tmp"}) {
-            struct statvfs size{};
+            struct statvfs size {};
             if (::statvfs(folder, &size) != 0 || size.f_blocks == 0 || size.f_blocks > (std::uint64_t{disk_mib} << 20) / size.f_frsize)
                 return std::string("disk_mib cannot be enforced: the runtime does not limit ") + folder;
         }
@@ -82,8 +82,10 @@ private:
         std::vector<descriptor> received;
         const reception got = receive_message(STDIN_FILENO, request, &received);
         if (got == reception::complete && !received.empty()) {
-            if (request.type == message_type::run) start_keeper(std::move(received));
-            else m_relays.emplace_back(std::move(received[0]), static_cast<std::uint16_t>(request.values[0]));
+            if (request.type == message_type::run)
+                start_keeper(std::move(received));
+            else
+                m_relays.emplace_back(std::move(received[0]), static_cast<std::uint16_t>(request.values[0]));
         }
         std::erase_if(m_relays, [](const relay& each) { return each.has_ended(); });
         if (m_max_memory_kib != 0 && clock::now() >= m_next_sample) {

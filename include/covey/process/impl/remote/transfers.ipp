@@ -41,7 +41,7 @@ task<void> discarding(task<std::string> work) { co_await std::move(work); }
 
 task<void> upload_file(actor<sandbox_actor> there, std::string local_path, std::string path) {
     descriptor file;
-    struct stat status{};
+    struct stat status {};
     const auto open = [&] {
         file = descriptor(::open(local_path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
         if (!file || ::fstat(file.get(), &status) != 0) fail_transfer("upload", local_path, std::generic_category().message(errno));

@@ -58,8 +58,9 @@ task<void> box::start(launch runtime, box_settings settings) {
     const std::string prefix = "cannot create a sandbox: ";
     descriptor_pair control = socket_pair(SOCK_SEQPACKET);
     m_control.open(std::move(control.own));
-    const message setup{.type = message_type::setup,
-                        .values = {unused_user(), settings.max_processes, settings.disk_mib, is_memory_sampled() ? settings.memory_mib : 0}};
+    const message setup{
+        .type = message_type::setup,
+        .values = {unused_user(), settings.max_processes, settings.disk_mib, is_memory_sampled() ? settings.memory_mib : 0}};
     send_message(m_control.get(), setup);
     runtime.input = std::move(control.other);
     runtime.wanted.cgroup = m_cgroup;
