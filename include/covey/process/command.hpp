@@ -111,7 +111,7 @@ private:
         }
     }
     template <class Field, class Value>
-    command with(Field detail::processes::command_spec::*field, Value value) const {
+    command with(Field detail::processes::command_spec::* field, Value value) const {
         command changed = *this;
         changed.m_spec.*field = std::move(value);
         return changed;

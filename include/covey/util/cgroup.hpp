@@ -68,7 +68,7 @@ inline std::string cgroup_of(pid_t pid) {
 /// units of their own systemd.
 inline bool is_delegated_cgroup(const std::string& folder) {
     const auto is_own = [](const std::string& path) {
-        struct stat status {};
+        struct stat status{};
         return ::stat(path.c_str(), &status) == 0 && status.st_uid == ::geteuid();
     };
     const bool is_machine_root = ::access((folder + "/cgroup.type").c_str(), F_OK) != 0;

@@ -109,8 +109,7 @@ cgroup_tree::cgroup_tree(delegation granted) : m_granted(std::move(granted)) {
 std::shared_ptr<control_group> cgroup_tree::add(std::string job, std::uint32_t peer, resource_limits limits) {
     constexpr std::size_t max_id_bytes = 128;
     job.resize(std::min(job.size(), max_id_bytes));
-    std::replace_if(
-        job.begin(), job.end(), [](unsigned char c) { return std::isalnum(c) == 0 && c != '-'; }, '_');
+    std::replace_if(job.begin(), job.end(), [](unsigned char c) { return std::isalnum(c) == 0 && c != '-'; }, '_');
     if (!m_granted.has_memory) limits.memory_mib = 0;
     if (!m_granted.has_cpu) limits.cpus = 0;
     const std::string stem = m_jobs + "/" + job + "." + std::to_string(peer) + ".";

@@ -75,7 +75,7 @@ inline std::string transfer_file(const order& wanted) {
     for (std::size_t at = path.find('/', 1); writes && at != std::string::npos; at = path.find('/', at + 1))
         ::mkdir(path.substr(0, at).c_str(), 0777);
     const descriptor file(::open(path.c_str(), O_NONBLOCK | O_NOCTTY | (writes ? O_WRONLY | O_CREAT | O_TRUNC : O_RDONLY), 0600));
-    struct stat status {};
+    struct stat status{};
     if (!file || ::fstat(file.get(), &status) != 0) return std::strerror(errno);
     if (!S_ISREG(status.st_mode)) return "not a regular file";
     if (!writes) return copy_bytes(file.get(), STDOUT_FILENO) < 0 ? std::strerror(errno) : "";

@@ -45,7 +45,7 @@ private:
 
     /// Returns the cause of a failure, or an empty text.
     std::string start() {
-        struct stat status {};
+        struct stat status{};
         if (::fstat(m_files[1].get(), &status) != 0) return with_errno("fstat");
         std::string bytes(static_cast<std::size_t>(status.st_size), '\0');
         if (::pread(m_files[1].get(), bytes.data(), bytes.size(), 0) != status.st_size) return "cannot read its arguments";

@@ -46,7 +46,7 @@ private:
         ::umask(022);
         if (::chdir(sandbox_home) != 0) return with_errno(std::string("cannot enter ") + sandbox_home);
         for (const char* const folder : {sandbox_home, "/tmp"}) {
-            struct statvfs size {};
+            struct statvfs size{};
             if (::statvfs(folder, &size) != 0 || size.f_blocks == 0 || size.f_blocks > (std::uint64_t{disk_mib} << 20) / size.f_frsize)
                 return std::string("disk_mib cannot be enforced: the runtime does not limit ") + folder;
         }

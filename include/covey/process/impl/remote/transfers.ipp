@@ -41,7 +41,7 @@ task<void> discarding(task<std::string> work) { co_await std::move(work); }
 
 task<void> upload_file(actor<sandbox_actor> there, std::string local_path, std::string path) {
     descriptor file;
-    struct stat status {};
+    struct stat status{};
     const auto open = [&] {
         file = descriptor(::open(local_path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
         if (!file || ::fstat(file.get(), &status) != 0) fail_transfer("upload", local_path, std::generic_category().message(errno));
@@ -121,13 +121,13 @@ task<void> download_file(actor<sandbox_actor> there, std::string path, std::stri
 
 namespace covey {
 
-task<void> sandbox::write_file(std::string path, std::string contents, bool is_executable) const {
+task<void> sandbox::write_file(const std::string& path, std::string contents, bool is_executable) const {
     using namespace detail::processes;
     const file_transfer transfer{action::write_file, is_executable ? executable_mode : plain_mode, contents.size()};
     return discarding(transfer_whole(m_actor, transfer_of(path).input(std::move(contents)), transfer));
 }
 
-task<std::string> sandbox::read_file(std::string path, std::uint64_t max_bytes) const {
+task<std::string> sandbox::read_file(const std::string& path, std::uint64_t max_bytes) const {
     using namespace detail::processes;
     return transfer_whole(m_actor, transfer_of(path).max_output(max_bytes), {.what = action::read_file});
 }
