@@ -1,0 +1,28 @@
+// The options that say what a program takes with it.
+#include <peerd/cli/submit.hpp>
+
+namespace peerd {
+
+void add_bundle_options(CLI::App& command, bundle_options& options) {
+    command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
+        ->type_name("PATH[=NAME]")
+        ->allow_extra_args(false);
+    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
+        ->type_name("DIRECTORY")
+        ->check(CLI::ExistingDirectory);
+    CLI::Option* const library =
+        command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
+            ->type_name("FILE")
+            ->allow_extra_args(false);
+    command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
+    command
+        .add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
+        ->type_name("IMAGE");
+    command.add_option("--conda", options.conda, "Environment file whose packages micromamba installs")
+        ->type_name("FILE")
+        ->check(CLI::ExistingFile);
+    command.add_option("--pip", options.pip, "Requirements file whose packages pip installs")->type_name("FILE")->check(CLI::ExistingFile);
+    command.add_flag("--rebuild", options.rebuilds, "Build the image and install the packages again, even if they are cached");
+}
+
+}  // namespace peerd
