@@ -54,6 +54,9 @@ def upgrade():
     old = start(OLD, "c", "--join", first.address)
     use_everything(OLD, new, "b")
     use_everything(PEERD, old, "b")
+    for daemon in (old, new):
+        assert "too old for --ranks" in peerd("submit", "--address", daemon.address, "--ranks", "2", "true", code=1)
+    assert peerd("run", "--address", old.address, "--ranks", "1:3", "printenv", "WORLD_SIZE") == "1\n"
 
     # The old leader is drained and upgraded in place. The other old daemon is drained too, once a new one leads.
     peerd("drain", "a")

@@ -1,7 +1,7 @@
 // The samples were written by the first release with these formats. Never regenerate them.
 #include <cluster/process.hpp>
 #include <peerd/jobs/job_log.hpp>
-#include <peerd/jobs/job_record.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/records/record_database.hpp>
 
 #include <catch2/catch.hpp>
@@ -30,8 +30,21 @@ TEST_CASE("a job record of format 1 is read and written") {
     CHECK(peerd::encode_job(job) == value);
 
     CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
-    value[0] = 2;
+    value[0] = 3;
     CHECK_THROWS_WITH(peerd::decode_job(value), Contains("newer peerd"));
+}
+
+TEST_CASE("a job record of format 2, which has ranks, is read and written") {
+    const std::string value = read_file(COVEY_TESTS_DIR "/peerd/jobs/samples/job-2");
+    const peerd::job_record job = peerd::decode_job(value);
+    CHECK(peerd::rank_range_of(job.spec).min == 2);
+    CHECK(peerd::rank_range_of(job.spec).max == 3);
+    CHECK(job.spec.peers == 3);
+    REQUIRE(peerd::find_finished_share(job.spec, job.shares.at(0)) != nullptr);
+    CHECK_THAT(*peerd::find_finished_share(job.spec, job.shares.at(0)), Contains("127.0.0.1:2"));
+    CHECK(peerd::find_finished_share(job.spec, job.shares.at(1)) == nullptr);
+    CHECK(value.at(0) == 2);
+    CHECK(peerd::encode_job(job) == value);
 }
 
 TEST_CASE("a job log of format 1 is read, and so is every prefix of it") {

@@ -1,3 +1,4 @@
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 
 #include <catch2/catch.hpp>
@@ -247,6 +248,86 @@ TEST_CASE_METHOD(scene, "a daemon that was restored with a lower boot number get
     now_ms += 4001;
     submit("a", 1, 0);
     CHECK(jobs["a"].shares.at(0).boot == 3);
+}
+
+/// The job "a" has from two to four ranks with a GPU each.
+struct rank_scene : scene {
+    using outcome = attempt_report::outcome;
+
+    rank_scene() {
+        for (host_report& host : hosts) host.labels[ranks_label] = "yes";
+        extras[ranks_extra] = "2:4";
+        submit("a", 2, 1);
+        REQUIRE(job.spec.peers == 4);
+    }
+    /// `failed_at`: 0 if no rank of the share has failed by itself.
+    void report(std::size_t share, outcome state, int code, std::int64_t failed_at = 0) {
+        attempt_report own{"a", job.token, state, code, "code " + std::to_string(code), share == 0 ? "host:1" : "", {}};
+        if (failed_at != 0) own.set_failure_time(failed_at);
+        hosts[job.shares.at(share).daemon - 1].attempts = {own};
+        plan();
+    }
+    job_assignment assignment(std::size_t share) { return scheduler.assignments(job.shares.at(share).daemon, active).at(0); }
+
+    job_record& job = jobs["a"];
+};
+
+TEST_CASE_METHOD(rank_scene, "ranks restart only when all have ended, and the earliest failure is reported") {
+    report(0, outcome::running, 1, 200);
+    CHECK_FALSE(assignment(1).stopped_by.empty());
+    report(0, outcome::exited, 1, 200);
+    CHECK(job.phase == job_phase::running);
+    report(1, outcome::exited, 7, 100);
+    CHECK(job.reason == "restarting after code 7");
+    now_ms += 1000;
+    plan();
+    CHECK(assignment(0).stopped_by.empty());
+    report(1, outcome::exited, 3, 300);
+    report(0, outcome::exited, 143);
+    CHECK(job.phase == job_phase::failed);
+    CHECK(job.exit_code == 3);
+    CHECK(job.reason == "code 3; at first, code 7");
+}
+
+TEST_CASE_METHOD(rank_scene, "a lost host is the cause of the failures that precede the news of it, and fewer ranks start") {
+    report(0, outcome::exited, 1, 100);
+    hosts.pop_back();
+    now_ms += 6000;
+    plan();
+    CHECK(job.phase == job_phase::running);
+    CHECK(job.spec.peers == 2);
+    CHECK(job.restarts == 0);
+    CHECK(job.requeues == 1);
+}
+
+TEST_CASE_METHOD(rank_scene, "ranks that have finished do not need their daemon") {
+    report(0, outcome::exited, 0);
+    hosts[0].attempts.clear();
+    ++hosts[0].boot;
+    plan();
+    CHECK(job.phase == job_phase::running);
+    CHECK(assignment(1).stopped_by.empty());
+    CHECK(assignment(1).main_address == "host:1");
+    report(1, outcome::exited, 0);
+    CHECK(job.phase == job_phase::succeeded);
+}
+
+TEST_CASE_METHOD(rank_scene, "ranks that a daemon refuses start elsewhere at no cost") {
+    report(1, outcome::lost, attempt_report::refused_exit_code);
+    now_ms += 1600;
+    report(0, outcome::exited, 143);
+    CHECK(job.phase == job_phase::running);
+    CHECK(job.shares.size() == 1);
+    CHECK(job.restarts + job.requeues == 0);
+}
+
+TEST_CASE_METHOD(scene, "ranks avoid older daemons, and those with GPUs share a host") {
+    extras[ranks_extra] = "2";
+    submit("a", 2, 1);
+    CHECK(jobs["a"].reason == "waits for daemons whose peerd is new enough for --ranks");
+    for (host_report& host : hosts) host.labels[ranks_label] = "yes";
+    plan();
+    CHECK(jobs["a"].shares.at(0).gpus == std::vector<std::string>{"0", "1"});
 }
 
 }  // namespace covey_test_job_scheduler

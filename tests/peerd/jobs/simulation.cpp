@@ -1,4 +1,5 @@
 // The real scheduler on the simulated record store.
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/records/leader_route.hpp>
 #include <peerd/records/simulated_store.hpp>
@@ -19,6 +20,8 @@ struct job_daemon {
         attempt_report report;
         std::vector<std::string> gpus;
         replica_time ends;
+        std::uint32_t ranks = 0;  // 0: an ordinary job
+        bool fails = false;
     };
     std::optional<job_scheduler> scheduler;
     std::uint64_t term = 0;
@@ -89,6 +92,7 @@ protected:
         memory& d = *m.up;
         host_report own{m.id, d.database->boot(), "d", static_cast<std::uint32_t>(lease.count()), d.leaves_at.has_value(), {}, {}, {}, {}};
         own.gpus = {"0", "1"};
+        own.labels[ranks_label] = "yes";
         if (m.files.is_full && m_random.chance(0.5)) own.labels[fault_label] = "yes";
         for (const memory::attempt& each : d.attempts) own.attempts.push_back(each.report);
         const std::uint64_t number = d.latest_report = ++m_tickets;
@@ -134,9 +138,15 @@ protected:
             });
             if (old != d.attempts.end()) {
                 kept.push_back(*old);
+                if (!a.stopped_by.empty() && old->report.state == outcome::running) stop_ranks(kept.back());
             } else if (a.share.boot == d.database->boot() && !d.leaves_at) {
-                if (a.token <= std::exchange(m_tokens[a.spec.extras.at(instance_extra)], a.token)) fail("a fencing token did not grow");
-                kept.push_back({{a.spec.id, a.token, outcome::running, 0, {}, {}, {}}, a.share.gpus, m_now + up_to(8000)});
+                if (a.share.first != 0 && a.main_address.empty() && a.stopped_by.empty()) continue;
+                if (a.token <= std::exchange(m_tokens[{a.spec.extras.at(instance_extra), a.share.first}], a.token))
+                    fail("a fencing token did not grow");
+                kept.push_back({{a.spec.id, a.token, outcome::running, 0, {}, "host:1", {}}, a.share.gpus, m_now + up_to(8000)});
+                kept.back().ranks = has_ranks(a.spec) ? a.share.count : 0;
+                kept.back().fails = has_ranks(a.spec) && m_now < faults_end && m_random.chance(0.2);
+                if (!a.stopped_by.empty()) stop_ranks(kept.back());
                 if (!m.files.is_full) continue;
                 kept.back().report.state = outcome::lost;
                 kept.back().report.exit_code = attempt_report::refused_exit_code;
@@ -145,11 +155,19 @@ protected:
         }
         d.attempts = std::move(kept);
     }
+    static void stop_ranks(memory::attempt& each) {
+        each.report.state = outcome::exited;
+        if (each.report.exit_code == 0) each.report.exit_code = 143;
+    }
     void run_processes(machine& m) {
         for (memory::attempt& each : m.up->attempts) {
             if (each.report.state != outcome::running) continue;
-            if (m_now >= each.ends) {
+            if (each.fails && each.report.exit_code == 0 && m_now >= each.ends - 1s) {
+                each.report.exit_code = 1;  // the other ranks here take a second to end
+                each.report.set_failure_time(m_now.count());
+            } else if (m_now >= each.ends) {
                 each.report.state = outcome::exited;
+                if (!each.fails) m_finished_ranks[{each.report.id, each.report.token}] += each.ranks;
             } else if (m.up->leaves_at || (m_now >= m.up->lease_end && m_flaw != defect::ignores_lease)) {
                 each.report.state = outcome::lost;
                 each.report.reason = "the lease expired";
@@ -161,6 +179,11 @@ protected:
         job_record job;
         job.spec.id = std::to_string(m_random.below(10));
         job.spec.needs.gpus = static_cast<std::uint32_t>(m_random.below(2));
+        if (m_random.chance(0.3)) {
+            job.spec.extras[ranks_extra] = "2:4";
+            job.spec.peers = 2;
+            job.spec.max_restarts = 100;
+        }
         job.submission = ++m_tickets;
         job.spec.extras[instance_extra] = std::to_string(job.submission);
         record_request request;
@@ -179,20 +202,30 @@ protected:
             const auto& [key, stored] = *read.records.begin();
             const job_record job = decode_job(stored.value);
             if (job.phase != job_phase::succeeded) fail("a job that could run has failed: " + job.reason);
+            check_ranks(job);
             m_forgotten.insert(job.submission);
             std::erase_if(m_acknowledged, [&job](const auto& each) { return each.second == job.submission; });
             execute(m, {{{key, stored.version, std::nullopt}}, {}, {}, 0}, [](const record_result&) {});
         });
     }
+    void check_ranks(const job_record& job) {
+        if (!has_ranks(job.spec) || job.phase != job_phase::succeeded) return;
+        if (m_finished_ranks[{job.spec.id, job.token}] != job.spec.peers) fail("a job has succeeded, but not all its ranks");
+        m_seen.rank_restarts += job.shares.size() > 1 ? job.restarts : 0;
+        m_seen.rank_requeues += job.shares.size() > 1 ? job.requeues : 0;
+    }
     void check() override {
-        std::set<std::string> jobs;
+        std::map<std::string, std::uint64_t> tokens;
         for (const machine& m : m_machines) {
             if (!m.up) continue;
             std::set<std::string> gpus;
             for (const memory::attempt& each : m.up->attempts) {
                 if (each.report.state != outcome::running) continue;
-                if (!jobs.insert(each.report.id).second) fail("a job runs twice");
-                if (!each.gpus.empty() && !gpus.insert(each.gpus[0]).second) fail("two jobs share a GPU");
+                const auto [known, is_first] = tokens.emplace(each.report.id, each.report.token);
+                if (!is_first && (each.ranks == 0 || known->second != each.report.token)) fail("a job runs twice");
+                for (const std::string& gpu : each.gpus) {
+                    if (!gpus.insert(gpu).second) fail("two jobs share a GPU");
+                }
             }
         }
     }
@@ -205,12 +238,17 @@ protected:
                 if (std::count_if(jobs.begin(), jobs.end(), is_it) != 1) fail("an acknowledged job was lost");
             }
             m_is_verified = std::all_of(jobs.begin(), jobs.end(), [](const job_record& job) { return job.phase == job_phase::succeeded; });
-            for (const job_record& job : jobs) m_seen.requeues += m_is_verified ? job.requeues : 0;
+            if (!m_is_verified) return;
+            for (const job_record& job : jobs) {
+                m_seen.requeues += job.requeues;
+                check_ranks(job);
+            }
         });
     }
 
     std::map<std::string, std::uint64_t> m_acknowledged;
-    std::map<std::string, std::uint64_t> m_tokens;  // by instance
+    std::map<std::pair<std::string, std::uint32_t>, std::uint64_t> m_tokens;          // by instance and first peer
+    std::map<std::pair<std::string, std::uint64_t>, std::uint32_t> m_finished_ranks;  // by id and token
     std::set<std::uint64_t> m_forgotten;
     std::set<std::string> m_used_ids;
 };
@@ -259,7 +297,9 @@ TEST_CASE("simulated faults lose no acknowledged job, and never run one twice at
                 seen.closed_daemons);
     std::printf("%u restores with two voters, %u broken links, %u clock jumps, %u removed workers\n", seen.two_voter_restores,
                 seen.broken_links, seen.clock_jumps, seen.removed_workers);
+    std::printf("%u restarts and %u requeues of ranks on several daemons\n", seen.rank_restarts, seen.rank_requeues);
     if (seeds < 40) return;
+    CHECK(std::min(seen.rank_restarts, seen.rank_requeues) > 0);
     CHECK(std::min({seen.two_voter_restores, seen.broken_links, seen.clock_jumps, seen.removed_workers}) > 0);
     CHECK(std::min({seen.restores, seen.refusals, seen.reused_ids, seen.closed_daemons}) > 0);
     CHECK(std::min({seen.jobs, seen.increments, seen.torn_writes, seen.failed_writes, seen.replaced_voters, seen.requeues}) > 0);

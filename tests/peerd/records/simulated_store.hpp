@@ -18,7 +18,7 @@ enum class defect { none, ignores_sync, acknowledges_early, creates_second_store
 
 struct coverage {
     unsigned jobs = 0, increments = 0, torn_writes = 0, failed_writes = 0, replaced_voters = 0, requeues = 0;
-    unsigned restores = 0, refusals = 0, reused_ids = 0, closed_daemons = 0;
+    unsigned restores = 0, refusals = 0, reused_ids = 0, closed_daemons = 0, rank_restarts = 0, rank_requeues = 0;
     unsigned two_voter_restores = 0, broken_links = 0, clock_jumps = 0, removed_workers = 0;
 };
 

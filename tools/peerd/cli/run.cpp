@@ -1,8 +1,9 @@
 // `peerd run`.
 #include <peerd/cli/submit.hpp>
+#include <peerd/launch/ranks.hpp>
 #include <peerd/launch/run_options.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/machines.hpp>
+#include <peerd/remote/rank_machines.hpp>
 
 namespace peerd {
 
@@ -30,10 +31,14 @@ void add_run_option(CLI::App& command, const run_option& what, job_options& job)
 void add_run(command_line& line) {
     const auto run = [&line](run_command chosen) -> int {
         const CLI::App* const command = line.app.get_subcommand("run");
-        const bool has_peer_count = command->count("--peers") != 0;
-        if (!complete_job(chosen.job, command->remaining(), has_peer_count, "peerd run")) return misused;
+        const auto is_given = [command](const char* name) { return command->count(name) != 0; };
+        if (!complete_job(chosen.job, command->remaining(), is_given, "peerd run")) return misused;
+        if (!chosen.job.ranks.empty()) {
+            check_rank_environment(chosen.across.environment);
+            if (!chosen.across.mesh.address.empty()) return run_ranks_across(chosen.job, chosen.across);
+        }
         if (const int failure = use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty())) return failure;
-        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, has_peer_count);
+        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, is_given("--peers"));
     };
     auto [command, options] =
         line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);

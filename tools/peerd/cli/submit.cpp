@@ -5,8 +5,10 @@
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/rank_program.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -126,7 +128,13 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
     if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
     name_secrets(spec, options.secrets);
-    const bundle files = collect_program(argv[0], options.bundle);
+    if (has_ranks(spec)) {
+        check_rank_environment(options.secrets);
+        add_default_interpreter(spec.argv);
+        require_rank_support(looking, daemon);
+    }
+    const bundle files =
+        has_ranks(spec) ? collect_rank_program(spec.argv, options.bundle, spec.environment) : collect_program(argv[0], options.bundle);
     prepare_volumes(looking, spec.extras);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
@@ -157,8 +165,21 @@ void add_submit_options(CLI::App& command, submit_options& options) {
                     "While work waits in the job, add workers on further daemons, up to so many processes")
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
-    add_count("--restarts", spec.max_restarts, "Restarts after the main process has failed", 0, 1000000);
-    add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process was lost", 0, 1000000);
+    const CLI::Option* const restarts = add_count(
+        "--restarts", spec.max_restarts, "Restarts after the main process or a rank has failed; with --ranks, 3 by default", 0, 1000000);
+    add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
+    const auto set_ranks = [&spec, restarts](const std::string& range) {
+        spec.extras[ranks_extra] = range;
+        spec.peers = parse_rank_range(range).min;
+        if (restarts->count() == 0) spec.max_restarts = default_rank_restarts;
+    };
+    command
+        .add_option_function<std::string>("--ranks", set_ranks,
+                                          "Start so many copies of any program as torchrun does, and restart all when one fails")
+        ->type_name("N|MIN:MAX")
+        ->check(check_by(parse_rank_range))
+        ->excludes("--peers")
+        ->excludes("--max-peers");
     add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
     add_count("--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
     add_count("--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());

@@ -7,6 +7,7 @@
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/log_lines.hpp>
+#include <peerd/remote/deploy.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -239,6 +240,22 @@ covey::peer_id find_state_daemon(observer& looking) {
         }
     }
     return all[0].id();
+}
+
+void require_rank_support(observer& looking, covey::peer_id daemon) {
+    bool is_checked = false;
+    for (const covey::member& m : state_daemons(looking)) {
+        if (m.id() != daemon && (m.label(worker_label) || m.state() != covey::member_state::alive)) continue;
+        try {
+            ask_daemon(looking, m.id(), m.id() == daemon ? records_deadline : 3s, takes_ranks);
+            is_checked = is_checked || m.id() == daemon;
+        } catch (const covey::error& e) {
+            if (e.code() == covey::errc::unknown_function)
+                throw std::runtime_error("daemon " + printable(m.name()) + " is too old for --ranks; upgrade its peerd");
+            if (m.id() == daemon) throw;
+        }
+    }
+    if (!is_checked) throw covey::error(covey::errc::unreachable, "the daemon has left the mesh");
 }
 
 std::vector<job_record> list_submitted(observer& looking, bool with_ended) {

@@ -48,7 +48,7 @@ void job_leader::wake_hosts(const std::vector<job_record>& jobs) {
     std::set<daemon_id> hosts;
     for (const job_record& job : jobs) {
         std::string mark = std::to_string(job.token);
-        mark.append(phase_name(job.phase)).append(m_scheduler->main_address(job)).append(job.stopped_by);
+        mark.append(phase_name(job.phase)).append(m_scheduler->main_address(job)).append(who_stops(job));
         mark.append("/").append(std::to_string(job.shares.size()));
         for (const job_share& share : job.shares) {
             if (m_announced[job.spec.id] != mark) hosts.insert(share.daemon);

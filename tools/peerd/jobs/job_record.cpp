@@ -1,5 +1,8 @@
 #include <peerd/jobs/job_record.hpp>
 
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_ranks.hpp>
+
 #include <covey/wire/codec.hpp>
 
 #include <algorithm>
@@ -11,6 +14,8 @@ namespace peerd {
 namespace {
 
 constexpr char job_format_version = 1;
+/// The layout is the same. Earlier versions would run such a job as an ordinary one if they could read it.
+constexpr char ranks_format_version = 2;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
 
 }  // namespace
@@ -55,6 +60,11 @@ void check_job_spec(const job_spec& spec) {
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
+    if (has_ranks(spec)) {
+        check_rank_environment(spec.environment);
+        if (spec.peers != parse_rank_range(spec.extras.at(ranks_extra)).min || may_grow(spec))
+            throw std::runtime_error("--ranks cannot be combined with -n or --max-peers");
+    }
     job_record job;
     job.spec = spec;
     if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
@@ -83,11 +93,12 @@ std::map<std::string, std::string> daemons_used_by(const job_record& job) {
 std::string encode_job(const job_record& job) {
     covey::byte_buffer encoded;
     covey::wire::encode(encoded, job);
-    return std::string(1, job_format_version).append(covey::as_text(encoded.view()));
+    return std::string(1, has_ranks(job.spec) ? ranks_format_version : job_format_version).append(covey::as_text(encoded.view()));
 }
 
 job_record decode_job(std::string_view value) {
-    if (value.empty() || value[0] != job_format_version) throw std::runtime_error("a job record has a format that needs a newer peerd");
+    if (value.empty() || (value[0] != job_format_version && value[0] != ranks_format_version))
+        throw std::runtime_error("a job record has a format that needs a newer peerd");
     job_record job;
     covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);
     return job;

@@ -20,12 +20,15 @@ namespace {
 using attempt_outcome = attempt_report::outcome;
 
 constexpr std::size_t attempt_reason_bytes_max = 2000;
+constexpr std::size_t max_remembered_rank_starts = 1000;
 
-/// Limits a peer to what the scheduler has given it, whatever the job's own environment says.
-void grant_resources(program& process, const job_resources& needs, const job_share& share, std::uint32_t number) {
+/// Limits a peer to what the scheduler has given it, whatever the job's own environment says. A rank sees the GPUs of its whole share:
+/// it selects its own by LOCAL_RANK, and NCCL needs the others for direct transfers.
+void grant_resources(program& process, const job_resources& needs, const job_share& share, std::uint32_t number, bool is_rank) {
     std::string gpus;
-    const std::size_t first = std::size_t{number - share.first} * needs.gpus;
-    for (std::size_t i = 0; i < needs.gpus; ++i) gpus.append(i == 0 ? "" : ",").append(share.gpus.at(first + i));
+    const std::size_t first = is_rank ? 0 : std::size_t{number - share.first} * needs.gpus;
+    for (std::size_t i = 0; i < (is_rank ? share.gpus.size() : needs.gpus); ++i)
+        gpus.append(i == 0 ? "" : ",").append(share.gpus.at(first + i));
     const auto set = [&process](const std::string& name, const std::string& value) {
         std::erase_if(process.environment, [prefix = name + "="](const std::string& each) { return each.starts_with(prefix); });
         process.environment.push_back(name + "=" + value);
@@ -44,6 +47,10 @@ std::optional<std::chrono::milliseconds> seconds_in_extra(const job_spec& spec, 
     return std::chrono::seconds(std::min<std::uint64_t>(number_extra(spec, key), UINT32_MAX));
 }
 
+std::string time_limit_reason(const job_spec& spec) {
+    return "it reached its --time-limit of " + std::to_string(number_extra(spec, time_limit_extra)) + " s";
+}
+
 std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
 
 std::string crash_line(const std::string& encoded) {
@@ -58,6 +65,7 @@ host_report job_runner::report() const {
     host_report report = m_setup.identity;
     const std::lock_guard lock(m_mutex);
     report.is_closing = report.is_closing || m_is_closing || m_is_draining;
+    report.labels[ranks_label] = "yes";
     if (!m_fault.empty()) report.labels[fault_label] = "yes";
     for (const auto& each : m_attempts) {
         report.attempts.push_back(each->report);
@@ -92,7 +100,7 @@ void job_runner::begin_draining() {
     const std::lock_guard lock(m_mutex);
     m_is_draining = true;
     for (const auto& each : m_attempts) {
-        if (!each->has_main()) end(*each, false);
+        if (!each->is_essential()) end(*each, false);
     }
     m_setup.on_change();
 }
@@ -100,12 +108,12 @@ void job_runner::begin_draining() {
 bool job_runner::has_running_main() const {
     const std::lock_guard lock(m_mutex);
     return std::any_of(m_attempts.begin(), m_attempts.end(),
-                       [](const auto& each) { return each->has_main() && !each->is_over && !each->is_replica(); });
+                       [](const auto& each) { return each->is_essential() && !each->is_over && !each->is_replica(); });
 }
 
 bool job_runner::is_idle() const {
     const std::lock_guard lock(m_mutex);
-    return std::none_of(m_attempts.begin(), m_attempts.end(), [](const auto& each) { return each->has_main(); });
+    return std::none_of(m_attempts.begin(), m_attempts.end(), [](const auto& each) { return each->is_essential(); });
 }
 
 std::vector<replica_attempt> job_runner::poll_replicas() {
@@ -166,15 +174,32 @@ void job_runner::end(attempt& each, bool now) {
 /// The first outcome counts.
 void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std::string reason) {
     if (each.report.state != attempt_outcome::running) return;
-    if (each.has_timed_out && state == attempt_outcome::exited) {
+    if (each.has_timed_out && state == attempt_outcome::exited && !each.has_ranks()) {
         exit_code = timed_out_exit_code;
-        reason = "it reached its --time-limit of " + std::to_string(number_extra(each.assignment.spec, time_limit_extra)) + " s";
+        reason = time_limit_reason(each.assignment.spec);
     }
     each.report.state = m_is_closing ? attempt_outcome::lost : state;
     each.report.exit_code = exit_code;
     each.report.reason = m_is_closing ? "daemon " + m_setup.identity.name + " shut down" : std::move(reason);
     each.report.reason.resize(std::min(each.report.reason.size(), attempt_reason_bytes_max));
     m_setup.on_change();
+}
+
+/// The earliest failure counts.
+void job_runner::note_rank_failure(attempt& each, int exit_code, std::string reason, std::int64_t at_us) {
+    if (each.report.state != attempt_outcome::running || at_us >= each.report.failure_time()) return;
+    each.report.exit_code = exit_code;
+    each.report.reason = std::move(reason);
+    each.report.reason.resize(std::min(each.report.reason.size(), attempt_reason_bytes_max));
+    each.report.set_failure_time(at_us);
+    m_setup.on_change();
+}
+
+/// A rank that exits with 0 after a request to end has not finished its work.
+void job_runner::settle_ranks(attempt& each) {
+    if (each.report.exit_code != 0 || (each.processes && each.processes->has_succeeded()))
+        return settle(each, attempt_outcome::exited, each.report.exit_code, each.report.reason);
+    settle(each, attempt_outcome::exited, 128 + SIGTERM, "the ranks on " + m_setup.identity.name + " were stopped");
 }
 
 void job_runner::settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started) {
@@ -192,7 +217,9 @@ void job_runner::check_lease() {
 
 void job_runner::enforce_time_limits() {
     for (const auto& each : m_attempts) {
-        if (!each->is_over && steady_ms() >= each->time_limit_end && !std::exchange(each->has_timed_out, true)) end(*each, false);
+        if (each->is_over || steady_ms() < each->time_limit_end || std::exchange(each->has_timed_out, true)) continue;
+        if (each->has_ranks()) note_rank_failure(*each, timed_out_exit_code, time_limit_reason(each->assignment.spec), wall_clock_us());
+        end(*each, false);
     }
 }
 
@@ -202,7 +229,7 @@ void job_runner::expire() {
         if (each->report.state == attempt_outcome::running)
             std::fprintf(stderr, "job %s: killed, because this daemon's lease has expired\n", each->report.id.c_str());
         settle(*each, attempt_outcome::lost, 0, "the lease of daemon " + m_setup.identity.name + " expired");
-        each->is_dropped = each->is_dropped || !each->has_main();  // workers start again if they are still assigned
+        each->is_dropped = each->is_dropped || !each->is_essential();  // workers start again if they are still assigned
         end(*each, true);
     }
 }
@@ -210,7 +237,9 @@ void job_runner::expire() {
 /// Processes of an earlier job may still be ending, and keep their GPUs until then.
 bool job_runner::may_start(const job_assignment& assignment) const {
     const job_share& share = assignment.share;
-    const bool is_ready = share.first == 0 ? share.boot >= m_setup.identity.boot : !assignment.main_address.empty();
+    const bool is_ranks = has_ranks(assignment.spec);
+    const bool is_ready = (share.first == 0 || !assignment.main_address.empty() || (is_ranks && !assignment.stopped_by.empty())) &&
+                          (share.boot >= m_setup.identity.boot || (share.first != 0 && !is_ranks));
     const auto is_in_the_way = [&](const std::shared_ptr<attempt>& each) {
         const std::vector<std::string>& gpus = each->assignment.share.gpus;
         const bool shares_gpu = std::find_first_of(gpus.begin(), gpus.end(), share.gpus.begin(), share.gpus.end()) != gpus.end();
@@ -235,7 +264,7 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
             each->is_stopping = each->is_dropped || !found->stopped_by.empty();
         } else if (found == assigned.end()) {
             each->is_dropped = true;
-            end(*each, each->has_main());
+            end(*each, each->is_essential());
         } else if (!found->stopped_by.empty() && !std::exchange(each->is_stopping, true)) {
             if (!each->processes) settle(*each, attempt_outcome::exited, 128 + SIGTERM, "");
             end(*each, false);
@@ -250,10 +279,16 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
         added->report.id = assignment.spec.id;
         added->report.token = assignment.token;
         m_attempts.push_back(added);
-        if (added->has_main() && assignment.share.boot != m_setup.identity.boot) {
+        const std::pair start(assignment.spec.id, assignment.token);
+        if (added->is_essential() && assignment.share.boot != m_setup.identity.boot) {
             added->is_over = true;
             settle(*added, attempt_outcome::lost, 0, "daemon " + m_setup.identity.name + " was restored");
+        } else if (std::find(m_started_ranks.begin(), m_started_ranks.end(), start) != m_started_ranks.end()) {
+            added->is_over = true;
+            settle(*added, attempt_outcome::lost, 0, "a leader whose peerd is too old for --ranks has ended them");
         } else if (assignment.stopped_by.empty()) {
+            if (added->has_ranks()) m_started_ranks.push_back(start);
+            if (m_started_ranks.size() > max_remembered_rank_starts) m_started_ranks.pop_front();
             m_tasks.spawn(run(added));
         } else {
             added->is_over = true;
@@ -279,8 +314,12 @@ job_order job_runner::order_of(const attempt& each) const {
         const std::string variable = instance_variable + ("=" + instance->second);
         if (std::count(spec.environment.begin(), spec.environment.end(), variable) == 0) order.environment.push_back(variable);
     }
-    if (!each.has_main()) order.environment.push_back("COVEY_JOIN=" + assignment.main_address);
-    order.key = each.has_main() ? covey::net::cluster_key::generate().to_text() : assignment.key;
+    if (each.has_ranks()) {
+        if (!each.has_main()) add_rendezvous(order.environment, assignment.main_address);
+    } else {
+        if (!each.has_main()) order.environment.push_back("COVEY_JOIN=" + assignment.main_address);
+        order.key = each.has_main() ? covey::net::cluster_key::generate().to_text() : assignment.key;
+    }
     order.bind = m_setup.address + ":0";
     order.by = spec.by;
     order.first = assignment.share.first;
@@ -315,10 +354,16 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     }
     if (what.kind == happening::what::output || what.kind == happening::what::error_output)
         return log.append({now, what.peer, what.kind == happening::what::error_output, std::move(what.text)});
+    if (what.kind == happening::what::rank_failed) {
+        log.end_lines(what.peer, now);
+        log.append({now, what.peer, true,
+                    own_log_line("rank " + std::to_string(what.peer) + " ended with " + rank_failure::decode(what.text).how)});
+    }
     if (what.kind != happening::what::ended && what.kind != happening::what::crashed && what.kind != happening::what::failed) return;
     log.end_lines(what.peer, now);
     if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
     if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
+    if (each.has_ranks()) return;  // `save_log` ends the log
     const bool has_lacked_memory = what.kind == happening::what::ended && what.text.find(out_of_memory_text) != std::string::npos;
     if (has_lacked_memory && what.peer == 0 && !each.is_replica())
         log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
@@ -339,7 +384,7 @@ covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
 covey::task<void> job_runner::save_log(attempt& each) {
     const auto sync = [&each]() -> std::optional<std::uint64_t> {
         if (!each.log) return std::nullopt;
-        each.log->finish(false);
+        each.log->finish(each.has_ranks() && each.processes && !each.processes->has_succeeded());
         return each.log->sync();
     };
     try {
@@ -357,12 +402,14 @@ covey::task<void> job_runner::launch(attempt& each) {
     check_job_id(spec.id);
     job_order order = order_of(each);
     launch_options options;
-    options.has_main = each.has_main();
+    options.runs_ranks = each.has_ranks();
+    options.has_main = each.has_main() && !options.runs_ranks;
     options.limits = {spec.needs.cpus, spec.needs.memory_mib};
     options.stop_grace = seconds_in_extra(spec, stop_grace_extra).value_or(options.stop_grace);
-    options.adjustments.emplace_back([needs = spec.needs, share = each.assignment.share](program& process, std::uint32_t number) {
-        grant_resources(process, needs, share, number);
-    });
+    options.adjustments.emplace_back(
+        [needs = spec.needs, share = each.assignment.share, is_rank = options.runs_ranks](program& process, std::uint32_t number) {
+            grant_resources(process, needs, share, number, is_rank);
+        });
     for (const launch_step& step : m_setup.steps) co_await step(spec, order, options);
     if (const auto left = spec.extras.find(left_storage_extra); left != spec.extras.end() && each.has_main()) {
         std::string warning = "warning: this start on " + m_setup.identity.name + " cannot see the default storage of daemon " +
@@ -379,7 +426,8 @@ covey::task<void> job_runner::launch(attempt& each) {
     if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
     std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
                  order.peers, covey::net::printable(spec.argv[0], 200).c_str());
-    if (const auto limit = seconds_in_extra(spec, time_limit_extra); limit && each.has_main()) each.time_limit_end = steady_ms() + *limit;
+    if (const auto limit = seconds_in_extra(spec, time_limit_extra); limit && each.is_essential())
+        each.time_limit_end = steady_ms() + *limit;
     std::shared_ptr<job_companion> companion = std::move(options.companion);
     each.processes = m_host.start(std::move(order), std::move(*file), std::move(options));
     if (companion) companion->start(each.processes);
@@ -391,7 +439,12 @@ void job_runner::note(attempt& each, const happening& what) {
     if (what.kind == happening::what::failed) {
         each.is_saving_log = true;
         settle_failed_start(each, what.status != 0 ? what.status : 1, what.text, each.has_main() && what.peer != 0);
-    } else if (what.kind == happening::what::ended && what.peer == 0) {
+    } else if (what.kind == happening::what::rank_failed) {
+        const rank_failure failure = rank_failure::decode(what.text);
+        note_rank_failure(each, exit_code_of(what.status),
+                          "rank " + std::to_string(what.peer) + " on " + m_setup.identity.name + " ended with " + failure.how,
+                          failure.at_us);
+    } else if (what.kind == happening::what::ended && what.peer == 0 && !each.has_ranks()) {
         each.is_saving_log = true;
         settle(each, attempt_outcome::exited, exit_code_of(what.status), what.text);
     } else if (what.kind == happening::what::listening) {
@@ -407,7 +460,7 @@ covey::task<void> job_runner::follow(attempt& each) {
         // Only this task changes is_saving_log.
         for (std::optional<happening> next; !each.is_saving_log && (next = processes.next());) {
             m_host.has_read();
-            if (each.companion && next->kind == happening::what::ended && next->peer == 0) {
+            if (each.companion && next->kind == happening::what::ended && next->peer == 0 && !each.has_ranks()) {
                 const std::lock_guard lock(m_mutex);
                 each.time_limit_end = std::chrono::milliseconds::max();
                 each.main_end = next;
@@ -440,6 +493,10 @@ void job_runner::log_for_companion(attempt& each) const {
 covey::task<void> job_runner::finish_companion(attempt& each) {
     m_host.end(*each.processes, true, true);  // they have ended, unless following them has failed
     const std::string failure = co_await each.companion->finish();
+    if (each.has_ranks() && !failure.empty()) {
+        const std::lock_guard lock(m_mutex);
+        note_rank_failure(each, 1, "on " + m_setup.identity.name + ": " + failure, INT64_MAX - 1);
+    }
     std::optional<happening>& ended = each.main_end;
     if (ended && !failure.empty()) {
         ended->text = ended->status == 0 ? failure : ended->text + "; " + failure;
@@ -474,6 +531,10 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
     } catch (const std::exception& e) {
         failure = e.what();
     }
+    if (each->has_ranks()) {
+        const std::lock_guard lock(m_mutex);
+        each->time_limit_end = std::chrono::milliseconds::max();
+    }
     if (each->companion) co_await finish_companion(*each);
     if (!failure.empty() && !is_lost) {
         std::string line = "cannot start: " + failure;
@@ -483,12 +544,13 @@ covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
     each->log.reset();
     const std::lock_guard lock(m_mutex);
     if (is_lost) {
-        each->is_dropped = each->is_dropped || !each->has_main();
+        each->is_dropped = each->is_dropped || !each->is_essential();
         settle(*each, attempt_outcome::lost, exit_code, failure);
     } else if (!failure.empty()) {
         settle_failed_start(*each, exit_code, failure, each->has_main() && each->processes != nullptr);
     }
     if (!failure.empty()) end(*each, true);
+    if (each->has_ranks()) settle_ranks(*each);
     if (is_extra_share(each->assignment.spec, each->assignment.share)) settle(*each, attempt_outcome::exited, 0, "");
     each->is_over = true;
     m_setup.on_change();

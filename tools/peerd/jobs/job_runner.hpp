@@ -2,11 +2,13 @@
 #pragma once
 
 #include <peerd/jobs/job_log.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/remote/job_host.hpp>
 
 #include <covey/task/scope.hpp>
 
+#include <deque>
 #include <mutex>
 
 namespace peerd {
@@ -51,7 +53,7 @@ public:
     covey::task<void> check_disks();
     /// Returns why this daemon takes no jobs, or an empty text.
     std::string fault() const;
-    /// Starts nothing more, and lets the running main peers finish.
+    /// Starts nothing more, and lets the running main peers and ranks finish.
     void begin_draining();
     bool has_running_main() const;
     /// Starts nothing more. A main peer that ends from now on counts as lost.
@@ -87,6 +89,9 @@ private:
         std::string last_line;
 
         bool has_main() const noexcept { return assignment.share.first == 0; }
+        bool has_ranks() const { return peerd::has_ranks(assignment.spec); }
+        /// Returns true if the job cannot go on without it.
+        bool is_essential() const { return has_main() || has_ranks(); }
         bool is_replica() const noexcept { return is_replica_id(assignment.spec.id); }
     };
 
@@ -97,6 +102,8 @@ private:
     void settle(attempt& each, attempt_report::outcome state, int exit_code, std::string reason);
     void settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started);
     void note(attempt& each, const happening& what);
+    void note_rank_failure(attempt& each, int exit_code, std::string reason, std::int64_t at_us);
+    void settle_ranks(attempt& each);
     job_order order_of(const attempt& each) const;
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
@@ -113,6 +120,8 @@ private:
     const setup m_setup;
     mutable std::mutex m_mutex;  // guards the rest, and the attempts
     std::vector<std::shared_ptr<attempt>> m_attempts;
+    /// The ids and tokens of the latest ranks that have started here. They must not start again while the others go on.
+    std::deque<std::pair<std::string, std::uint64_t>> m_started_ranks;
     std::chrono::milliseconds m_lease_end{};
     bool m_is_draining = false;
     bool m_is_closing = false;

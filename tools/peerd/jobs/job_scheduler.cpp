@@ -1,6 +1,8 @@
 #include <peerd/jobs/job_scheduler.hpp>
 
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_placement.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 
 #include <covey/util/assert.hpp>
 #include <covey/util/backoff.hpp>
@@ -10,6 +12,7 @@
 #include <cstdlib>
 #include <exception>
 #include <iterator>
+#include <optional>
 #include <tuple>
 
 namespace peerd {
@@ -18,122 +21,12 @@ namespace {
 
 constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
 
-/// Keys of job_spec::extras: how many starts in a row were refused; with a daemon's id, when it refused; and why a running job is ended in
-/// order to start elsewhere. @{
-constexpr const char* refusals_extra = "refusals";
+/// Keys of job_spec::extras: with a daemon's id, when it refused; and why a running job is ended in order to start again. @{
 constexpr std::string_view refused_by_extras = "refused/";
 constexpr const char* withdrawn_extra = "withdrawn";
 /// @}
 constexpr std::uint64_t max_refusals = 20;
 constexpr std::int64_t refusal_pause_ms = 30'000;
-
-/// What a daemon has left to give.
-struct host_capacity {
-    const host_report* host;
-    job_resources free;
-    std::vector<std::string> gpus;
-    std::uint32_t peers = 0;
-    bool is_autoscaled = is_autoscaled_daemon(host->labels);
-    std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
-    std::size_t crowding = 0;                   // for the replica that is being placed; it goes where this is lowest
-
-    bool fits(const job_spec& spec) const {
-        const auto has_label = [this](const auto& label) {
-            const auto found = host->labels.find(label.first);
-            return found != host->labels.end() && found->second == label.second;
-        };
-        const auto has_resource = [this](const auto& need) {
-            const auto found = free.custom.find(need.first);
-            return need.second <= (found == free.custom.end() ? 0 : found->second);
-        };
-        return spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
-               std::all_of(spec.where.begin(), spec.where.end(), has_label) &&
-               std::all_of(spec.needs.custom.begin(), spec.needs.custom.end(), has_resource);
-    }
-    /// Takes all that one peer needs, except GPUs. A daemon may have restarted with less than its jobs have.
-    void take(const job_resources& needs) {
-        free.cpus -= std::min(free.cpus, needs.cpus);
-        free.memory_mib -= std::min(free.memory_mib, needs.memory_mib);
-        for (const auto& [name, count] : needs.custom) free.custom[name] -= std::min(free.custom[name], count);
-        ++peers;
-    }
-    /// Fixed daemons come first, the least busy first. Autoscaled ones are filled one by one, so that others become idle.
-    bool is_better_than(const host_capacity& other, const job_resources& needs) const {
-        if (crowding != other.crowding) return crowding < other.crowding;
-        if (is_autoscaled != other.is_autoscaled) return !is_autoscaled;
-        if (!is_autoscaled || (needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0)) return peers < other.peers;
-        return std::tuple(gpus.size(), peers == 0, free.cpus) < std::tuple(other.gpus.size(), other.peers == 0, other.free.cpus);
-    }
-};
-
-/// `hosts` are ordered by their ids.
-void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
-    for (const job_share& share : job.shares) {
-        const auto is_before = [&share](const host_capacity& each) { return each.host->daemon < share.daemon; };
-        const auto found = std::partition_point(hosts.begin(), hosts.end(), is_before);
-        if (found == hosts.end() || found->host->daemon != share.daemon) continue;
-        const job_resources needs = needs_of_share(job.spec, share);
-        for (std::uint32_t i = 0; i < share.count; ++i) found->take(needs);
-        for (const std::string& gpu : share.gpus) std::erase(found->gpus, gpu);
-    }
-}
-
-/// Spreads the replicas of one build of an app over the daemons.
-void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, const std::vector<job_record>& jobs) {
-    std::map<daemon_id, std::size_t> crowding{{number_extra(replica, avoided_daemon_extra), jobs.size()}};
-    for (const job_record& other : jobs) {
-        if (other.phase != job_phase::running || !other.stopped_by.empty() || !is_replica_id(other.spec.id)) continue;
-        if (app_of_replica(other.spec.id) == app_of_replica(replica.id) &&
-            number_extra(other.spec, app_version_extra) == number_extra(replica, app_version_extra))
-            ++crowding[other.shares[0].daemon];
-    }
-    for (host_capacity& each : hosts) each.crowding = crowding[each.host->daemon];
-}
-
-/// Puts the main peer on `home` if it fits. Returns no shares unless all peers fit.
-std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_spec& spec, daemon_id home = 0) {
-    std::vector<job_share> shares;
-    for (std::uint32_t peer = 0; peer < spec.peers; ++peer) {
-        host_capacity* best = nullptr;
-        for (host_capacity& each : hosts) {
-            if (!each.fits(spec)) continue;
-            const bool is_home = peer == 0 && each.host->daemon == home;
-            if (is_home || best == nullptr || each.is_better_than(*best, spec.needs)) best = &each;
-            if (is_home) break;
-        }
-        if (best == nullptr) return {};
-        const host_report& host = *best->host;
-        auto share = std::find_if(shares.begin(), shares.end(), [&](const job_share& each) { return each.daemon == host.daemon; });
-        if (share == shares.end()) share = shares.insert(share, {host.daemon, host.boot, host.name, host.lease_ms, 0, 0, {}});
-        ++share->count;
-        best->take(spec.needs);
-        share->gpus.insert(share->gpus.end(), best->gpus.begin(), best->gpus.begin() + spec.needs.gpus);
-        best->gpus.erase(best->gpus.begin(), best->gpus.begin() + spec.needs.gpus);
-    }
-    for (std::size_t i = 1; i < shares.size(); ++i) shares[i].first = shares[i - 1].first + shares[i - 1].count;
-    return shares;
-}
-
-/// Places a job on daemons with the same --storage, and on no others once it has started with one. A job that has used a daemon's default
-/// storage returns to that daemon if it can.
-std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
-    const daemon_id home = job.spec.extras.contains(storage_extra) || job.shares.empty() ? 0 : job.shares[0].daemon;
-    std::map<std::string, std::vector<host_capacity>> groups;
-    for (const host_capacity& each : hosts) {
-        if (may_use_storage(job, each.host->storage)) groups[each.host->storage].push_back(each);
-    }
-    std::vector<job_share> best;
-    std::tuple<bool, bool, std::size_t> best_rank;
-    for (const auto& [storage, group] : groups) {
-        std::vector<job_share> shares = place_peers(group, job.spec, home);
-        if (shares.empty()) continue;
-        const std::tuple<bool, bool, std::size_t> rank{shares[0].daemon == home, !storage.empty(), group.size()};
-        if (rank <= best_rank) continue;
-        best = std::move(shares);
-        best_rank = rank;
-    }
-    return best;
-}
 
 /// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
 void note_job_history(job_record& job, const host_report& main) {
@@ -143,65 +36,6 @@ void note_job_history(job_record& job, const host_report& main) {
     if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) extras[left_storage_extra] = job.shares[0].name;
     if (!main.storage.empty()) extras[storage_extra] = main.storage;
     for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
-}
-
-bool compete_for_resources(const job_resources& a, const job_resources& b) {
-    return (a.cpus != 0 && b.cpus != 0) || (a.gpus != 0 && b.gpus != 0) || (a.memory_mib != 0 && b.memory_mib != 0) ||
-           std::any_of(a.custom.begin(), a.custom.end(), [&](const auto& need) { return b.custom.contains(need.first); });
-}
-
-/// Returns the waiting job for which this daemon is kept from `spec`, or null.
-const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) {
-    const auto competes = [&spec](const job_record* other) { return compete_for_resources(other->spec.needs, spec.needs); };
-    const auto found = std::find_if(host.kept_for.begin(), host.kept_for.end(), competes);
-    return found != host.kept_for.end() ? *found : nullptr;
-}
-
-/// Keeps the daemons on which a waiting job could run for it. Returns a job for which one of them is kept already, or null.
-const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {
-    const job_record* ahead = nullptr;
-    for (std::size_t i = 0; i < hosts.size(); ++i) {
-        if (!idle[i].fits(job.spec) || !may_use_storage(job, idle[i].host->storage)) continue;
-        const job_record* const here = job_ahead_on(hosts[i], job.spec);
-        if (here == nullptr) hosts[i].kept_for.push_back(&job);
-        if (ahead == nullptr) ahead = here;
-    }
-    return ahead;
-}
-
-/// Marks a replica that shares its daemon with another while a fixed daemon has none. An app that is changing, or whose starts have
-/// failed on some daemon, stays as it is.
-void mark_crowded_replicas(std::vector<job_record>& jobs, const std::vector<host_capacity>& hosts, std::int64_t wall_ms) {
-    constexpr std::int64_t settling_ms = 10'000;
-    std::map<std::string_view, std::vector<job_record*>> apps;
-    for (job_record& job : jobs) {
-        if (is_replica_id(job.spec.id)) apps[app_of_replica(job.spec.id)].push_back(&job);
-    }
-    for (const auto& app : apps) {
-        const auto is_settled = [&](const job_record* job) {
-            const std::map<std::string, std::string>& extras = job->spec.extras;
-            return job->phase == job_phase::running && job->stopped_by.empty() && wall_ms - job->started_ms >= settling_ms &&
-                   number_extra(job->spec, app_version_extra) == number_extra(app.second[0]->spec, app_version_extra) &&
-                   !extras.contains(crowded_extra) && !extras.contains(avoided_daemon_extra) && !extras.contains(refusals_extra);
-        };
-        if (!std::all_of(app.second.begin(), app.second.end(), is_settled)) continue;
-        std::set<daemon_id> used;
-        job_record* crowded = nullptr;
-        for (job_record* const job : app.second) crowded = used.insert(job->shares[0].daemon).second ? crowded : job;
-        if (crowded == nullptr) continue;
-        std::vector<host_capacity> open;
-        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [crowded](const host_capacity& each) {
-            return each.fits(crowded->spec) && job_ahead_on(each, crowded->spec) == nullptr;
-        });
-        const auto is_better = [&used](const host_capacity& each) { return !each.is_autoscaled && !used.contains(each.host->daemon); };
-        if (std::none_of(open.begin(), open.end(), is_better)) continue;
-        job_record successor;
-        successor.spec = crowded->spec;
-        successor.spec.extras.erase(storage_extra);
-        note_crowding(open, successor.spec, jobs);
-        const std::vector<job_share> shares = place_job(open, successor);
-        if (!shares.empty() && !used.contains(shares[0].daemon)) crowded->spec.extras[crowded_extra] = "1";
-    }
 }
 
 std::string describe_needs(const job_spec& spec) {
@@ -220,23 +54,6 @@ std::string describe_needs(const job_spec& spec) {
 
 std::string describe_wait(const job_spec& spec, const std::string& node_types) {
     return (node_types.empty() ? "waits for capacity" : waits_for_node_reason + node_types) + " for " + describe_needs(spec);
-}
-
-/// A job starts with all its peers, numbered without gaps, and with GPUs that no running job has.
-void assert_valid_start(const job_record& job, const std::vector<job_share>& shares, const std::vector<job_record>& jobs) {
-    COVEY_ASSERT(job.phase == job_phase::queued && job.stopped_by.empty());
-    std::uint32_t peers = 0;
-    for (const job_share& share : shares) {
-        COVEY_ASSERT(share.first == peers && share.gpus.size() == std::size_t{share.count} * job.spec.needs.gpus);
-        peers += share.count;
-        const auto overlaps = [&share](const job_share& other) {
-            return other.daemon == share.daemon &&
-                   std::find_first_of(other.gpus.begin(), other.gpus.end(), share.gpus.begin(), share.gpus.end()) != other.gpus.end();
-        };
-        for (const job_record& other : jobs)
-            COVEY_ASSERT(other.phase != job_phase::running || std::none_of(other.shares.begin(), other.shares.end(), overlaps));
-    }
-    COVEY_ASSERT(peers == job.spec.peers);
 }
 
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
@@ -272,6 +89,40 @@ void forget_first_start(job_record& job) {
     job.spec.extras.erase(storage_extra);
 }
 
+/// Counts a refusal. Returns false if that has failed the job.
+bool note_refusal(job_record& job, const job_share& share, const std::string& reason, std::int64_t wall_ms) {
+    const std::uint64_t refusals = number_extra(job.spec, refusals_extra) + 1;
+    // Workers start after the main peer, which a job without requeues must not start twice.
+    if (refusals > max_refusals || (share.first != 0 && job.spec.max_requeues == 0)) {
+        finish_job(job, job_phase::failed, 1, reason, wall_ms);
+        return false;
+    }
+    job.spec.extras[refusals_extra] = std::to_string(refusals);
+    job.spec.extras[refused_by_key(share.daemon)] = std::to_string(wall_ms);
+    return true;
+}
+
+void requeue(job_record& job, std::string why, std::int64_t wall_ms) {
+    if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
+    if (job.requeues >= job.spec.max_requeues) return finish_job(job, job_phase::failed, 128 + SIGKILL, std::move(why), wall_ms);
+    ++job.requeues;
+    job.phase = job_phase::queued;
+    job.reason = std::move(why);
+}
+
+/// Why a start of ranks ends. The lowest counts, because it may have caused the others.
+struct rank_trouble {
+    enum class kind { cannot_start, refused, lost, failed };
+
+    kind what;
+    const job_share* share;
+    attempt_report report;
+
+    bool operator<(const rank_trouble& other) const {
+        return std::pair(what, report.failure_time()) < std::pair(other.what, other.report.failure_time());
+    }
+};
+
 void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall_ms) {
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
     if (const auto withdrawn = job.spec.extras.extract(withdrawn_extra)) {
@@ -282,10 +133,32 @@ void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall
     job.spec.extras.erase(refusals_extra);
     if (main.exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
     if (main.exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, main.exit_code, main.reason, wall_ms);
-    if (job.restarts >= job.spec.max_restarts) return finish_job(job, job_phase::failed, main.exit_code, main.reason, wall_ms);
+    std::string reason = has_ranks(job.spec) ? with_first_failure(job.spec, main.reason) : main.reason;
+    if (job.restarts >= job.spec.max_restarts || (has_ranks(job.spec) && !may_succeed_after_restart(main.exit_code)))
+        return finish_job(job, job_phase::failed, main.exit_code, std::move(reason), wall_ms);
     job.phase = job_phase::queued;
     job.reason = "restarting after " + main.reason;
     job.not_before_ms = wall_ms + restart_backoff.at(job.restarts++) / std::chrono::milliseconds(1);
+}
+
+/// Call it when no rank runs any more.
+void end_rank_start(job_record& job, const std::optional<rank_trouble>& trouble, std::int64_t wall_ms) {
+    using kind = rank_trouble::kind;
+    const auto withdrawn = job.spec.extras.extract(withdrawn_extra);
+    const auto has_finished = [&job](const job_share& each) { return find_finished_share(job.spec, each) != nullptr; };
+    const bool has_succeeded = std::all_of(job.shares.begin(), job.shares.end(), has_finished);
+    forget_finished_shares(job.spec);
+    if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
+    if (has_succeeded) return on_main_exit(job, {}, wall_ms);
+    if (!trouble) return requeue(job, withdrawn ? withdrawn.mapped() : "", wall_ms);  // a daemon that was silent has come back
+    const attempt_report& cause = trouble->report;
+    if (trouble->what == kind::cannot_start) return finish_job(job, job_phase::failed, cause.exit_code, cause.reason, wall_ms);
+    if (trouble->what == kind::lost) return requeue(job, cause.reason, wall_ms);
+    if (trouble->what == kind::failed) return on_main_exit(job, cause, wall_ms);
+    if (!note_refusal(job, *trouble->share, cause.reason, wall_ms)) return;
+    job.phase = job_phase::queued;
+    job.reason = cause.reason;
+    if (trouble->share->first == 0) forget_first_start(job);
 }
 
 }  // namespace
@@ -308,6 +181,10 @@ bool may_use_storage(const job_record& job, const std::string& storage) {
     return kept != job.spec.extras.end() ? kept->second == storage : job.phase != job_phase::running || storage.empty();
 }
 
+std::string who_stops(const job_record& job) {
+    return job.stopped_by.empty() && job.spec.extras.contains(withdrawn_extra) ? "the scheduler" : job.stopped_by;
+}
+
 bool is_ahead_in_queue(const job_record* a, const job_record* b) {
     return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
 }
@@ -319,6 +196,7 @@ void job_scheduler::hear(host_report report, time now) {
     if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
     known.has_fault = report.labels.erase(fault_label) != 0;
     known.runs_replicas = report.labels.erase(replicas_label) != 0;
+    known.runs_ranks = report.labels.erase(ranks_label) != 0;
     known.report = std::move(report);
     known.heard = now;
 }
@@ -338,12 +216,15 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
         if (job.phase != job_phase::running) continue;
         for (const job_share& share : job.shares) {
             if (share.daemon != daemon) continue;
-            all.push_back({job.spec, job.token, share, job.stopped_by, {}, {}});
-            if (job.stopped_by.empty() && job.spec.extras.contains(withdrawn_extra)) all.back().stopped_by = "the scheduler";
+            all.push_back({job.spec, job.token, share, who_stops(job), main_address(job), {}});
             all.back().spec.needs = needs_of_share(job.spec, share);
             if (may_grow(job.spec)) set_growth_types(all.back().spec, growth_types(job));
-            if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
-                all.back().main_address = main->main_address;
+            if (has_ranks(job.spec)) {
+                const rank_start start{job.spec.id, job.restarts + job.requeues, job.spec.max_restarts};
+                const auto index = static_cast<unsigned>(&share - job.shares.data());
+                for (std::string& each : host_variables(start, job.spec.peers, index, static_cast<unsigned>(job.shares.size())))
+                    all.back().spec.environment.push_back(std::move(each));
+            } else if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
                 all.back().key = main->key;
             }
         }
@@ -352,19 +233,60 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
 }
 
 std::string job_scheduler::main_address(const job_record& job) const {
-    const attempt_report* const main = job.shares.empty() ? nullptr : attempt_on(job.shares[0].daemon, job);
+    if (job.shares.empty()) return "";
+    if (const std::string* const kept = find_finished_share(job.spec, job.shares[0])) return *kept;
+    const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
     return main != nullptr ? main->main_address : "";
 }
 
-/// Returns an empty text while the main peer may still run.
-std::string job_scheduler::why_lost(const job_record& job, time now) const {
-    const job_share& share = job.shares[0];
+/// Returns an empty text while the share may still run.
+std::string job_scheduler::why_lost(const job_record& job, const job_share& share, time now) const {
     const auto found = m_hosts.find(share.daemon);
     if (found != m_hosts.end() && found->second.report.boot > share.boot) return "daemon " + share.name + " restarted";
-    const attempt_report* const main = attempt_on(share.daemon, job);
-    if (main != nullptr && main->state == attempt_report::outcome::lost) return main->reason;
+    const attempt_report* const attempt = attempt_on(share.daemon, job);
+    if (attempt != nullptr && attempt->state == attempt_report::outcome::lost) return attempt->reason;
     const time heard = found != m_hosts.end() ? found->second.heard : m_since;
     return now - heard > time(share.lease_ms + share.lease_ms / 4) ? "daemon " + share.name + " stopped answering" : "";
+}
+
+bool job_scheduler::will_never_start(const job_record& job, const job_share& share) const {
+    const auto found = m_hosts.find(share.daemon);
+    return found != m_hosts.end() && found->second.report.is_closing && found->second.report.boot == share.boot &&
+           attempt_on(share.daemon, job) == nullptr;
+}
+
+/// The first trouble withdraws the job from all its daemons. The cause is chosen only when all ranks have ended, because the failures that
+/// a lost host causes are known before its loss.
+void job_scheduler::follow_ranks(job_record& job, time now, std::int64_t wall_ms) const {
+    using outcome = attempt_report::outcome;
+    using kind = rank_trouble::kind;
+    std::optional<rank_trouble> first;
+    bool is_over = true;
+    for (const job_share& share : job.shares) {
+        if (find_finished_share(job.spec, share) != nullptr) continue;
+        const attempt_report* const known = attempt_on(share.daemon, job);
+        rank_trouble here{kind::failed, &share, known != nullptr ? *known : attempt_report()};
+        attempt_report& report = here.report;
+        if (report.state == outcome::running) {
+            std::string why = will_never_start(job, share) ? "daemon " + share.name + " shut down" : why_lost(job, share, now);
+            if (!why.empty()) report = {{}, 0, outcome::lost, 0, std::move(why), {}, {}};
+        }
+        is_over = is_over && report.state != outcome::running;
+        if (report.state == outcome::cannot_start || report.is_refused()) {
+            here.what = report.is_refused() ? kind::refused : kind::cannot_start;
+            report.reason.insert(0, "cannot start on " + share.name + ": ");
+        } else if (report.state == outcome::lost) {
+            here.what = kind::lost;
+        } else if (report.exit_code == 0) {
+            if (report.state == outcome::exited) note_finished_share(job.spec, share, report.main_address);
+            continue;
+        } else if (report.failure_time() == INT64_MAX && !who_stops(job).empty()) {
+            continue;  // it has ended on request
+        }
+        if (!first || here < *first) first = std::move(here);
+    }
+    if (is_over) return end_rank_start(job, first, wall_ms);
+    if (first) job.spec.extras.emplace(withdrawn_extra, first->report.reason);
 }
 
 /// A start that a daemon has refused for a fault of its own costs the job nothing. The job avoids that daemon for a while, and fails only
@@ -379,14 +301,7 @@ bool job_scheduler::follow_refusals(job_record& job, std::int64_t wall_ms) const
             continue;
         }
         if (share.first != 0 && job.spec.extras.contains(withdrawn_extra)) continue;
-        const std::uint64_t refusals = number_extra(job.spec, refusals_extra) + 1;
-        // Workers start after the main peer, which a job without requeues must not start twice.
-        if (refusals > max_refusals || (share.first != 0 && job.spec.max_requeues == 0)) {
-            finish_job(job, job_phase::failed, 1, std::move(reason), wall_ms);
-            return true;
-        }
-        job.spec.extras[refusals_extra] = std::to_string(refusals);
-        job.spec.extras[refused_by_key(share.daemon)] = std::to_string(wall_ms);
+        if (!note_refusal(job, share, reason, wall_ms)) return true;
         if (share.first != 0) {
             job.spec.extras[withdrawn_extra] = std::move(reason);
             continue;
@@ -411,6 +326,11 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
         if (!job.stopped_by.empty()) finish_stopped_job(job, wall_ms);
         return;
     }
+    if (has_ranks(job.spec)) {
+        follow_ranks(job, now, wall_ms);
+        if (job.phase == job_phase::queued) job.spec.peers = rank_range_of(job.spec).min;
+        return;
+    }
     const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
     if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, *main, wall_ms);
     if (follow_refusals(job, wall_ms)) return;
@@ -421,19 +341,12 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
         if (!is_extra_share(job.spec, share)) return finish_job(job, job_phase::failed, attempt->exit_code, std::move(reason), wall_ms);
         note_failed_worker(job, reason);
     }
-    const auto home = m_hosts.find(job.shares[0].daemon);
-    if (main == nullptr && home != m_hosts.end() && home->second.report.is_closing && home->second.report.boot == job.shares[0].boot) {
+    if (will_never_start(job, job.shares[0])) {
         if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
         job.phase = job_phase::queued;  // it has not started there and never will, so this is no requeue
         return;
     }
-    std::string why = why_lost(job, now);
-    if (why.empty()) return;
-    if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
-    if (job.requeues >= job.spec.max_requeues) return finish_job(job, job_phase::failed, 128 + SIGKILL, std::move(why), wall_ms);
-    ++job.requeues;
-    job.phase = job_phase::queued;
-    job.reason = std::move(why);
+    if (std::string why = why_lost(job, job.shares[0], now); !why.empty()) requeue(job, std::move(why), wall_ms);
 }
 
 /// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
@@ -452,6 +365,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
     }
     std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
     const auto runs_no_replicas = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; };
+    const auto runs_no_ranks = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; };
     for (job_record* const job : queue) {
         std::vector<host_capacity> open;
         const bool was_refused = expire_refusals(job->spec, wall_ms);
@@ -464,9 +378,15 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         if (is_replica_id(job->spec.id) || std::any_of(job->spec.extras.begin(), job->spec.extras.end(), is_volume))
             std::erase_if(open, runs_no_replicas);
         if (is_replica_id(job->spec.id)) note_crowding(open, job->spec, jobs);
+        const bool fits_old_daemons = has_ranks(job->spec) && !place_job(open, *job).empty();
+        if (has_ranks(job->spec)) std::erase_if(open, runs_no_ranks);
         std::vector<job_share> shares = place_job(open, *job);
         if (shares.empty() && was_refused) continue;  // its reason says so
-        if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
+        const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(job->spec).max;
+        if (is_small && now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
+        if (shares.empty() && fits_old_daemons && !is_small) {
+            job->reason = "waits for daemons whose peerd is new enough for --ranks";
+        } else if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
             job->reason = "waits for a daemon without a fault; see peerd state";
         } else if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
             job->reason = cannot_run_reason + describe_needs(job->spec) + ", even when idle";
@@ -484,6 +404,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             for (const job_share& share : shares) COVEY_ASSERT(takes_jobs(m_hosts.at(share.daemon), now));
             job->phase = job_phase::running;
             note_job_history(*job, m_hosts.at(shares[0].daemon).report);
+            job->spec.peers = count_peers(shares);
             job->shares = std::move(shares);
             // The clock keeps tokens growing when an id is used again after its record is gone.
             job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));

@@ -8,6 +8,7 @@
 #include <peerd/jobs/job_record.hpp>
 
 #include <chrono>
+#include <cstdlib>
 #include <functional>
 #include <utility>
 
@@ -29,6 +30,12 @@ struct attempt_report {
     /// With `lost`: a fault of the machine kept the job from starting. A leader of an earlier version counts a requeue.
     static constexpr std::int32_t refused_exit_code = -1;
     bool is_refused() const noexcept { return state == outcome::lost && exit_code == refused_exit_code; }
+
+    /// A share of ranks sets `exit_code` and `reason` as soon as one has failed, while the others still run. Ranks have no key, so that
+    /// member holds the time, in microseconds since 1970. Without a failure of its own it is the maximum. @{
+    void set_failure_time(std::int64_t at_us) { key = std::to_string(at_us); }
+    std::int64_t failure_time() const { return key.empty() ? INT64_MAX : std::atoll(key.c_str()); }
+    /// @}
 };
 
 /// In the labels of a host_report: the daemon has a fault, and gets no jobs.
@@ -92,7 +99,7 @@ public:
     /// `active`: the records of the active jobs.
     std::vector<job_assignment> assignments(daemon_id daemon, const record_map& active) const;
 
-    /// Returns an empty text until the main peer listens.
+    /// Returns an empty text until the main peer listens, or rank 0 has a port.
     std::string main_address(const job_record& job) const;
 
     struct decision {
@@ -116,9 +123,15 @@ private:
         time activity_until{};
         bool has_fault = false;
         bool runs_replicas = false;
+        bool runs_ranks = false;
     };
+    /// A new leader needs so long to hear all daemons.
+    static constexpr time first_reports_time{1500};
+
     const attempt_report* attempt_on(daemon_id daemon, const job_record& job) const;
-    std::string why_lost(const job_record& job, time now) const;
+    std::string why_lost(const job_record& job, const job_share& share, time now) const;
+    bool will_never_start(const job_record& job, const job_share& share) const;
+    void follow_ranks(job_record& job, time now, std::int64_t wall_ms) const;
     void follow(job_record& job, time now, std::int64_t wall_ms) const;
     bool follow_refusals(job_record& job, std::int64_t wall_ms) const;
     bool would_fit_faulty_daemon(const job_spec& spec) const;
@@ -149,6 +162,9 @@ private:
 
 /// Returns false if the job is tied to another --storage, because it has started with one or is running.
 bool may_use_storage(const job_record& job, const std::string& storage);
+
+/// Returns who wants the processes of a running job to end, which may be the scheduler, or an empty text.
+std::string who_stops(const job_record& job);
 
 /// The order of the queue: by priority, then by age.
 bool is_ahead_in_queue(const job_record* a, const job_record* b);

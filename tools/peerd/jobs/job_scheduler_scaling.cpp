@@ -17,8 +17,6 @@ constexpr auto activity_lifetime = 5s;
 /// Node types outlast a restart of the autoscaler, so that work keeps waiting for them.
 constexpr auto node_types_lifetime = 5min;
 constexpr auto silent_host_lifetime = 10min;
-/// A new leader needs so long to hear all daemons.
-constexpr auto first_reports_time = 1500ms;
 constexpr std::size_t fixed_growth_types_max = 16;
 
 resource_amounts amounts_of_needs(const job_resources& needs) {

@@ -11,13 +11,17 @@ struct happening {
     enum class what : std::uint8_t {
         output,
         error_output,
-        ended,      ///< `text` says how
-        failed,     ///< it could not be started; `text` says why
-        stopped,    ///< somebody else ends the job; `text` says who
-        crashed,    ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
-        listening,  ///< `text` is the address of a submitted job's main peer; it is never sent
-        added,      ///< a running job gets this peer on the machine named `text`; it is never sent
+        ended,        ///< `text` says how
+        failed,       ///< it could not be started; `text` says why
+        stopped,      ///< somebody else ends the job; `text` says who
+        crashed,      ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
+        listening,    ///< `text` is the address of a submitted job's main peer; it is never sent
+        added,        ///< a running job gets this peer on the machine named `text`; it is never sent
+        rank_failed,  ///< only for ranks; `text` is an encoded rank_failure, and `ended` follows
     };
+    /// The status of one that has ended because its machine was lost or has shut down.
+    static constexpr std::int32_t lost_status = -1;
+
     what kind = what::output;
     std::uint32_t peer = 0;   ///< its number in the job
     std::int32_t status = 0;  ///< of one that ended, as waitpid gives it

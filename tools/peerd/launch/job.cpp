@@ -2,7 +2,8 @@
 
 #include <peerd/launch/job_listing.hpp>
 #include <peerd/launch/output.hpp>
-#include <peerd/launch/run_options.hpp>
+#include <peerd/launch/rank_job.hpp>
+#include <peerd/launch/supervisor.hpp>
 
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/concurrency.hpp>
@@ -452,7 +453,7 @@ std::string peer_name(const std::string& program, unsigned number) {
     return program.substr(program.rfind('/') + 1).substr(0, 40) + "-" + std::to_string(number);
 }
 
-void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle) {
+void share_cpus_and_memory(std::vector<std::string>& environment, unsigned threads, unsigned count, unsigned idle) {
     if (threads == 0 && std::getenv("COVEY_THREADS") == nullptr) threads = std::max(1u, covey::available_cpus() / count);
     if (threads != 0) environment.push_back("COVEY_THREADS=" + std::to_string(threads));
     if (std::none_of(environment.begin(), environment.end(),
@@ -463,6 +464,10 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     // Each has its part of the machine, and the first ones one more where that does not come out even.
     if (std::getenv("COVEY_MEMORY_MIB") == nullptr)
         environment.push_back("COVEY_MEMORY_MIB=" + std::to_string(covey::machine_memory_mib() / (count + idle)));
+}
+
+void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle) {
+    share_cpus_and_memory(environment, threads, count, idle);
     const std::vector<std::string> gpus = std::getenv("COVEY_GPUS") == nullptr ? covey::machine_gpus() : std::vector<std::string>();
     if (gpus.empty()) return;
     std::string own = gpus[index % gpus.size()];
@@ -472,26 +477,9 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     if (index >= gpus.size()) environment.push_back("COVEY_GPUS=0");
 }
 
-bool complete_job(job_options& job, std::vector<std::string> words, bool has_peer_count, const char* command) {
-    job.argv = std::move(words);
-    if (!job.argv.empty() && job.argv[0] == "--") job.argv.erase(job.argv.begin());
-    if (job.isolate && job.peers == 1) {
-        if (has_peer_count) {
-            std::fputs("peerd: --isolate needs a worker as well as the main process; use -n 2 or more\n", stderr);
-            return false;
-        }
-        job.peers = 2;
-    }
-    const bool has_program = !job.argv.empty() && !job.argv[0].empty();
-    if (has_program && job.argv[0][0] != '-') return true;
-    std::fprintf(stderr, "peerd: %s; usage: %s [-n N] PROGRAM [ARGUMENTS] (see --help)\n",
-                 has_program ? ("unknown option " + job.argv[0]).c_str() : "no program to run", command);
-    return false;
-}
-
 int run_job(const job_options& options) {
     try {
-        return job(options).run();
+        return options.ranks.empty() ? job(options).run() : run_ranks(options);
     } catch (const start_failure& failure) {
         std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
         return failure.exit_code;

@@ -48,6 +48,7 @@ struct job_options {
     other_hosts* others = nullptr;  ///< more peers, on other machines; null: none
     unsigned max_restarts = 32;     ///< of one worker in a row
     bool isolate = false;           ///< see covey::peer_config::isolate
+    std::string ranks;              ///< "N" or "MIN:MAX"; empty: the processes are peers of a mesh
     /// Makes the last changes to each process, such as running it in an image; may be empty.
     std::function<void(program&)> adjust;
 };
@@ -62,5 +63,7 @@ std::string peer_name(const std::string& program, unsigned number);
 /// Adds what number `index` of `count` processes of one machine has of its threads, memory and GPUs. `threads`: of each; 0: what the environment says, else the
 /// CPUs shared out evenly. `idle`: further processes, which share only the memory.
 void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle = 0);
+/// The same without the GPUs.
+void share_cpus_and_memory(std::vector<std::string>& environment, unsigned threads, unsigned count, unsigned idle = 0);
 
 }  // namespace peerd

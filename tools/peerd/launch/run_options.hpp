@@ -21,8 +21,12 @@ struct run_option {
     std::string job_options::* text = nullptr;
 };
 
-inline constexpr std::array<run_option, 6> run_options{{
+inline constexpr std::array<run_option, 7> run_options{{
     {"-n,--peers", "N", "Number of processes (default with --address: one per machine)", &job_options::peers},
+    {.names = "--ranks",
+     .value_name = "N|MIN:MAX",
+     .help = "Start so many copies of any program as torchrun does, and restart all when one fails",
+     .text = &job_options::ranks},
     {"--threads", "N", "Threads per process (default: COVEY_THREADS, else the CPUs divided evenly)", &job_options::threads},
     {"--ready-limit", "S", "Seconds to wait for the main process to listen", &job_options::ready_limit_s, 1, 3600},
     {.names = "--isolate",
@@ -30,8 +34,8 @@ inline constexpr std::array<run_option, 6> run_options{{
      .help = "Run no calls in the main process, and end a worker whose function ignores its deadline",
      .variable = "COVEY_ISOLATE",
      .flag = &job_options::isolate},
-    {"--max-restarts", "N", "Restarts in a row of a worker that keeps crashing within 10 s; 0: never restart", &job_options::max_restarts,
-     0, 1000000, max_restarts_variable},
+    {"--max-restarts", "N", "Restarts in a row of a worker that keeps crashing within 10 s, or of all ranks (default 3); 0: never",
+     &job_options::max_restarts, 0, 1000000, max_restarts_variable},
     {.names = "--key-file",
      .value_name = "FILE",
      .help = "The cluster key (default: COVEY_KEY_FILE, else none)",
@@ -48,6 +52,7 @@ inline constexpr const char* run_help =
     "The exit code is that of the main process, or 128 + the signal that ended it. Ctrl-C ends all; a second one kills them.";
 
 /// Takes the words after the options as the program, and checks the options together. Returns false after it has printed what is wrong.
-bool complete_job(job_options& job, std::vector<std::string> words, bool has_peer_count, const char* command);
+/// `is_given` takes an option's long name, and counts its variable too.
+bool complete_job(job_options& job, std::vector<std::string> words, const std::function<bool(const char*)>& is_given, const char* command);
 
 }  // namespace peerd

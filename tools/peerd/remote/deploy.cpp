@@ -77,6 +77,8 @@ covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint6
     co_await keep_pieces(arriving, pieces);
 }
 
+bool takes_ranks(covey::context& ctx) { return !host_for(ctx).is_closing(); }
+
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     job_host& here = host_for(ctx);
     const auto look = [&] { return here.programs().find(order.program); };
@@ -84,6 +86,7 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};  // who wanted it has gone meanwhile
     if (!file) throw std::runtime_error("the program was evicted from the cache; run it again, or raise peerd up --programs-mib");
     launch_options launch;
+    launch.runs_ranks = order.key.empty();
     happening failure{happening::what::failed, order.first, 1, {}};
     try {
         co_await add_workspace(here.programs(), order.program, launch);
@@ -176,6 +179,7 @@ std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::pe
 
 template struct covey::expose<peerd::has_program>;
 template struct covey::expose<peerd::take_program>;
+template struct covey::expose<peerd::takes_ranks>;
 template struct covey::expose<peerd::run_peers>;
 template struct covey::expose<peerd::end_job>;
 template struct covey::expose<peerd::set_job_state>;

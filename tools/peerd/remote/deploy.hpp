@@ -25,7 +25,7 @@ struct job_order {
     std::string program;                   ///< the SHA-256 of its file
     std::vector<std::string> argv;         ///< as it was started where the job began
     std::vector<std::string> environment;  ///< "NAME=value"
-    std::string key;                       ///< of the job's own mesh, as a key file has it
+    std::string key;                       ///< of the job's own mesh, as a key file has it; empty for ranks
     std::string bind;                      ///< the address that they listen at, of this machine
     std::string by;                        ///< who started the job, for people
     std::uint32_t first = 0;               ///< the number of the first one
@@ -55,6 +55,8 @@ struct job_part {
 covey::task<bool> has_program(covey::context& ctx, std::string hash);
 /// `pieces`: the bytes of the program, so many.
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces);
+/// Returns false if the daemon is shutting down. Daemons that lack this function would take ranks for peers.
+bool takes_ranks(covey::context& ctx);
 /// Starts them, and tells what happens to them until the last has ended. When nobody reads that any more, because who did has gone, they are ended.
 covey::stream<happening> run_peers(covey::context& ctx, job_order order);
 /// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no

@@ -40,25 +40,35 @@ std::optional<unsigned> max_restarts_of(const job_order& order) {
     return static_cast<unsigned>(std::strtoul(at->c_str() + prefix.size(), nullptr, 10));
 }
 
-program program_of(const job_order& order, const std::string& file, std::uint32_t index, int key, bool is_main,
-                   const std::string& bound_host) {
+program program_of(const job_order& order, const std::string& file, int key) {
     program p;
     p.argv = order.argv;
     p.file = file;
     p.environment = without_own_variables();
     p.environment.insert(p.environment.end(), order.environment.begin(), order.environment.end());
+    p.detached = true;
+    p.is_preferred_oom_victim = true;
+    p.inherited_fd = key;
+    return p;
+}
+
+std::string own_host_of(const job_order& order) { return order.bind.substr(0, order.bind.rfind(':')); }
+
+void make_rank(program& p, const job_order& order, std::uint32_t index, const std::string& bound_host) {
+    const bool is_specific = !bound_host.empty() && bound_host != "0.0.0.0" && bound_host != "[::]";
+    add_rank_variables(p.environment, order.first + index, index, order.count, is_specific ? bound_host : own_host_of(order));
+    share_cpus_and_memory(p.environment, order.threads, order.count);
+}
+
+void make_peer(program& p, const job_order& order, std::uint32_t index, bool is_main, const std::string& bound_host) {
     p.environment.emplace_back(is_main ? "COVEY_ROLE=main" : "COVEY_ROLE=serve");
     if (is_main) p.environment.push_back("COVEY_PEERS=" + std::to_string(order.peers));
     p.environment.push_back("COVEY_BIND=" + (bound_host.empty() ? order.bind : bound_host + ":0"));
     if (!bound_host.empty()) p.environment.push_back("COVEY_ADVERTISE=" + order.bind);
-    p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(key));
+    p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(p.inherited_fd));
     p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
     share_machine(p.environment, order.threads, index, order.count);
-    p.detached = true;
-    p.is_preferred_oom_victim = true;
     p.reports_address = is_main;
-    p.inherited_fd = key;
-    return p;
 }
 
 }  // namespace
@@ -204,8 +214,13 @@ void job_host::close() {
 
 void job_host::end_workers() {
     for (const std::shared_ptr<hosted_job>& job : jobs()) {
-        if (!job->m_launch.has_main) end(*job, false, true);
+        if (!job->m_launch.has_main && !job->m_launch.runs_ranks) end(*job, false, true);
     }
+}
+
+bool job_host::is_closing() const {
+    const std::lock_guard lock(m_mutex);
+    return m_is_closing;
 }
 
 void job_host::wake() noexcept {
@@ -290,15 +305,15 @@ void job_host::run() {
 }
 
 bool job_host::look_around() {
-    bool is_closing = false;
-    {
-        const std::lock_guard lock(m_mutex);
-        is_closing = m_is_closing;
-    }
+    const bool is_closing = this->is_closing();
+    m_pass_us = wall_clock_us();
     const std::vector<std::shared_ptr<hosted_job>> all = jobs();
     bool is_idle = true;
     for (const auto& job : all) {
-        if (is_closing && job->m_done == hosted_job::wish::go_on) end(*job, false, true);
+        if (is_closing && job->m_done == hosted_job::wish::go_on) {
+            job->m_is_evicted = true;
+            end(*job, false, true);
+        }
         if (!job->m_has_begun) begin(*job);
         heed_wish(*job);
         read_ready(*job);
@@ -318,9 +333,20 @@ void job_host::begin(hosted_job& job) {
     start_peers(job, job.m_launch.has_main ? 1 : job.m_order.count);
 }
 
+void job_host::open_rendezvous(hosted_job& job) {
+    const std::string address = own_host_of(job.m_order) + ":" + std::to_string(job.m_rendezvous.emplace().number());
+    add_rendezvous(job.m_order.environment, address);
+    job.add({happening::what::listening, 0, 0, address});
+}
+
 void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
     const bool is_main = job.m_launch.has_main && number == 0;
-    program p = program_of(job.m_order, job.m_file, number - job.m_order.first, job.m_key.get(), is_main, m_bound_host);
+    program p = program_of(job.m_order, job.m_file, job.m_key.get());
+    if (job.m_launch.runs_ranks) {
+        make_rank(p, job.m_order, number - job.m_order.first, m_bound_host);
+    } else {
+        make_peer(p, job.m_order, number - job.m_order.first, is_main, m_bound_host);
+    }
     for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
     if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, job.m_launch.limits);
     lifecycle.start(std::move(p));
@@ -332,9 +358,11 @@ void job_host::start_peers(hosted_job& job, std::uint32_t until) {
     const job_order& order = job.m_order;
     try {
         if (!job.m_key) job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
+        if (job.m_launch.runs_ranks && order.first == 0) open_rendezvous(job);
         for (; job.m_started < until; ++job.m_started) {
             const std::uint32_t number = order.first + job.m_started;
-            supervisor lifecycle(number, job.m_launch.has_main && number == 0 ? 0 : max_restarts_of(order).value_or(0));
+            const bool is_essential = job.m_launch.runs_ranks || (job.m_launch.has_main && number == 0);
+            supervisor lifecycle(number, is_essential ? 0 : max_restarts_of(order).value_or(0));
             start_process(job, lifecycle, number);
             job.m_processes.push_back({number, std::move(lifecycle)});
         }
@@ -377,7 +405,8 @@ void job_host::heed_wish(hosted_job& job) {
         each.lifecycle.cancel_restart();
         if (wanted == hosted_job::wish::kill) each.lifecycle.process().kill();
         // Without its main peer a job has nowhere to move to.
-        each.lifecycle.process().stop(job.m_launch.has_main ? job.m_launch.stop_grace : worker_grace(job.m_launch.stop_grace));
+        const bool may_drain = !job.m_launch.has_main && !job.m_launch.runs_ranks;
+        each.lifecycle.process().stop(may_drain ? worker_grace(job.m_launch.stop_grace) : job.m_launch.stop_grace);
     }
 }
 
@@ -403,6 +432,7 @@ void job_host::reap(hosted_job& job) {
     if (!job.m_processes.empty()) return;
     job.m_launch.adjustments.clear();
     job.m_key.reset();
+    job.m_rendezvous.reset();
     job.m_monitor->finish();
 }
 
@@ -417,7 +447,12 @@ void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
         if (!peer.why_ended.ends_with(out_of_memory_text)) peer.why_ended.append(", after a child ran ").append(out_of_memory_text);
         peer.why_ended += ": " + peer.lifecycle.oom_explanation();
     }
-    if (!crash) return;
+    if (may_restart && status == 0) ++job.m_successes;
+    if (may_restart && status != 0 && job.m_launch.runs_ranks) {
+        job.add({happening::what::rank_failed, peer.number, status, rank_failure::of(status, m_pass_us, peer.why_ended).encode()});
+        end(job, false, true);
+    }
+    if (!crash || job.m_launch.runs_ranks) return;
     if (peer.lifecycle.has_given_up()) peer.why_ended += ", and it has reached --max-restarts";
     const hosted_job::peer_process& main = job.m_processes.front();
     if (job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
@@ -444,7 +479,11 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
     }
     if (!peer.lifecycle.has_ended()) return true;
     if (peer.lifecycle.process().has_timed_out()) count_killed(1);
-    job.add({happening::what::ended, peer.number, peer.lifecycle.process().status(), peer.why_ended});
+    if (job.m_is_evicted && job.m_launch.runs_ranks) {
+        job.add({happening::what::ended, peer.number, happening::lost_status, "its peerd has shut down"});
+    } else {
+        job.add({happening::what::ended, peer.number, peer.lifecycle.process().status(), peer.why_ended});
+    }
     return false;
 }
 

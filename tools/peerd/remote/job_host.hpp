@@ -4,6 +4,7 @@
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/launch/ranks.hpp>
 #include <peerd/launch/supervisor.hpp>
 #include <peerd/remote/deploy.hpp>
 
@@ -49,6 +50,9 @@ public:
 struct launch_options {
     /// Peer 0 is the main peer. The others start when it listens, and end with it.
     bool has_main = false;
+    /// Instead, the processes are ranks. They start at once, and end when one fails. The host of rank 0 reports the rendezvous address as
+    /// `listening`.
+    bool runs_ranks = false;
     /// Applied to each process before each start, on the host's thread, with the peer's number. They may throw start_failure.
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
     /// The time between SIGTERM and SIGKILL.
@@ -71,6 +75,8 @@ public:
     job_part describe() const;
     /// Returns 0 until the main peer has been started here.
     int main_pid() const noexcept { return m_main_pid; }
+    /// Returns true if all processes have exited with 0 before they were asked to end.
+    bool has_succeeded() const noexcept { return m_successes == m_order.count; }
 
     /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
     std::optional<happening> next();
@@ -112,6 +118,7 @@ private:
     const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
     covey::event m_changed;
     std::atomic<int> m_main_pid{0};
+    std::atomic<std::uint32_t> m_successes{0};
 
     mutable std::mutex m_mutex;  // guards what follows
     std::deque<happening> m_unread;
@@ -129,7 +136,9 @@ private:
     // Of the host's thread alone.
     std::list<peer_process> m_processes;
     descriptor m_key;  // for restarts
+    std::optional<rendezvous_port> m_rendezvous;
     bool m_has_begun = false;
+    bool m_is_evicted = false;    // it ends because the daemon does
     std::uint32_t m_started = 0;  // how many of its peers were started or given up
     wish m_done = wish::go_on;
     job_pause m_pause;
@@ -165,6 +174,7 @@ public:
 
     /// Asks the jobs whose main peer runs elsewhere to end here.
     void end_workers();
+    bool is_closing() const;
     /// Ends all and returns when they have ended.
     void close();
 
@@ -177,6 +187,7 @@ private:
     bool look_around();
     void begin(hosted_job& job);
     void start_peers(hosted_job& job, std::uint32_t until);
+    static void open_rendezvous(hosted_job& job);
     void start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
     /// Gives up the peers that have not been started.
     static void forget_unstarted(hosted_job& job);
@@ -184,7 +195,7 @@ private:
     static void apply_state(hosted_job& job);
     void heed_wish(hosted_job& job);
     static void read_output(hosted_job& job, hosted_job::peer_process& of);
-    static void on_peer_end(hosted_job& job, hosted_job::peer_process& peer);
+    void on_peer_end(hosted_job& job, hosted_job::peer_process& peer);
     void reap(hosted_job& job);
     /// Returns true if the peer runs, or will run again.
     bool supervise(hosted_job& job, hosted_job::peer_process& peer);
@@ -203,6 +214,7 @@ private:
     mutable std::mutex m_mutex;
     std::vector<std::shared_ptr<hosted_job>> m_jobs;  // guarded, as the next one
     bool m_is_closing = false;
+    std::int64_t m_pass_us = 0;  // when the thread began to look at the processes; only it uses this
     std::thread m_thread;
 };
 

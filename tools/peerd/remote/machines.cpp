@@ -249,7 +249,7 @@ covey::task<void> machines::follow(machine on) {
         happening lost;
         lost.kind = happening::what::ended;
         lost.peer = on.first + i;
-        lost.status = -1;
+        lost.status = happening::lost_status;
         lost.text = why;
         co_await pass_on(std::move(lost));
     }

@@ -29,6 +29,15 @@ bool take_fitting_demand(std::vector<covey::demand>& waiting, const covey::node_
 
 }  // namespace
 
+std::vector<machine> share_out_ranks(std::vector<machine> machines, unsigned min, unsigned max) {
+    unsigned places = 0;
+    for (const machine& m : machines) places += m.count;
+    for (std::size_t i = 0; places < min; ++i, ++places) ++machines.at(i % machines.size()).count;
+    if (places > max) machines.back().count -= places - max;
+    for (std::size_t i = 1; i < machines.size(); ++i) machines[i].first = machines[i - 1].first + machines[i - 1].count;
+    return machines;
+}
+
 placement::placement(const covey::endpoint& here, type_finder type_of) : m_here(host_of(here)), m_type_of(std::move(type_of)) {}
 
 std::optional<machine> placement::machine_at(const covey::member& daemon) const {

@@ -21,6 +21,10 @@ struct machine {
     bool has_joined = false;
 };
 
+/// Takes machines whose `count` is their number of places, of which the last is needed to reach `max`. Returns them with as many ranks as
+/// there are places, but from `min` to `max`.
+std::vector<machine> share_out_ranks(std::vector<machine> machines, unsigned min, unsigned max);
+
 /// Thread-safe.
 class placement {
 public:

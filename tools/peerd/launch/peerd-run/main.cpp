@@ -44,7 +44,7 @@ void set_option(job_options& job, const run_option& option, const std::string& n
 int print_help() {
     std::puts("Start a program as several processes of one mesh on this host\nUsage: peerd-run [OPTIONS] PROGRAM [ARGUMENTS]\n\nOptions:");
     for (const run_option& each : run_options)
-        std::printf("  %-19s%s\n", std::string(each.names).append(" ").append(each.value_name).c_str(), each.help);
+        std::printf("  %-20s%s\n", std::string(each.names).append(" ").append(each.value_name).c_str(), each.help);
     std::printf("\n%s\nFor other hosts, use `peerd run --address`.\n", peerd::run_help);
     return 0;
 }
@@ -70,9 +70,14 @@ int run(int argc, char** argv) {
     }
     for (const run_option& each : run_options) {
         const char* const value = each.variable != nullptr && !given.contains(&each) ? std::getenv(each.variable) : nullptr;
-        if (value != nullptr && *value != '\0') set_option(job, each, each.variable, value);
+        if (value == nullptr || *value == '\0') continue;
+        set_option(job, each, each.variable, value);
+        given.insert(&each);
     }
-    return complete_job(job, {argv + at, argv + argc}, given.contains(run_options.data()), "peerd-run") ? run_job(job) : misused;
+    const auto is_given = [&given](const char* name) {
+        return std::ranges::any_of(given, [name](const run_option* each) { return is_listed(each->names, name); });
+    };
+    return complete_job(job, {argv + at, argv + argc}, is_given, "peerd-run") ? run_job(job) : misused;
 }
 
 }  // namespace

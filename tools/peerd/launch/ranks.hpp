@@ -1,0 +1,74 @@
+// Ranks: copies of any program that find each other through the variables of torchrun. docs/ranks.md lists those.
+#pragma once
+
+#include <peerd/launch/process.hpp>
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace peerd {
+
+inline constexpr unsigned max_ranks = 1024;
+inline constexpr unsigned default_rank_restarts = 3;
+
+struct rank_range {
+    unsigned min = 0;
+    unsigned max = 0;
+};
+/// Reads "N" or "MIN:MAX". Throws std::invalid_argument.
+rank_range parse_rank_range(std::string_view text);
+/// Throws std::invalid_argument if one of these "NAME" or "NAME=value" is set for each rank.
+void check_rank_environment(const std::vector<std::string>& variables);
+/// Puts python3 before a .py file that cannot be executed as it is named.
+void add_default_interpreter(std::vector<std::string>& argv);
+
+/// One start of all ranks of a job.
+struct rank_start {
+    std::string job;
+    unsigned earlier_starts = 0;
+    unsigned max_restarts = 0;
+};
+
+/// Returns the variables that the ranks on host number `host` of `hosts` have in common.
+std::vector<std::string> host_variables(const rank_start& start, unsigned ranks, unsigned host, unsigned hosts);
+/// Adds MASTER_ADDR and MASTER_PORT for "HOST:PORT".
+void add_rendezvous(std::vector<std::string>& environment, const std::string& address);
+/// Adds the variables of one of `count` ranks on a host, and defaults for what neither `environment` nor this process sets. `own_host` is
+/// an address of the interface that faces the other ranks.
+void add_rank_variables(std::vector<std::string>& environment, unsigned rank, unsigned local_rank, unsigned count,
+                        const std::string& own_host);
+
+/// A free TCP port for rank 0 to listen on. It is below the ports that the kernel hands out, and no other rendezvous_port on this host
+/// gets it while this one lives.
+class rendezvous_port {
+public:
+    /// Throws std::system_error.
+    rendezvous_port();
+    unsigned number() const noexcept { return m_number; }
+
+private:
+    descriptor m_claim;
+    unsigned m_number = 0;
+};
+
+/// A rank that has failed by itself, and not after a request to end.
+struct rank_failure {
+    std::int64_t at_us = 0;  ///< since 1970, on its host
+    std::string how;
+
+    /// `status`: as waitpid gives it. `now_us` is the same for ends that were noticed together. Of those, a signal counts as earlier,
+    /// because the others may have exited for a broken connection.
+    static rank_failure of(int status, std::int64_t now_us, std::string how);
+    /// As the text of happening::what::rank_failed. @{
+    std::string encode() const { return std::to_string(at_us) + " " + how; }
+    static rank_failure decode(const std::string& text);
+    /// @}
+};
+std::int64_t wall_clock_us();
+
+/// Returns false for the exit codes by which a shell says that a program is missing or cannot be executed.
+constexpr bool may_succeed_after_restart(int exit_code) noexcept { return exit_code != 126 && exit_code != 127; }
+
+}  // namespace peerd

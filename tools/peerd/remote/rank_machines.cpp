@@ -1,0 +1,262 @@
+#include <peerd/remote/rank_machines.hpp>
+
+#include <peerd/launch/rank_job.hpp>
+#include <peerd/remote/bundle_transfer.hpp>
+#include <peerd/remote/rank_program.hpp>
+
+#include <covey/call/remote.hpp>
+#include <covey/task/event.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <cstdlib>
+
+#include <sys/eventfd.h>
+
+namespace peerd {
+
+namespace {
+
+/// One start of the ranks. Its calls run on the observer's threads. The daemons end what still runs when it is destroyed.
+class remote_rank_start {
+public:
+    /// `order`: what is the same for all machines.
+    remote_rank_start(covey::peer& self, const bundle& files, job_order order, const rank_start& how, std::vector<machine> machines)
+        : m_self(self),
+          m_files(files),
+          m_order(std::move(order)),
+          m_how(how),
+          m_machines(std::move(machines)),
+          m_calls(self.root_context()) {
+        if (!m_news_fd) throw_errno("eventfd");
+        std::vector<covey::peer_id> daemons;
+        for (unsigned i = 0; i < m_machines.size(); ++i) {
+            daemons.push_back(m_machines[i].id);
+            m_calls.spawn(follow(i));
+        }
+        m_pauses.emplace(m_calls, m_order.job, std::move(daemons), m_pause);
+    }
+    remote_rank_start(const remote_rank_start&) = delete;
+    remote_rank_start& operator=(const remote_rank_start&) = delete;
+    ~remote_rank_start() {
+        m_calls.request_stop();
+        m_news.close();
+        try {
+            m_self.run(join());
+        } catch (...) {
+            // They were asked to stop.
+        }
+    }
+
+    void end(bool now) {
+        m_is_ending = true;
+        m_may_start.set();
+        for (const machine& m : m_machines) m_calls.spawn(ask_to_end(m, now));
+    }
+    void set_suspended(bool suspended) { m_pauses->set_suspended(suspended); }
+    int news() const noexcept { return m_news_fd.get(); }
+
+    std::vector<happening> take_events() {
+        constexpr std::size_t max_events = 16;
+        eventfd_t ignored = 0;
+        eventfd_read(news(), &ignored);
+        std::vector<happening> events;
+        for (std::optional<happening> next; events.size() < max_events && (next = m_news.try_receive());)
+            events.push_back(std::move(*next));
+        if (!events.empty()) eventfd_write(news(), 1);  // there may be more
+        return events;
+    }
+
+private:
+    covey::task<void> join() { co_await m_calls.join(); }
+
+    covey::task<void> pass_on(happening what) {
+        co_await m_news.send(covey::moved(what));
+        eventfd_write(news(), 1);
+    }
+
+    job_order order_for(unsigned index, const std::string& program) const {
+        const machine& on = m_machines[index];
+        job_order own = m_order;
+        own.program = program;
+        own.bind = on.address + ":0";
+        own.first = on.first;
+        own.count = on.count;
+        for (std::string& each : host_variables(m_how, own.peers, index, static_cast<unsigned>(m_machines.size())))
+            own.environment.push_back(std::move(each));
+        if (index != 0) add_rendezvous(own.environment, m_rendezvous);
+        return own;
+    }
+
+    covey::task<void> follow(unsigned index) {
+        const machine& on = m_machines[index];
+        std::vector<bool> has_ended(on.count, false);
+        happening last{happening::what::ended, on.first, 0, {}};
+        happening::what on_refusal = happening::what::failed;
+        try {
+            const sent_bundle sent = co_await send_bundle(on.id, m_files);
+            on_refusal = happening::what::ended;  // from here on, a daemon refuses only when it shuts down
+            if (index != 0) co_await m_may_start.wait();
+            if (m_is_ending) throw covey::stopped{};
+            job_order order = order_for(index, sent.hash);
+            covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
+            for (;;) {
+                std::optional<happening> next = co_await all.next();
+                if (!next) break;
+                if (next->kind != happening::what::stopped && next->peer - on.first >= on.count) continue;
+                if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
+                if (next->kind == happening::what::listening && !m_may_start.is_set()) {
+                    m_rendezvous = next->text;
+                    m_may_start.set();
+                }
+                co_await pass_on(std::move(*next));
+            }
+            last = {happening::what::ended, on.first, happening::lost_status, "its peerd has ended"};
+        } catch (const covey::stopped&) {
+            // Its ranks have not started.
+        } catch (const covey::error& e) {
+            last = {happening::what::ended, on.first, happening::lost_status, words_of(e)};
+        } catch (const std::exception& e) {
+            last = {on_refusal, on.first, on_refusal == happening::what::failed ? 1 : happening::lost_status, words_of(e)};
+        }
+        if (last.kind == happening::what::failed) co_await pass_on(last);
+        last.kind = happening::what::ended;
+        for (; last.peer - on.first < on.count; ++last.peer) {
+            if (!has_ended[last.peer - on.first]) co_await pass_on(last);
+        }
+    }
+
+    /// A machine that does not answer is the likely cause of the end, although its link has not broken yet.
+    covey::task<void> ask_to_end(const machine& on, bool now) {
+        happening lost{happening::what::ended, on.first, happening::lost_status, "it does not answer"};
+        const std::string nobody_else;
+        try {
+            co_await covey::remote(covey::on(on.id, {.deadline = grace + grace / 2}), end_job, m_order.job, nobody_else, now);
+            co_return;
+        } catch (const std::exception&) {
+            // It ends its ranks when it notices that the launcher is out of reach.
+        }
+        for (; lost.peer - on.first < on.count; ++lost.peer) co_await pass_on(lost);
+    }
+
+    covey::peer& m_self;
+    const bundle& m_files;
+    const job_order m_order;
+    const rank_start m_how;
+    const std::vector<machine> m_machines;
+    std::string m_rendezvous;  // valid once the event is set, unless the ranks are ending
+    covey::event m_may_start;
+    std::atomic<bool> m_is_ending{false};
+    const descriptor m_news_fd{eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
+    covey::channel<happening> m_news{256};
+    job_pause m_pause;
+    covey::scope m_calls;
+    std::optional<pause_reporter> m_pauses;
+};
+
+class rank_machines final : public rank_hosts {
+public:
+    rank_machines(const job_options& job, const across_options& where)
+        : m_range(parse_rank_range(job.ranks)), m_looking(where.mesh, "peerd-run", following_members()) {
+        m_order.argv = job.argv;
+        m_order.by = own_name();
+        m_order.environment = job_environment(where.environment);
+        m_order.threads = job.threads;
+    }
+
+    /// Throws as collect_rank_program, and if the mesh does not answer.
+    void prepare(const bundle_options& options) {
+        m_members = m_looking.view().members;
+        m_uses_gpus = std::any_of(m_members.begin(), m_members.end(), [](const auto& m) { return m.label(deploy_label) && m.gpus() != 0; });
+        m_files = collect_rank_program(m_order.argv, options, m_order.environment);
+    }
+
+    std::vector<std::string> start(const rank_start& how) override {
+        if (m_start) m_members = m_looking.self().mesh_view()->members;  // the member at --address may be the lost one
+        m_start.reset();
+        std::vector<machine> chosen = share_out_ranks(find_machines(), m_range.min, m_range.max);
+        std::vector<std::string> names;
+        for (const machine& m : chosen) names.insert(names.end(), m.count, m.name);
+        m_order.job = how.job;
+        m_order.peers = static_cast<std::uint32_t>(names.size());
+        m_start.emplace(m_looking.self(), m_files, m_order, how, std::move(chosen));
+        return names;
+    }
+    void end(bool now) override {
+        if (m_start) m_start->end(now);
+    }
+    void set_suspended(bool suspended) override {
+        if (m_start) m_start->set_suspended(suspended);
+    }
+    process_group::clock::time_point watch(std::vector<pollfd>& fds, bool has_room) override {
+        if (m_start && has_room) fds.push_back({m_start->news(), POLLIN, 0});
+        return process_group::clock::time_point::max();
+    }
+    std::vector<happening> take_events(bool has_room) override {
+        return m_start && has_room ? m_start->take_events() : std::vector<happening>();
+    }
+
+private:
+    /// Returns the daemons that answer, until they have a place for each rank. `count` is one, or the number of their GPUs.
+    std::vector<machine> find_machines() {
+        std::multimap<std::string, const covey::member*> by_name;
+        for (const covey::member& m : m_members) {
+            if (m.is_live() && m.label(deploy_label) && (!m_uses_gpus || m.gpus() != 0)) by_name.emplace(m.name(), &m);
+        }
+        std::vector<machine> found;
+        unsigned places = 0;
+        std::string excuse;
+        for (const auto& [name, daemon] : by_name) {
+            if (places >= m_range.max) break;
+            try {
+                m_looking.wait_for(daemon->id());
+                if (!m_looking.call(covey::on(daemon->id(), {.deadline = std::chrono::seconds(5)}), takes_ranks)) continue;
+            } catch (const std::exception& e) {
+                const auto* const error = dynamic_cast<const covey::error*>(&e);
+                const bool is_old = error != nullptr && error->code() == covey::errc::unknown_function;
+                excuse = name + ": " + (is_old ? "its peerd is too old for --ranks; upgrade it" : words_of(e));
+                continue;
+            }
+            machine& added = found.emplace_back();
+            const std::string address = to_string(daemon->address());
+            added.id = daemon->id();
+            added.name = name;
+            added.address = address.substr(0, address.rfind(':'));
+            added.count = m_uses_gpus ? daemon->gpus() : 1;
+            places += added.count;
+        }
+        if (!found.empty() && (!m_uses_gpus || places >= m_range.min)) return found;
+        throw std::runtime_error((m_uses_gpus ? "each needs a GPU, and the daemons offer " + std::to_string(places)
+                                              : std::string("no daemon of that mesh takes them (peerd up --deploy)")) +
+                                 (excuse.empty() ? "" : "; " + excuse));
+    }
+
+    const rank_range m_range;
+    observer m_looking;
+    std::vector<covey::member> m_members;
+    bool m_uses_gpus = false;
+    bundle m_files;
+    job_order m_order;
+    std::optional<remote_rank_start> m_start;
+};
+
+}  // namespace
+
+int run_ranks_across(job_options job, across_options where) {
+    // As in run_across: the observer's threads take no signals, and until the ranks start, those end this process.
+    const sigset_t heeded = signals_of_a_job();
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    const char* const usual_key = std::getenv("COVEY_KEY_FILE");
+    where.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? job.key_file : usual_key;
+    try {
+        rank_machines hosts(job, where);
+        pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
+        hosts.prepare(where.bundle);
+        return run_ranks(job, &hosts);
+    } catch (const start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        return failure.exit_code;
+    }
+}
+
+}  // namespace peerd

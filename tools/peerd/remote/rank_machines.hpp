@@ -1,0 +1,11 @@
+// `peerd run --ranks --address`: all ranks run on the daemons of a mesh.
+#pragma once
+
+#include <peerd/remote/machines.hpp>
+
+namespace peerd {
+
+/// As run_ranks.
+int run_ranks_across(job_options job, across_options where);
+
+}  // namespace peerd
