@@ -140,8 +140,18 @@ def jobs():
     assert fetch("v") == {"same size": b"new", "f": b"1"}
     shell("rm -r some/data; mkdir -p some/data/f; printf 2 > some/data/f/g", *volume)
     assert "removed or replaced" in shell("rm -r some", *volume, code=1)
-    assert "latest is a link" in shell("cd some/data; printf 3 > h; ln -s h latest", *volume, code=1)
+    for target in ("f", "missing", "latest", os.path.abspath("key")):
+        assert "latest is a link" in shell(f"cd some/data; printf 3 > h; ln -s '{target}' latest", *volume, code=1)
     assert fetch("v") == {"f/g": b"2", "h": b"3"}
+    # The layout of a Hugging Face cache, while the job runs and after its end.
+    links = "cd cache; mkdir blobs snapshot; printf 1 > blobs/a; printf 2 > blobs/b; ln -s ../blobs/a snapshot/model; "
+    relink = gate("relink") + "; ln -sf ../blobs/b snapshot/model"
+    shell(links + relink, "--volume", "cache=cache", "--commit-every", "1", "-d", "--id", "links")
+    until(lambda: peerd("volume", "list", "cache"), lambda names: "snapshot/model" in names)
+    assert fetch("cache")["snapshot/model"] == b"1"
+    Path("relink").touch()
+    peerd("wait", "links")
+    assert fetch("cache") == {"blobs/a": b"1", "blobs/b": b"2", "snapshot/model": b"2"}
     for bad in ("v", "v=", "=x", "v=.", "v=/", "v=../x", "v=/proc/x", "v=x:ro", "w=some", "v=again"):
         shell("true", *volume, "--volume", bad, code=2)
     write_tree("project", {"some/data/own": b""})

@@ -85,7 +85,7 @@ bool folder_tracker::list(const std::string& prefix, changes& found) const {
             is_whole = list(path + "/", found) && is_whole;
         } else if (S_ISREG(status.st_mode) && covey::durable::detail::is_contained(path)) {
             found.present[path] = stamp_in(status);
-        } else {
+        } else if (!S_ISLNK(status.st_mode) || !add_link(path, found)) {
             found.unsupported = path;
         }
     }
@@ -93,23 +93,41 @@ bool folder_tracker::list(const std::string& prefix, changes& found) const {
     return is_whole && !failure;
 }
 
+/// Returns false unless it leads to a file in the folder.
+bool folder_tracker::add_link(const std::string& path, changes& found) const {
+    std::error_code no_target, no_folder;
+    const std::string target = std::filesystem::canonical(m_folder + "/" + path, no_target);
+    const std::string folder = std::filesystem::canonical(m_folder, no_folder);
+    struct stat status{};
+    if (no_target || no_folder || !target.starts_with(folder + "/") || !covey::durable::detail::is_contained(path)) return false;
+    if (lstat(target.c_str(), &status) != 0 || !S_ISREG(status.st_mode)) return false;
+    found.present[path] = stamp_in(status);
+    found.links[path] = target;
+    return true;
+}
+
+std::string folder_tracker::source_of(const std::string& path, const changes& found) const {
+    const auto link = found.links.find(path);
+    return link != found.links.end() ? link->second : m_folder + "/" + path;
+}
+
 folder_tracker::changes folder_tracker::final_changes() const {
     changes found;
     if (std::filesystem::is_symlink(m_folder) || !list("", found))
         throw std::runtime_error("the program has removed or replaced its folder");
     for (const auto& [path, now] : found.present) {
-        if (!has_stamp(m_known, path, now)) found.written[path] = m_folder + "/" + path;
+        if (!has_stamp(m_known, path, now)) found.written[path] = source_of(path, found);
     }
     return found;
 }
 
 /// Returns true if there was nothing to copy.
-bool folder_tracker::capture_changed(const stamps& listed, const std::string& staging, capture& taken) const {
+bool folder_tracker::capture_changed(const changes& listed, const std::string& staging, capture& taken) const {
     bool is_at_rest = true;
     taken.open.clear();
-    for (const auto& [path, now] : listed) {
+    for (const auto& [path, now] : listed.present) {
         if (has_stamp(taken.result.present, path, now)) continue;
-        const covey::util::descriptor file(open((m_folder + "/" + path).c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+        const covey::util::descriptor file(open(source_of(path, listed).c_str(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
         if (!file && errno != ENOENT && errno != ENOTDIR && errno != ELOOP) throw_for_file("read", path);
         struct stat status{};
         if (file && !examine_if_closed(file.get(), status)) {
@@ -138,7 +156,7 @@ folder_tracker::changes folder_tracker::snapshot(const std::string& staging) {
     for (int pass = 0; pass < max_snapshot_passes && quiet_passes < 2; ++pass) {
         listed = {};
         const bool is_whole = list("", listed);
-        quiet_passes = capture_changed(listed.present, staging, taken) && is_whole ? quiet_passes + 1 : 0;
+        quiet_passes = capture_changed(listed, staging, taken) && is_whole ? quiet_passes + 1 : 0;
         if (quiet_passes != 0 && std::none_of(taken.result.present.begin(), taken.result.present.end(), is_gone)) break;
     }
     for (const std::string& path : taken.fresh) taken.result.present[path] = {};

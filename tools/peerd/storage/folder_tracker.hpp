@@ -8,7 +8,8 @@
 
 namespace peerd {
 
-/// Not thread-safe. Its functions block, follow no link, and throw std::system_error.
+/// Not thread-safe. Its functions block, and throw std::system_error. A link to a file in the folder counts as a copy of that file, and
+/// no other link is followed.
 class folder_tracker {
 public:
     /// Size, modification time, change time and inode. All 0: the file must be read again.
@@ -18,6 +19,7 @@ public:
     struct changes {
         local_files written;
         stamps present;           ///< all files that the volume should have afterwards
+        local_files links;        ///< those of them that are links, with the files that they lead to
         std::string unsupported;  ///< the path of something that a volume cannot hold
     };
 
@@ -35,7 +37,9 @@ public:
 private:
     struct capture;
     bool list(const std::string& prefix, changes& found) const;
-    bool capture_changed(const stamps& listed, const std::string& staging, capture& taken) const;
+    bool add_link(const std::string& path, changes& found) const;
+    std::string source_of(const std::string& path, const changes& found) const;
+    bool capture_changed(const changes& listed, const std::string& staging, capture& taken) const;
 
     std::string m_folder;
     stamps m_known;

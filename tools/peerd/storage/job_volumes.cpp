@@ -2,24 +2,30 @@
 
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 #include <peerd/remote/workspace.hpp>
-#include <peerd/storage/folder_tracker.hpp>
 #include <peerd/storage/journals.hpp>
+#include <peerd/storage/mounted_volume.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
-#include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/async_mutex.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
-#include <covey/util/backoff.hpp>
+#include <covey/task/when_all.hpp>
 
 namespace peerd {
 
 covey::task<std::string> finish_volumes(covey::context& ctx, std::string job, std::uint64_t token) {
     return for_daemon<job_volumes>(ctx).finish_workers(std::move(job), token);
+}
+
+covey::task<std::string> step_rank_volumes(covey::context& ctx, std::string job, std::uint64_t token, std::uint64_t boot,
+                                           rank_commit_step step) {
+    return for_daemon<job_volumes>(ctx).take_step(std::move(job), token, boot, step);
 }
 
 namespace {
@@ -28,9 +34,6 @@ using namespace std::chrono_literals;
 
 constexpr std::uint64_t default_commit_seconds = 5;
 constexpr std::size_t max_kept_results = 1000;
-constexpr covey::util::backoff commit_pauses{250ms, 8s};
-/// The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
-constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
 
 std::uint64_t token_of(const job_order& order) {
     constexpr std::string_view variable = "COVEY_JOB_TOKEN=";
@@ -59,72 +62,6 @@ covey::task<storage_site> locate_patiently(std::string name) {
 
 covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
 
-/// One volume in a workspace.
-class mounted_volume {
-public:
-    mounted_volume(std::string name, volume_store store) : m_name(std::move(name)), m_store(std::move(store)) {}
-
-    const std::string& name() const noexcept { return m_name; }
-    /// Returns whether it differs from the last one.
-    bool is_new_failure(const std::string& failure) { return std::exchange(m_failure, failure) != failure; }
-
-    /// `fences`: earlier starts of the job can commit nothing from now on.
-    covey::task<void> download(std::string folder, bool fences) {
-        co_await m_store.refresh();
-        if (fences || m_store.version() == 0) co_await m_store.commit(&m_base, &m_base, true);
-        m_base = m_store.files();
-        local_files targets;
-        for (const auto& each : m_base) targets[each.first] = folder + "/" + each.first;
-        co_await download_files(m_store, targets);
-        const std::function<void()> track = [&] { m_tracker.emplace(folder); };
-        co_await covey::blocking(track);
-    }
-
-    /// Returns why that has failed, or an empty text. `scratch`: where to copy files while the program runs; null after its end.
-    covey::task<std::string> commit(const std::string* scratch) {
-        for (unsigned retry = 0;; ++retry) {
-            try {
-                co_await commit_once(scratch);
-                co_return std::string();
-            } catch (const std::exception& e) {
-                const unsigned max_retries = dynamic_cast<const covey::error*>(&e) != nullptr                    ? max_retries_for_daemon
-                                             : dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr ? max_retries_for_storage
-                                                                                                                 : 0;
-                if (scratch != nullptr || retry >= max_retries) co_return "cannot commit the volume " + m_name + ": " + words_of(e);
-            }
-            co_await covey::schedule_after(commit_pauses.at(retry));
-        }
-    }
-
-private:
-    covey::task<void> commit_once(const std::string* scratch) {
-        std::optional<scratch_directory> staging;
-        folder_tracker::changes found;
-        const std::function<void()> look = [&] {
-            found = scratch != nullptr ? m_tracker->snapshot(staging.emplace(*scratch).path()) : m_tracker->final_changes();
-        };
-        co_await covey::blocking(look);
-        if (!found.written.empty() || found.present.size() != m_base.size()) {
-            file_set local = m_base;
-            std::erase_if(local, [&found](const auto& each) { return !found.present.contains(each.first); });
-            co_await upload_files(m_store, found.written, local);
-            if (local != m_base) co_await m_store.commit(&m_base, &local);
-            m_base = std::move(local);
-        }
-        m_tracker->accept(found);
-        const std::function<void()> clean = [&staging] { staging.reset(); };
-        co_await covey::blocking(clean);
-        if (!found.unsupported.empty())
-            throw std::runtime_error(found.unsupported + " is a link or a special file, so only the regular files were committed");
-    }
-
-    std::string m_name;
-    volume_store m_store;
-    file_set m_base;  // each file as it was last downloaded or committed
-    std::optional<folder_tracker> m_tracker;
-    std::string m_failure;
-};
-
 }  // namespace
 
 /// The volumes of one start of a job on this daemon.
@@ -135,7 +72,8 @@ public:
           m_tasks(tasks),
           m_interval(std::min<std::uint64_t>(number_extra(spec, commit_every_extra, default_commit_seconds), INT32_MAX)),
           m_leads(order.first == 0 && !is_replica_id(spec.id)),
-          m_is_alone(max_peers_of(spec) <= order.count) {
+          m_is_alone(max_peers_of(spec) <= order.count),
+          m_commits_jointly(has_ranks(spec) && !m_is_alone) {
         m_result->job = spec.id;
         m_result->token = is_replica_id(spec.id) ? 0 : token_of(order);
     }
@@ -160,6 +98,7 @@ public:
 
     void start(const std::shared_ptr<hosted_job>& processes) override {
         m_result->processes = processes;
+        m_result->source = weak_from_this();
         {
             const std::lock_guard lock(m_owner.m_mutex);
             auto& all = m_owner.m_results;
@@ -178,9 +117,19 @@ public:
     }
 
     covey::task<std::string> finish() override {
+        const std::shared_ptr<hosted_job> processes = m_result->processes.lock();
+        if (processes && processes->has_succeeded()) m_may_commit_last = true;
         m_has_ended.set();
         co_await m_result->is_done.wait();
         co_return m_result->failure;
+    }
+
+    /// Does this daemon's part of a joint commit.
+    covey::task<std::string> take_step(rank_commit_step step) {
+        if (step == rank_commit_step::allow_last) m_may_commit_last = true;
+        if (step != rank_commit_step::stage && step != rank_commit_step::publish) co_return std::string();
+        co_return co_await commit_all(step == rank_commit_step::stage ? mounted_volume::steps::stage : mounted_volume::steps::publish,
+                                      false);
     }
 
 private:
@@ -205,12 +154,17 @@ private:
         std::string& first_failure = self->m_result->failure;
         try {
             co_await self->commit_while_running();
-            for (mounted_volume& each : self->m_volumes) {
-                const std::string failure = co_await each.commit(nullptr);
-                if (!failure.empty()) self->log(failure);
-                if (first_failure.empty()) first_failure = failure;
+            std::string obstacle;
+            if (self->m_commits_jointly && !self->m_may_commit_last) obstacle = co_await self->agree_on_last_commit();
+            if (obstacle.empty()) {
+                first_failure = co_await self->commit_all(mounted_volume::steps::both, true);
+            } else {
+                first_failure = "what the ranks wrote since their last joint commit is discarded: " + obstacle;
+                self->log(first_failure);
             }
-            if (self->m_leads && !self->m_is_alone) co_await self->finish_other_shares();
+            if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
+            const auto alone = co_await self->m_committing.lock();
+            self->m_volumes.clear();
             const std::function<void()> clean = [&self] { self->m_workspace.reset(); };
             co_await covey::blocking(clean);
         } catch (const std::exception& e) {
@@ -220,9 +174,23 @@ private:
         self->m_result->is_done.set();
     }
 
-    covey::task<void> commit_while_running() {
-        if (m_interval == 0s) co_await m_has_ended.wait();
+    /// Returns the first failure.
+    covey::task<std::string> commit_all(mounted_volume::steps which, bool is_last) {
+        const auto alone = co_await m_committing.lock();
         const std::string scratch = m_owner.m_host.programs().workspaces();
+        const std::string* const copies = is_last ? nullptr : &scratch;
+        std::string first_failure;
+        for (mounted_volume& each : m_volumes) {
+            const std::string failure = co_await each.commit(copies, which);
+            if (is_last && !failure.empty()) log(failure);
+            if (first_failure.empty()) first_failure = failure;
+        }
+        co_return first_failure;
+    }
+
+    covey::task<void> commit_while_running() {
+        if (m_interval == 0s || (m_commits_jointly && !m_leads)) co_await m_has_ended.wait();
+        std::string last_failure;
         while (!m_has_ended.is_set()) {
             try {
                 co_await covey::timeout(until_set(m_has_ended), m_interval);
@@ -230,12 +198,62 @@ private:
             } catch (const covey::error& e) {
                 if (e.code() != covey::errc::timed_out) throw;
             }
-            for (mounted_volume& each : m_volumes) {
-                const std::string failure = co_await each.commit(&scratch);
-                if (each.is_new_failure(failure))
-                    log(failure.empty() ? "the volume " + each.name() + " is committed again" : "warning: " + failure);
+            std::string failure;
+            if (m_commits_jointly) {
+                failure = co_await ask_shares(rank_commit_step::stage);
+                if (failure.empty()) failure = co_await ask_shares(rank_commit_step::publish);
+            } else {
+                failure = co_await commit_all(mounted_volume::steps::both, false);
             }
+            if (std::exchange(last_failure, failure) != failure)
+                log(failure.empty() ? "the volumes are committed again" : "warning: " + failure);
         }
+    }
+
+    /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.
+    covey::task<std::string> agree_on_last_commit() {
+        std::string obstacle = co_await ask_shares(m_leads ? rank_commit_step::check : rank_commit_step::await_end);
+        if (m_leads && obstacle.empty()) co_await ask_shares(rank_commit_step::allow_last);
+        if (m_may_commit_last) obstacle.clear();
+        co_return obstacle;
+    }
+
+    /// The host of rank 0 asks all shares that have not finished, itself too, and the others ask it. Returns the first failure.
+    covey::task<std::string> ask_shares(rank_commit_step step) {
+        std::optional<job_record> job;
+        try {
+            job = co_await m_owner.m_jobs.find(m_result->job);
+        } catch (const std::exception& e) {
+            co_return words_of(e);
+        }
+        if (!job || job->token != m_result->token) co_return "the job has started again";
+        std::string failure;
+        std::vector<covey::task<void>> calls;
+        for (const job_share& each : job->shares) {
+            if ((m_leads || each.first == 0) && find_finished_share(job->spec, each) == nullptr)
+                calls.push_back(ask_share(each, step, failure));
+        }
+        co_await covey::when_all(std::move(calls));
+        co_return failure;
+    }
+
+    covey::task<void> ask_share(const job_share& which, rank_commit_step step, std::string& first_failure) {
+        const record_store& records = m_owner.m_jobs.records();
+        const covey::peer_id peer = peer_of_daemon(records.daemons(), which.daemon);
+        const bool is_quick = step == rank_commit_step::check || step == rank_commit_step::allow_last;
+        const covey::call_options there = covey::on(peer, {.deadline = is_quick ? 10s : 24h});
+        std::string failure = "it does not answer";
+        try {
+            if (which.daemon == records.id()) {
+                failure = co_await take_step(step);
+            } else if (peer) {
+                failure = co_await covey::remote(there, step_rank_volumes, m_result->job, m_result->token, which.boot, step);
+            }
+        } catch (const std::exception&) {
+            // Its host is lost or cut off.
+        }
+        const std::lock_guard lock(m_lines_mutex);
+        if (!failure.empty() && first_failure.empty()) first_failure = "daemon " + which.name + ": " + failure;
     }
 
     /// A job ends with its main peer, so that must wait for the commits of the workers on other daemons.
@@ -263,6 +281,9 @@ private:
     const std::chrono::seconds m_interval;
     const bool m_leads;     // it has the main peer of a submitted job
     const bool m_is_alone;  // no other daemon has a share
+    const bool m_commits_jointly;
+    std::atomic<bool> m_may_commit_last{false};
+    covey::async_mutex m_committing;  // guards the volumes once they are mounted
     const std::shared_ptr<result> m_result = std::make_shared<result>();
     std::shared_ptr<workspace> m_workspace;
     std::list<mounted_volume> m_volumes;
@@ -303,6 +324,17 @@ covey::task<std::string> job_volumes::finish_workers(std::string job, std::uint6
     co_return failure;
 }
 
+covey::task<std::string> job_volumes::take_step(std::string job, std::uint64_t token, std::uint64_t boot, rank_commit_step step) {
+    if (boot != m_jobs.records().boot()) co_return "it has restarted";
+    if (step == rank_commit_step::await_end) co_return co_await finish_workers(std::move(job), token);
+    const auto all = results();
+    for (const auto& each : all) {
+        const std::shared_ptr<share> source = each->source.lock();
+        if (source && each->job == job && each->token == token) co_return co_await source->take_step(step);
+    }
+    co_return std::string();  // its ranks have not started, or have ended
+}
+
 covey::task<void> job_volumes::trim_cache() {
     const std::function<void()> trim = [this] { m_cache.trim(); };
     co_await covey::blocking(trim);
@@ -316,3 +348,4 @@ covey::task<void> job_volumes::close() {
 }  // namespace peerd
 
 template struct covey::expose<peerd::finish_volumes>;
+template struct covey::expose<peerd::step_rank_volumes>;

@@ -12,6 +12,17 @@
 
 namespace peerd {
 
+/// Ranks on several hosts commit jointly, because a checkpoint may have files on each. The host of rank 0 lets all stage their changes at
+/// the same time, and publish them only if all could. Once a host is lost, the others commit nothing more, unless they succeed.
+/// Values are part of the wire format: never renumber.
+enum class rank_commit_step : std::uint8_t {
+    stage,
+    publish,
+    check,       ///< only answers
+    allow_last,  ///< all have answered, so each commits once its ranks have ended
+    await_end,   ///< ends the ranks, and returns after their last commit; the others ask this of the host of rank 0
+};
+
 /// Thread-safe.
 class job_volumes {
 public:
@@ -24,6 +35,8 @@ public:
     std::vector<std::string> users_of(const std::string& volume) const;
     /// Ends the workers of that start, and returns why their files were not committed, or an empty text.
     covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
+    /// Returns why that has failed, or an empty text. `boot`: of this daemon when the ranks were assigned.
+    covey::task<std::string> take_step(std::string job, std::uint64_t token, std::uint64_t boot, rank_commit_step step);
     covey::task<void> trim_cache();
     /// After the processes have ended: waits for their last commits.
     covey::task<void> close();
@@ -36,6 +49,7 @@ private:
         std::uint64_t token = 0;
         std::vector<std::string> volumes;
         std::weak_ptr<hosted_job> processes;
+        std::weak_ptr<share> source;
         covey::event is_done;
         std::string failure;  // valid once it is done
     };
