@@ -97,7 +97,7 @@ def start_daemons(names, *options):
     need_state_directories()
     cluster = Cluster()
     os.environ["XDG_CACHE_HOME"] = os.getcwd()
-    daemons = {}
+    daemons: dict[str, Process] = {}
     for name in names:
         joins = ["--join", daemons[names[0]].address, "--worker"] if daemons else []
         daemons[name] = cluster.start_daemon(name, "--storage", os.path.abspath("storage"), "--label", f"name={name}", *joins, *options)
@@ -192,7 +192,7 @@ def volumes():
     def files():
         return {name for name in peerd("volume", "list", "v").split() if "-" in name}
 
-    expected = set()
+    expected: set[str] = set()
     # The host of rank 0 is killed, and then another. The third one shuts down in order, which loses nothing.
     for start, victim in enumerate((0, 1, 1)):
         job = until(lambda: cluster.job("job"), lambda job, start=start: job["requeues"] == start and job["running"])
