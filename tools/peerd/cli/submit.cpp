@@ -1,6 +1,7 @@
 #include <peerd/cli/submit.hpp>
 
 #include <peerd/apps/secrets.hpp>
+#include <peerd/apps/stored_formats.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>

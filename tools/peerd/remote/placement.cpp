@@ -3,6 +3,8 @@
 #include <peerd/launch/job.hpp>
 #include <peerd/remote/deploy.hpp>
 
+#include <covey/call/detail/node_types.hpp>
+
 #include <algorithm>
 #include <tuple>
 

@@ -242,7 +242,7 @@ private:
 
 }  // namespace
 
-int run_ranks_across(job_options job, across_options where) {
+int run_ranks_across(const job_options& job, across_options where) {
     // As in run_across: the observer's threads take no signals, and until the ranks start, those end this process.
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
