@@ -159,6 +159,7 @@
 #include <covey/object/impl/handle.ipp>
 #include <covey/object/impl/holders.ipp>
 #include <covey/object/impl/landing.ipp>
+#include <covey/object/impl/loans.ipp>
 #include <covey/object/impl/neighbour.ipp>
 #include <covey/object/impl/object_state.ipp>
 #include <covey/object/impl/objects.ipp>

@@ -3,6 +3,7 @@
 
 #include <covey/core/bytes.hpp>
 #include <covey/core/device_memory.hpp>
+#include <covey/core/time.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstddef>
@@ -61,6 +62,14 @@ struct port_options {
     bool hardware_only = false;  ///< throw instead of using TCP when no card opens
 };
 
+/// When a read gives up. Neither limit ends a slow read that makes progress.
+struct read_limits {
+    /// Without a connection for this long, it throws errc::link_lost. Zero: 3 s, or 8 s on verbs, which repeats a lost request after 6 s.
+    duration connect_timeout{};
+    /// If the other port completes no transfer of up to 1 MiB for this long, it throws errc::timed_out. Zero: no limit.
+    duration stall_timeout{};
+};
+
 /// Where this process takes part in a fabric: one for all peers that it talks to, with a thread of its own that sleeps while nothing is under
 /// way. Thread-safe. What is awaited ends with errc::link_lost when the other process ends, or refuses; one that is silent has to be given up with
 /// `forget`, by who knows that it is gone. Who is asked to stop does so at once; the memory that is read into stays until nothing writes there.
@@ -93,6 +102,8 @@ public:
 
     /// Fills `to`, from its element `at` on.
     task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at = 0) const;
+    /// The same, with limits.
+    task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at, read_limits limits) const;
     /// All of `to` gets what is in `from`, from `at` on. When it ends that is there.
     task<void> write(std::shared_ptr<const region> from, remote_memory to, std::size_t at = 0) const;
     /// The same of at most a MiB; when the bytes are there the other port gets the number.
@@ -119,5 +130,6 @@ private:
 
 #ifndef COVEY_COMPILED
 #include <covey/fabric/impl/port.ipp>
+#include <covey/fabric/impl/port_senders.ipp>
 #include <covey/fabric/impl/port_thread.ipp>
 #endif

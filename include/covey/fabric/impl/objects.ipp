@@ -1,11 +1,12 @@
 #pragma once
 
 #include <covey/fabric/detail/host.hpp>
+#include <covey/fabric/impl/provider.ipp>
 #include <covey/fabric/objects.hpp>
 #include <covey/object/carrier.hpp>
 #include <covey/object/detail/rdma_service.hpp>
 #include <covey/sched/blocking.hpp>
-#include <covey/task/timeout.hpp>
+#include <covey/util/backoff.hpp>
 #include <covey/wire/codec.hpp>
 
 #include <chrono>
@@ -17,9 +18,12 @@ namespace covey::fabric {
 
 class object_carrier final : public carrier {
 public:
-    explicit object_carrier(std::shared_ptr<const port> over) : m_over(std::move(over)) {}
+    explicit object_carrier(std::shared_ptr<const port> over) : m_over(std::move(over)), m_name(m_over->provider()) {
+        // Ports with different buffers reject each other's connections, which would look like an outage.
+        if (m_name.ends_with(";ofi_rxm") && has_small_buffers()) m_name += " with small buffers";
+    }
 
-    std::string name() const override { return m_over->provider(); }
+    std::string name() const override { return m_name; }
     std::size_t least_bytes() const override { return (m_over->is_hardware() ? 1 : 8) * detail::rdma_min_bytes; }
     shared share(std::span<std::byte> memory) override { return tell(m_over->share_read_only(memory)); }
     shared share_device(const device_memory& memory) override { return tell(m_over->share(memory, access::read)); }
@@ -35,30 +39,45 @@ public:
         } else {
             local = co_await blocking(pin);
         }
-        // The holder's loan ends after this time, and a card that gets no answer may never report it.
-        const duration limit = std::chrono::seconds(10) + std::chrono::nanoseconds(100 * to.size());
+        // The link is the better way to a holder that is slow to connect, and a card that gets no answer may never report it.
+        constexpr read_limits limits{.connect_timeout = std::chrono::seconds(3), .stall_timeout = std::chrono::seconds(10)};
         const clock::time_point begun = clock::now();
-        task<void> reading = timeout(m_over->read(from, std::move(local)), limit);
+        task<void> reading = m_over->read(from, std::move(local), 0, limits);
         try {
             co_await std::move(reading);
         } catch (const error&) {
             if (clock::now() - begun > std::chrono::seconds(1)) avoid(from.address);
             throw;
         }
+        const std::lock_guard lock(m_mutex);
+        m_avoided.erase(from.address);
     }
 
 private:
     using clock = std::chrono::steady_clock;
 
+    struct avoidance {
+        clock::time_point until{};
+        duration pause{};
+    };
+    /// The longest pause and a failing read together take less than a minute.
+    static constexpr util::backoff pauses{.min = std::chrono::seconds(5), .max = std::chrono::seconds(40)};
+
     /// Two hosts may have cards on different networks. Not every object should wait for that failure.
     void avoid(const std::vector<std::byte>& address) {
+        const clock::time_point now = clock::now();
         const std::lock_guard lock(m_mutex);
-        m_avoided[address] = clock::now() + std::chrono::minutes(1);
+        std::erase_if(m_avoided, [now](const auto& each) { return each.second.until + std::chrono::minutes(10) < now; });
+        avoidance& holder = m_avoided[address];
+        if (now < holder.until) return;  // several reads failed together
+        holder.pause = pauses.after(holder.pause);
+        holder.until = now + holder.pause;
     }
     void check_reachable(const std::vector<std::byte>& address) {
         const std::lock_guard lock(m_mutex);
-        std::erase_if(m_avoided, [now = clock::now()](const auto& each) { return each.second <= now; });
-        if (m_avoided.contains(address)) throw error(errc::unreachable, "a read from this holder failed less than a minute ago");
+        const auto found = m_avoided.find(address);
+        if (found != m_avoided.end() && clock::now() < found->second.until)
+            throw error(errc::unreachable, "a read from this holder failed less than a minute ago");
     }
 
     static shared tell(std::shared_ptr<const region> all) {
@@ -69,8 +88,9 @@ private:
     }
 
     const std::shared_ptr<const port> m_over;
+    std::string m_name;
     std::mutex m_mutex;
-    std::map<std::vector<std::byte>, clock::time_point> m_avoided;  // until when
+    std::map<std::vector<std::byte>, avoidance> m_avoided;
 };
 
 COVEY_INLINE void carry_objects(std::shared_ptr<const port> over) {

@@ -35,6 +35,10 @@ inline std::vector<const fi_info*> candidates_of(const fi_info* all, const port_
         }
     }
     if (!candidates.empty()) return candidates;
+    if (options.hardware_only && detail::has_rdma_card()) {
+        const std::string obstacle = detail::find_card_obstacle(options.device);
+        refused += "; " + (obstacle.empty() ? "a card needs an IP address and its driver library (ibverbs-providers)" : obstacle);
+    }
     throw error(errc::unreachable,
                 detail::concat({"libfabric has no ", options.hardware_only ? "hardware " : "",
                                 options.provider.empty() ? "provider" : options.provider, " that covey supports",
@@ -97,62 +101,38 @@ COVEY_INLINE bool port::state::open_for_gpus([[maybe_unused]] const port_options
 }
 
 COVEY_INLINE void port::state::close_endpoint() noexcept {
-    ep.reset();
-    completions.reset();
-    addresses.reset();
+    listener = sender = nullptr;
+    endpoints.clear();
     domain.reset();
     fabric.reset();
 }
 
-/// Returns false if the provider refuses a wait descriptor, as efa does.
-COVEY_INLINE bool port::state::open_completions() {
-    fi_cq_attr cq{};
-    cq.format = FI_CQ_FORMAT_DATA;
-    cq.wait_obj = FI_WAIT_FD;
-    fid_cq* c = nullptr;
-    const bool can_wait = fi_cq_open(domain.get(), &cq, &c, nullptr) == 0;
-    cq.wait_obj = FI_WAIT_NONE;
-    if (!can_wait) check_fabric(fi_cq_open(domain.get(), &cq, &c, nullptr), description);
-    completions.reset(c);
-    return can_wait;
-}
-
 COVEY_INLINE void port::state::open_endpoint() {
+    if (is_verbs()) check_locked_memory();
     fid_fabric* f = nullptr;
     check_fabric(fi_fabric(info->fabric_attr, &f, nullptr), description);
     fabric.reset(f);
     fid_domain* d = nullptr;
     check_fabric(fi_domain(f, const_cast<fi_info*>(info), &d, nullptr), description);
     domain.reset(d);
-    fi_av_attr av{};
-    av.type = FI_AV_TABLE;
-    fid_av* a = nullptr;
-    check_fabric(fi_av_open(d, &av, &a, nullptr), description);
-    addresses.reset(a);
-    const bool can_wait = open_completions();
-    fid_cq* const c = completions.get();
-    fid_ep* e = nullptr;
-    check_fabric(fi_endpoint(d, const_cast<fi_info*>(info), &e, nullptr), description);
-    ep.reset(e);
-    check_fabric(fi_ep_bind(e, &a->fid, 0), description);
-    check_fabric(fi_ep_bind(e, &c->fid, FI_TRANSMIT | FI_RECV), description);
-    check_fabric(fi_enable(e), description);
-    if (!can_wait || fi_control(&c->fid, FI_GETWAIT, &completions_fd) != 0) completions_fd = -1;  // opx accepts FI_WAIT_FD but has none
+    listener = endpoints.emplace_back(std::make_unique<port_endpoint>(d, info, description)).get();
+    has_connections = provider_name.ends_with(";ofi_rxm");
+    if (!has_connections) sender = listener;
     std::size_t size = 256;
     own_address.resize(size);
-    check_fabric(fi_getname(&e->fid, own_address.data(), &size), description);
+    check_fabric(fi_getname(&listener->ep->fid, own_address.data(), &size), description);
     own_address.resize(size);
 }
 
 COVEY_INLINE void port::state::start(const std::shared_ptr<transfer>& t) {
     // Mostly the thread sleeps, and need not be woken for this: it will be by the first bytes that come.
-    if (const std::unique_lock mine(progress, std::try_to_lock); mine.owns_lock() && !has_backlog) {
+    if (const std::unique_lock mine(progress, std::try_to_lock); mine.owns_lock() && !has_backlog && is_connected(t->remote.address)) {
         if (is_closed) return fail(*t, errc::shut_down, "this port was closed");
         begin(*t);
         const bool is_waiting = push(*t);
         if (t->done.is_set() && t->under_way == 0) return;
         running.push_back(t);
-        if (is_waiting || completions_fd < 0) ring();
+        if (is_waiting || listener->completions_fd < 0 || t->limits.stall_timeout > duration::zero()) ring();
         return;
     }
     {
@@ -249,9 +229,9 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
     registered->keeper = std::move(keeper);
     registered->is_writable = is_writable;
     registered->is_exposed = others != access::none;
-    if (registered->is_exposed && ++m_state->exposed_regions == 1 && m_state->completions_fd < 0) m_state->ring();
+    if (registered->is_exposed && ++m_state->exposed_regions == 1 && m_state->listener->completions_fd < 0) m_state->ring();
     if ((mode & FI_MR_ENDPOINT) != 0) {
-        check_fabric(fi_mr_bind(made, &m_state->ep->fid, 0), "memory cannot be shared", errc::out_of_memory);
+        check_fabric(fi_mr_bind(made, &m_state->listener->ep->fid, 0), "memory cannot be shared", errc::out_of_memory);
         check_fabric(fi_mr_enable(made), "memory cannot be shared", errc::out_of_memory);
     }
     return std::shared_ptr<const region>(new region(memory, std::move(registered)));
@@ -295,9 +275,14 @@ inline std::shared_ptr<transfer> make_transfer(transfer::kind what, remote_memor
 }
 
 COVEY_INLINE task<void> port::read(remote_memory from, std::shared_ptr<const region> to, std::size_t at) const {
+    return read(std::move(from), std::move(to), at, {});
+}
+COVEY_INLINE task<void> port::read(remote_memory from, std::shared_ptr<const region> to, std::size_t at, read_limits limits) const {
     if (!to->m_registered->is_writable) throw error(errc::bad_argument, "cannot read into a read-only region: share writable memory");
     const auto bytes = static_cast<std::size_t>(from.bytes);
-    return run_transfer(m_state, make_transfer(transfer::kind::read, std::move(from), std::move(to), at, bytes));
+    std::shared_ptr<transfer> t = make_transfer(transfer::kind::read, std::move(from), std::move(to), at, bytes);
+    t->limits = limits;
+    return run_transfer(m_state, std::move(t));
 }
 COVEY_INLINE task<void> port::write(std::shared_ptr<const region> from, remote_memory to, std::size_t at) const {
     const auto bytes = static_cast<std::size_t>(to.bytes);

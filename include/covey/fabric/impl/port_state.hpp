@@ -5,6 +5,7 @@
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
+#include <covey/fabric/impl/port_endpoint.hpp>
 #include <covey/fabric/impl/provider.ipp>
 #include <covey/fabric/port.hpp>
 #include <covey/task/channel.hpp>
@@ -17,24 +18,12 @@
 #include <chrono>
 #include <deque>
 #include <list>
-#include <map>
 #include <mutex>
+#include <set>
 #include <thread>
+#include <utility>
 
 namespace covey::fabric {
-
-struct fid_closer {
-    template <class Fid>
-    void operator()(Fid* f) const noexcept {
-        fi_close(&f->fid);
-    }
-};
-template <class Fid>
-using fid_handle = std::unique_ptr<Fid, fid_closer>;
-
-inline void check_fabric(ssize_t outcome, std::string_view what, errc code = errc::unreachable) {
-    if (outcome < 0) throw error(code, detail::concat({what, ": ", fi_strerror(static_cast<int>(-outcome))}));
-}
 
 // ---- what is under way
 
@@ -64,7 +53,23 @@ public:
         transfer* of = nullptr;
         std::size_t first = 0, bytes = 0;
         int failures = 0;
-        clock::time_point again{};  // not before
+        route* via = nullptr;  // while it is in flight
+
+        /// Records that libfabric has accepted it.
+        void take_off(route& on) noexcept {
+            via = &on;
+            ++of->under_way;
+            ++on.in_flight;
+            ++on.from->in_flight;
+        }
+        /// Records that libfabric is done with it, and returns the route that it took.
+        route& land() noexcept {
+            route& on = *std::exchange(via, nullptr);
+            --of->under_way;
+            --on.from->in_flight;
+            if (--on.in_flight == 0) on.is_exclusive = false;
+            return on;
+        }
     };
 
     kind what = kind::read;
@@ -73,6 +78,7 @@ public:
     std::size_t at = 0;  // in `local`
     std::size_t bytes = 0;
     std::uint32_t immediate = 0;
+    read_limits limits;
 
     std::atomic<bool> is_wanted{true};
     event done;
@@ -80,13 +86,16 @@ public:
     std::string why;
 
     // For the thread of the port.
-    fi_addr_t to = FI_ADDR_UNSPEC;
     std::array<piece, pieces_at_once> pieces;
     std::vector<piece*> idle, waiting;  // those of `waiting` are to be given to libfabric
     std::size_t begun = 0;
     std::size_t under_way = 0;
     clock::time_point since{};      // when libfabric last accepted, refused or completed a piece
     clock::duration refused_for{};  // time of refusals that a full queue does not explain
+    clock::time_point again{};      // no piece is posted before
+    duration stalled_for{};
+
+    bool is_awaited() const noexcept { return !done.is_set() && is_wanted.load(std::memory_order_relaxed); }
 };
 
 /// A mutex that whoever asks gets next, though its holder takes it again at once.
@@ -112,11 +121,10 @@ struct port::state {
     std::string why_no_gpus;
     fid_handle<fid_fabric> fabric;
     fid_handle<fid_domain> domain;
-    fid_handle<fid_av> addresses;
-    fid_handle<fid_cq> completions;
-    fid_handle<fid_ep> ep;
+    std::vector<std::unique_ptr<port_endpoint>> endpoints;  // needs `progress`; the listener is first
+    port_endpoint* listener = nullptr;                      // other ports connect to it
     std::vector<std::byte> own_address;
-    int completions_fd = -1;  // -1: the provider has none, and the thread polls
+    bool has_connections = false;  // the provider is ofi_rxm, so transfers leave from replaceable endpoints
     std::atomic<std::size_t> exposed_regions{0};
     detail::descriptor bell{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
 
@@ -128,14 +136,17 @@ struct port::state {
 
     // For who has `progress`: the thread, but for moments in which others begin something or take memory back.
     turn_mutex progress;
-    bool is_closed = false;                         // needs `mutex` as well to be changed
-    std::list<std::shared_ptr<transfer>> running;   // the one that posted last is at the back
-    std::map<fi_addr_t, std::size_t> in_flight_to;  // pieces, by destination
-    std::size_t in_flight = 0;
+    bool is_closed = false;                        // needs `mutex` as well to be changed
+    std::list<std::shared_ptr<transfer>> running;  // the one that posted last is at the back
+    static constexpr std::size_t max_endpoints = 4;
+    port_endpoint* sender = nullptr;  // of new pieces; null: none is open yet, or it has been retired
+    static constexpr duration tick_period = std::chrono::milliseconds(100);
+    std::uint64_t tick = 1;
+    transfer::clock::time_point next_tick{};
     bool has_backlog = false;  // some transfer has pieces to post
     static constexpr std::size_t given_up_max = 4096;
-    std::map<std::vector<std::byte>, fi_addr_t> known;  // FI_ADDR_UNSPEC: given up
-    std::deque<std::vector<std::byte>> given_up;
+    std::set<std::vector<std::byte>> given_up;
+    std::deque<std::vector<std::byte>> given_up_order;
     std::thread thread;
 
     explicit state(const port_options& options) { open(options); }
@@ -157,7 +168,6 @@ struct port::state {
     void open(const port_options& options);
     bool open_for_gpus(const port_options& options);
     void open_endpoint();
-    bool open_completions();
     void close_endpoint() noexcept;
     void ring() const noexcept { ::eventfd_write(bell.get(), 1); }
     void start(const std::shared_ptr<transfer>& t);
@@ -166,10 +176,23 @@ struct port::state {
     bool look_at_orders();
     void begin(transfer& t);
     bool push(transfer& t, bool is_behind_others = false);
-    void refused(transfer& t, transfer::clock::time_point now, bool is_behind_others);
-    ssize_t give(transfer& t, transfer::piece& p);
-    bool drain();
-    void ended(transfer::piece& p, int why);
+    void refused(transfer& t, const route& via, transfer::clock::time_point now, bool is_behind_others);
+    ssize_t give(transfer& t, transfer::piece& p, const route& via);
+    bool drain(const port_endpoint& from);
+    void succeeded(transfer::piece& p);
+    void failed(transfer::piece& p, const fi_cq_err_entry& why);
+    route* route_for(transfer& t);
+    bool is_connected(const std::vector<std::byte>& address) const;
+    void retire(const port_endpoint* failed) noexcept;
+    bool close_retired();
+    void give_up(const std::vector<std::byte>& address);
+    void watch_stalls();
+    bool is_verbs() const noexcept { return provider_name == "verbs;ofi_rxm"; }
+    /// A card that cannot pin libfabric's own buffers reports that as any of several errors, or not at all.
+    std::string locked_memory_hint() const {
+        if (provider_name == "tcp;ofi_rxm" || !detail::locked_memory_limit()) return {};
+        return detail::concat({" (locked memory: ", detail::describe_locked_memory(), ")"});
+    }
     void fail(transfer& t, errc code, std::string_view why);
 };
 

@@ -4,6 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
+#include <covey/fabric/detail/tuning.hpp>
 #include <covey/fabric/provider.hpp>
 
 #include <arpa/inet.h>
@@ -13,6 +14,8 @@
 #include <array>
 #include <cstdlib>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string_view>
 #include <tuple>
 
@@ -23,10 +26,40 @@ struct info_deleter {
 };
 using info_list = std::unique_ptr<fi_info, info_deleter>;
 
+/// Returns true if libfabric may reach a card through verbs.
+inline bool has_verbs_device() noexcept { return detail::any_path_matches("/dev/infiniband/uverbs*") && !detail::needs_memory_monitor(); }
+
+/// Sizes libfabric for this host's cards, unless the user has. Only the first call counts, because libfabric reads its settings once.
+inline void tune_libfabric(const std::string& provider_name) {
+    static std::once_flag once;
+    std::call_once(once, [&] {
+        if (provider_name.starts_with("tcp")) return;
+        if (detail::has_rdma_card()) detail::raise_locked_memory_limit();
+        if (!has_verbs_device()) return;
+        const auto tuning = detail::tune_verbs(detail::locked_memory_limit(), detail::any_path_matches("/sys/class/infiniband/*/parent"));
+        if (tuning.buffer_size != nullptr) ::setenv(detail::rxm_buffer_variable, tuning.buffer_size, 0);
+        if (tuning.universe_size != nullptr) ::setenv("FI_UNIVERSE_SIZE", tuning.universe_size, 0);
+    });
+}
+
+inline bool has_small_buffers() noexcept {
+    const char* const size = std::getenv(detail::rxm_buffer_variable);
+    return size != nullptr && std::string_view(size) == detail::rxm_small_buffer;
+}
+
+/// Throws errc::unreachable if a verbs port would open, but could not connect.
+inline void check_locked_memory() {
+    const std::optional<std::uint64_t> limit = detail::locked_memory_limit();
+    if (!limit || !has_verbs_device()) return;
+    const char* const size = std::getenv(detail::rxm_buffer_variable);
+    const std::uint64_t needed =
+        detail::verbs_connection_bytes(size != nullptr ? std::strtoull(size, nullptr, 0) : detail::rxm_default_buffer_bytes);
+    if (*limit < needed) throw error(errc::unreachable, detail::concat({"verbs connections need ", needed >> 10, " KiB of locked memory"}));
+}
+
 /// What covey needs of a provider, and what it puts up with. `address`: where to listen; empty: everywhere. `reaches_gpus`: only those that do.
 inline info_list find_infos(const std::string& name, const std::string& address, bool reaches_gpus = false) {
-    // Without this libfabric 1.17 leaves reads from a process that is gone where they are; see fi_av_remove below.
-    ::setenv("FI_AV_REMOVE_CLEANUP", "1", 0);
+    tune_libfabric(name);
     // Turns the registration cache off. That of verbs grants remote writes to every region, and keeps closed regions accessible.
     if (!detail::needs_memory_monitor()) ::setenv("FI_MR_CACHE_MONITOR", "disabled", 0);
     const info_list hints(fi_allocinfo());

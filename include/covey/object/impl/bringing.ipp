@@ -9,6 +9,7 @@
 #include <covey/object/detail/neighbour.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/object/detail/rdma_service.hpp>
+#include <covey/object/impl/loans.ipp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
@@ -124,7 +125,6 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
     }
     co_return a;
 }
-inline task<bool> end_loan(std::uint64_t number) { co_return objects::of(calls_of(co_await get_context()))->end_loan(number); }
 
 /// Gives a part of an object, to be written to that landing; nothing if it is not here.
 inline task<landed> read_object(object_id id, std::uint64_t part, std::uint64_t place) {
@@ -173,9 +173,9 @@ public:
             if (!std::exchange(m_is_counted, true) && a.is == object_answer::how::parts) count_fallback(by.get(), a);
             try {
                 if (a.is == object_answer::how::carried) {
-                    q.carrier.clear();  // once
-                    object_memory memory = co_await take_memory(m_what.bytes());
-                    if (co_await carry_all(*by, a, memory)) co_return end(std::move(memory));
+                    std::string tried = std::exchange(q.carrier, {});  // once for each holder
+                    if (std::optional<object_memory> memory = co_await carry_all(*by, a)) co_return end(std::move(*memory));
+                    if (m_calls.has_gone(m_keeper)) q.carrier = std::move(tried);
                     continue;
                 }
                 if (m_elsewhere != nullptr) {
@@ -286,8 +286,8 @@ private:
         } else if (a.source != m_keeper) {
             rdma.count_fallback("relayed", "another reader forwards the object", log_level::info);
         } else if (a.why.empty()) {
-            rdma.count_fallback("holder_without_rdma",
-                                concat({"peer ", to_string(m_keeper), " does not use ", by->name(), "; check its card and flags"}));
+            rdma.count_fallback("holder_without_rdma", concat({"peer ", to_string(m_keeper), " does not use ", by->name(),
+                                                               "; check its card, flags and limit of locked memory"}));
         } else {
             rdma.count_fallback("share_failed", concat({"peer ", to_string(m_keeper), ": ", a.why}));
         }
@@ -301,24 +301,36 @@ private:
         }
     }
 
-    /// False: it did not work, or nobody knows whether these are the right bytes.
-    task<bool> carry_all(carrier& by, const object_answer& a, const object_memory& memory) {
-        for (std::size_t i = 0; i < memory.bytes; i += memory.step) {
+    /// Sets `memory` once it has all the bytes.
+    task<void> carry(carrier& by, const object_answer& a, borrowed_region& loan, std::optional<object_memory>& memory) {
+        object_memory taken = co_await take_memory(m_what.bytes());
+        for (std::size_t i = 0; i < taken.bytes; i += taken.step) {
             if (i != 0) co_await schedule();  // others run in between
-            memory.back(std::min(i + memory.step, memory.bytes));
+            taken.back(std::min(i + taken.step, taken.bytes));
         }
-        rdma_service& rdma = rdma_service::of(m_calls);
-        bool is_read = true;
         try {
-            co_await when_any(by.read(a.bytes, {memory.data, memory.bytes}, memory.keeper), wait_for_loss(m_calls, m_keeper));
+            task<void> reading = by.read(a.bytes, {taken.data, taken.bytes}, loan.track(taken.keeper));
+            co_await when_any(std::move(reading), wait_for_loss(m_calls, m_keeper));
+            memory.emplace(std::move(taken));
         } catch (const error& e) {
-            rdma.count_fallback("read_failed", e.what());
-            is_read = false;
+            rdma_service::of(m_calls).count_fallback("read_failed", e.what());
         }
-        const bool was_kept = co_await remote(on(m_keeper), control_fn<end_loan>(), a.loan);
-        if (is_read && was_kept) rdma.count_read(memory.bytes);
-        if (is_read && !was_kept) rdma.count_fallback("expired", "the holder released the memory before the read had finished");
-        co_return is_read&& was_kept;
+    }
+
+    /// Nothing: it did not work, or nobody knows whether these are the right bytes.
+    task<std::optional<object_memory>> carry_all(carrier& by, const object_answer& a) {
+        borrowed_region loan(m_calls, m_keeper, a.loan);
+        std::optional<object_memory> memory;
+        co_await when_any(carry(by, a, loan, memory), loan.keep());
+        if (!memory) co_return std::nullopt;
+        const bool was_kept = co_await loan.end();
+        rdma_service& rdma = rdma_service::of(m_calls);
+        if (!was_kept) {
+            rdma.count_fallback("expired", "the holder released the memory before the read had finished");
+            co_return std::nullopt;
+        }
+        rdma.count_read(memory->bytes);
+        co_return memory;
     }
 
     task<void> bring_parts(peer_id source, part_taker& to) {

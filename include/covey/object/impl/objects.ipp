@@ -4,6 +4,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/objects.hpp>
+#include <covey/object/impl/loans.ipp>
 #include <covey/task/schedule.hpp>
 
 #include <unistd.h>
@@ -227,7 +228,7 @@ COVEY_INLINE std::vector<object_id> objects::read(peer_id from, const reference_
 
 COVEY_INLINE void objects::has_news() {
     if (m_calls == nullptr) return;
-    if (!m_is_maintenance_due && !(m_holders.empty() && m_borrowings.empty())) {
+    if (!m_is_maintenance_due && !(m_holders.empty() && m_borrowings.empty() && m_lent.empty())) {
         m_is_maintenance_due = true;
         m_maintenance.schedule(maintenance_period);
     }
@@ -324,6 +325,7 @@ COVEY_INLINE void objects::maintain() {
     memory_place::forget_maps();
     holders::references released;
     const std::shared_ptr<const mesh::view> members = m_calls->members();  // the membership has a lock of its own
+    const std::set<std::uint64_t> renewed = m_calls->services().get<loan_renewals>()->take();
     const std::lock_guard lock(m_mutex);
     m_is_maintenance_due = false;
     // Who is no member may be one that this peer has not heard of yet, so it is looked for twice.
@@ -342,6 +344,7 @@ COVEY_INLINE void objects::maintain() {
     m_holders.look_around(m_calls->env().now(), released, members->is_split_suspected);
     for (auto at = m_lent.begin(); at != m_lent.end();) {
         const auto next = std::next(at);
+        if (renewed.contains(at->first)) at->second.until = std::max(at->second.until, after(m_calls->env().now(), loan_term));
         if (at->second.until <= m_calls->env().now()) {
             released.push_back(std::make_shared<loan>(std::move(at->second)));
             m_lent.erase(at);
@@ -408,10 +411,11 @@ COVEY_INLINE bool objects::let_map(peer_id reader, std::int32_t process) {
 COVEY_INLINE std::uint64_t objects::lend(std::shared_ptr<const void> all, std::size_t bytes, std::shared_ptr<const void> keeper) {
     const std::lock_guard lock(m_mutex);
     if (m_calls == nullptr) throw error(errc::shut_down, "this peer has left the mesh");
-    // At 10 MB/s, the slowest that anybody would wait for.
-    const duration enough = std::chrono::seconds(10) + std::chrono::nanoseconds(100 * bytes);
+    // Older readers do not renew a loan. They get the time that 10 MB/s would take.
+    const duration enough = loan_term + std::chrono::nanoseconds(100 * bytes);
     const std::uint64_t number = m_calls->env().random();
     m_lent[number] = {std::move(all), std::move(keeper), after(m_calls->env().now(), enough)};
+    has_news();
     return number;
 }
 

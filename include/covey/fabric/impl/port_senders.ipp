@@ -1,0 +1,107 @@
+// The endpoints that a port's transfers leave from, and their replacement after a failure. The module's README has the reasons.
+#pragma once
+
+#include <covey/fabric/impl/port_state.hpp>
+#include <covey/util/assert.hpp>
+
+#include <algorithm>
+#include <memory>
+#include <vector>
+
+namespace covey::fabric {
+
+/// Returns the route for the next pieces of a transfer, or fails the transfer and returns null.
+COVEY_INLINE route* port::state::route_for(transfer& t) {
+    if (sender == nullptr && endpoints.size() >= max_endpoints) sender = endpoints.back().get();  // all still wait for silent processes
+    if (sender == nullptr) {
+        try {
+            sender = endpoints.emplace_back(std::make_unique<port_endpoint>(domain.get(), info, "cannot open an endpoint")).get();
+        } catch (const error& e) {
+            fail(t, errc::link_lost, e.what() + locked_memory_hint());
+            return nullptr;
+        }
+    }
+    route* const found = sender->route_to(t.remote.address);
+    if (found == nullptr) fail(t, errc::bad_argument, "invalid fabric address");
+    return found;
+}
+
+/// Connecting can block for seconds, so only the port's thread does it.
+COVEY_INLINE bool port::state::is_connected(const std::vector<std::byte>& address) const {
+    if (sender == nullptr) return false;
+    const auto found = sender->routes.find(address);
+    return found != sender->routes.end() && found->second.progress_tick != 0;
+}
+
+/// Later pieces leave from a new endpoint. Those in flight may finish.
+COVEY_INLINE void port::state::retire(const port_endpoint* failed) noexcept {
+    if (has_connections && sender == failed) sender = nullptr;
+}
+
+/// Closes the retired endpoints whose pieces nobody awaits. Returns true if it closed any.
+COVEY_INLINE bool port::state::close_retired() {
+    const std::size_t before = endpoints.size();
+    for (auto at = endpoints.begin() + 1; at != endpoints.end();) {
+        const port_endpoint* const retired = at->get();
+        const auto is_there = [retired](const transfer::piece& p) { return p.via != nullptr && p.via->from == retired; };
+        const auto awaits = [&](const std::shared_ptr<transfer>& t) {
+            return t->is_awaited() && std::any_of(t->pieces.begin(), t->pieces.end(), is_there);
+        };
+        if (retired == sender || std::any_of(running.begin(), running.end(), awaits)) {
+            ++at;
+            continue;
+        }
+        for (const std::shared_ptr<transfer>& t : running) {
+            for (transfer::piece& p : t->pieces) {
+                if (is_there(p)) p.land();
+            }
+        }
+        COVEY_ASSERT(retired->in_flight == 0);
+        at = endpoints.erase(at);  // stops all access to their regions, which the caller releases later
+    }
+    return endpoints.size() != before;
+}
+
+COVEY_INLINE void port::state::give_up(const std::vector<std::byte>& address) {
+    if (!given_up.insert(address).second) return;
+    given_up_order.push_back(address);
+    if (given_up_order.size() > given_up_max) {
+        given_up.erase(given_up_order.front());
+        given_up_order.pop_front();
+    }
+    for (const std::shared_ptr<transfer>& t : running) {
+        if (t->remote.address == address) fail(*t, errc::peer_lost, "the other process is gone");
+    }
+    if (sender == nullptr) return;
+    const auto found = sender->routes.find(address);
+    if (found == sender->routes.end() || found->second.to == FI_ADDR_UNSPEC) return;
+    if (has_connections) return retire(sender);
+    fi_av_remove(sender->addresses.get(), &found->second.to, 1, 0);
+    found->second.to = FI_ADDR_UNSPEC;
+    if (found->second.in_flight == 0) sender->routes.erase(found);
+}
+
+/// Fails the transfers whose destination has completed nothing for their `stall_timeout`. Counts ticks instead of time, so that a pause of
+/// this process is not a stall.
+COVEY_INLINE void port::state::watch_stalls() {
+    const transfer::clock::time_point now = transfer::clock::now();
+    if (now < next_tick) return;
+    next_tick = now + tick_period;
+    for (const std::shared_ptr<transfer>& t : running) {
+        if (t->limits.stall_timeout <= duration::zero()) continue;
+        const bool has_progressed = std::any_of(endpoints.begin(), endpoints.end(), [&](const std::unique_ptr<port_endpoint>& each) {
+            const auto found = each->routes.find(t->remote.address);
+            return found != each->routes.end() && found->second.progress_tick == tick;
+        });
+        t->stalled_for = has_progressed ? duration::zero() : t->stalled_for + tick_period;
+        if (t->stalled_for <= t->limits.stall_timeout) continue;
+        const auto ms = std::chrono::duration_cast<std::chrono::milliseconds>(t->limits.stall_timeout).count();
+        fail(*t, errc::timed_out, detail::concat({"nothing arrived for ", ms, " ms; check the network between the cards"}));
+        for (const transfer::piece& p : t->pieces) {
+            if (p.via != nullptr) retire(p.via->from);
+        }
+    }
+    ++tick;
+}
+
+}  // namespace covey::fabric
