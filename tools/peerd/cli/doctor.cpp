@@ -8,7 +8,10 @@
 #include <covey/net/certificate.hpp>
 #include <covey/net/key.hpp>
 #ifdef COVEY_HAVE_FABRIC
-#include <covey/fabric/provider.hpp>
+#include <covey/core/detail/setting_text.hpp>
+#include <covey/fabric/detail/host.hpp>
+#include <covey/fabric/port.hpp>
+#include <covey/sched/default_pool.hpp>
 #endif
 
 #include <nlohmann/json.hpp>
@@ -16,6 +19,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdint>
+#include <cstdlib>
 #include <cstring>
 #include <string>
 #include <utility>
@@ -152,18 +156,43 @@ finding look_at_cgroup() {
             "give it a version 2 cgroup with both controllers: use peerd.service, or systemd-run --scope -p Delegate=yes peerd up"};
 }
 
+#ifdef COVEY_HAVE_FABRIC
+/// Reads 1 MiB, the smallest object that uses RDMA, from a port through its own card. Throws if that fails.
+void try_transfer(const covey::fabric::port& port) {
+    using covey::fabric::access;
+    const auto there = std::make_shared<std::vector<std::uint32_t>>(std::size_t{1} << 18);
+    const auto here = std::make_shared<std::vector<std::uint32_t>>(there->size());
+    std::uint32_t next = 0;
+    for (std::uint32_t& each : *there) each = ++next;
+    const auto from = port.share(std::as_writable_bytes(std::span(*there)), access::read, there);
+    const auto to = port.share(std::as_writable_bytes(std::span(*here)), access::none, here);
+    covey::sync_wait(port.read(from->where(), to, 0, {.stall_timeout = std::chrono::seconds(10)}));
+    if (*here != *there) throw covey::error(covey::errc::link_lost, port.description() + " delivered wrong bytes");
+}
+#endif
+
 finding look_at_fabric() {
 #ifdef COVEY_HAVE_FABRIC
-    std::string taken;
+    const char* const variable = std::getenv("COVEY_RDMA_DEVICE");
+    const std::string device = variable != nullptr ? variable : "";
+    if (covey::detail::folded(device) == "none") return {"RDMA", verdict::good, "turned off by COVEY_RDMA_DEVICE"};
+    if (device.empty() && !covey::detail::has_rdma_card()) return {"RDMA", verdict::note, "no card", "objects go through TCP"};
     try {
-        for (const covey::fabric::provider& p : covey::fabric::providers()) {
-            if (p.refused.empty() && taken.empty()) taken = p.name + (p.device.empty() ? "" : " on " + p.device);
-        }
+        const covey::fabric::port port({.provider = {}, .address = {}, .device = device, .hardware_only = true});
+        try_transfer(port);
+        const std::string found = port.description() + " read 1 MiB from itself";
+        if (!port.open_errors().empty()) return {"RDMA", verdict::note, found, "other cards did not open: " + port.open_errors()};
+        if (!covey::detail::locked_memory_limit()) return {"RDMA", verdict::good, found};
+        return {"RDMA", verdict::note, found,
+                "objects in flight go through TCP beyond the limit of locked memory: " + covey::detail::describe_locked_memory()};
     } catch (const std::exception& e) {
-        return {"RDMA", verdict::note, e.what(), "objects go through TCP; install libfabric to use RDMA"};
+        std::string found = std::string("no transfer works: ") + e.what();
+        const std::string obstacle = covey::detail::find_card_obstacle(device);
+        if (found.find(obstacle) == std::string::npos) found += "; " + obstacle;
+        // A cluster works without RDMA, so this is an error only for a user who has asked for it.
+        return {"RDMA", device.empty() ? verdict::note : verdict::bad, found,
+                "objects go through TCP until that is fixed; COVEY_RDMA_DEVICE chooses another card, or none"};
     }
-    if (!taken.empty()) return {"RDMA", verdict::good, taken};
-    return {"RDMA", verdict::note, "no supported provider", "objects go through TCP; peerd fabric says why"};
 #else
     return {"RDMA", verdict::note, "this peerd was built without libfabric",
             "objects go through TCP; apt install libfabric-dev, and build again"};
