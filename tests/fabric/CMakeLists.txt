@@ -20,3 +20,13 @@ target_link_libraries(fabric_linked PRIVATE covey::fabric)
 covey_test_code(fabric_linked)
 add_dependencies(test_fabric fabric_linked)
 add_dependencies(test_cluster fabric_linked)
+
+# The verbs provider, on the emulated guest's Soft-RoCE cards.
+if(COMMAND covey_add_peerd_script AND COVEY_SANITIZE STREQUAL "none")
+  add_executable(fabric_verbs EXCLUDE_FROM_ALL programs/verbs.cpp)
+  target_link_libraries(fabric_verbs PRIVATE covey::fabric)
+  covey_test_code(fabric_verbs)
+  add_dependencies(covey_full_tests fabric_verbs)
+  covey_add_peerd_script(guest ../guest/rdma.py guest rdma rdma_current)
+  set_tests_properties(guest.rdma guest.rdma_current PROPERTIES LABELS "guest;full" TIMEOUT 3600)
+endif()

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <string>
@@ -24,12 +25,19 @@ struct host {
     host& operator=(const host&) = delete;
     ~host();
 
+    /// Every read from an endpoint that is open now fails, as on a failed connection of libfabric 1.17's verbs.
+    void break_connections() { ++generation; }
+
     const std::vector<card> cards;
     std::atomic<std::size_t> queue_size{SIZE_MAX};  ///< reads in flight; more get FI_EAGAIN
     std::atomic<bool> is_stalled{false};            ///< no completion is reported
     std::atomic<std::size_t> max_registration{SIZE_MAX};
     std::atomic<const void*> read_only{nullptr};  ///< memory that cannot be pinned for writing
     std::atomic<std::size_t> in_flight{0}, last_read_bytes{0};
+    std::atomic<bool> loses_reads{false};                    ///< reads are accepted and never complete
+    std::atomic<bool> holds_reads{false};                    ///< reads take place, but do not complete yet
+    std::atomic<std::chrono::milliseconds> read_interval{};  ///< between two completions of reads
+    std::atomic<int> generation{0}, open_endpoints{0}, regions{0};
     int named_services = 0;
 };
 

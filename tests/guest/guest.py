@@ -25,7 +25,8 @@ def need_guest(*programs):
 
 
 def boot(*arguments, **settings):
-    settings.update(GUEST_SHARE=f"{ROOT}:{Path(PEERD).parent}", GUEST_TIMEOUT=TIMEOUT)
+    shares = [ROOT, Path(PEERD).parent, settings.get("GUEST_SHARE")]
+    settings.update(GUEST_SHARE=":".join(str(each) for each in shares if each), GUEST_TIMEOUT=TIMEOUT)
     inside = ["env", f"PYTHONPATH={ROOT}/tests/peerd", f"COVEY_TEST_PEERD={PEERD}", "/usr/bin/python3", "-uB", SCRIPT, *arguments]
     guest = Process("env", *(f"{name}={value}" for name, value in settings.items()), ROOT / "tests/guest/run", *inside)
     cleanup.callback(guest.stop)  # SIGKILL would leave qemu running

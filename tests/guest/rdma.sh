@@ -19,7 +19,5 @@ for n in 0 1; do /usr/bin/rdma link add rxe$n type rxe netdev card$n; done
 chmod 666 /dev/infiniband/*
 # shellcheck disable=SC3045
 ulimit -l unlimited
-# By default libfabric asks for a completion queue beyond the 32,767 entries of Soft-RoCE, and no endpoint opens.
-export FI_UNIVERSE_SIZE=16
 # libfabric reads all of this file at each start, which takes seconds under emulation.
 mount --bind /dev/null /proc/kallsyms
