@@ -58,7 +58,7 @@ def inside():
     print(version, end="")
     assert ("libfabric: 2." in version) == bool(sys.argv[2:])
     run_cases(3, ["objects", "direct", "collectives", "cancel", "loss", "slow", "outage", "killed"])
-    run_cases(2, ["locked_memory", "outage"], limited(8192))
+    run_cases(2, ["locked_memory", "outage"], ["prlimit", f"--memlock={8 << 20}", "setpriv", "--bounding-set=-ipc_lock"])
     doctor()
 
 

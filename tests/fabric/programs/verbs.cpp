@@ -254,6 +254,7 @@ task<void> rank_main(std::size_t ranks) {
 task<void> collectives_case(const cluster& c) {
     const std::uint64_t before = c.self.rdma_statistics().reads;
     std::vector<task<void>> ranks;
+    ranks.reserve(c.all.size());
     for (const peer_id each : c.all) ranks.push_back(remote(on(each), fn<rank_main>, c.all.size()));
     co_await when_all(std::move(ranks));
     note(std::to_string(c.self.rdma_statistics().reads - before) + " reads");
