@@ -13,11 +13,17 @@
 #include <algorithm>
 #include <array>
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <mutex>
 #include <utility>
 
 namespace covey::fabric {
+
+/// TCP reports a reset connection as any of these, depending on which system call finds it.
+inline bool is_disconnection(ssize_t code) noexcept {
+    return code == FI_ENOTCONN || code == FI_ECONNRESET || code == FI_ECONNABORTED || code == EPIPE;
+}
 
 COVEY_INLINE void port::state::run() noexcept {
     std::vector<std::shared_ptr<transfer>> ended;
@@ -163,7 +169,7 @@ COVEY_INLINE bool port::state::push(transfer& t, bool is_behind_others) {
             t.refused_for = {};
             t.since = now;
             t.waiting.erase(t.waiting.begin());
-        } else if (outcome == -FI_EAGAIN || outcome == -FI_ENOTCONN) {
+        } else if (outcome == -FI_EAGAIN || is_disconnection(-outcome)) {
             refused(t, *via, now, is_behind_others);
             break;
         } else {
@@ -236,7 +242,7 @@ COVEY_INLINE void port::state::failed(transfer::piece& p, const fi_cq_err_entry&
     retire(p.land().from);
     t.since = transfer::clock::now();
     const int verbs_status = is_verbs() && why.err == FI_EIO ? why.prov_errno : 0;
-    const bool is_cut_off = why.err == FI_ECANCELED || why.err == FI_ENOTCONN;
+    const bool is_cut_off = why.err == FI_ECANCELED || is_disconnection(why.err);
     const bool may_repeat =
         t.what == transfer::kind::read ? is_cut_off || verbs_status == verbs_no_answer : is_cut_off && t.what == transfer::kind::write;
     if (may_repeat && ++p.failures <= failures_max) {
