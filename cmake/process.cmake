@@ -45,7 +45,6 @@ if(NOT TARGET nlohmann_json::nlohmann_json)
   find_package(nlohmann_json 3.10 QUIET CONFIG)
 endif()
 if(TARGET nlohmann_json::nlohmann_json)
-  set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp APPEND PROPERTY COMPILE_DEFINITIONS COVEY_PROCESS_JSON)
   target_link_libraries(covey_process PRIVATE nlohmann_json::nlohmann_json)
 endif()
 # Lets peerd drop the functions that it does not use.

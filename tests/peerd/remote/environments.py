@@ -365,7 +365,7 @@ def pip_in_image():
     options = ["--image", "root", "--pip", "requirements.txt"]
     assert "the image has no python3" in refused(*options, "upper")
 
-    for folder in (standard.parent, "/usr/lib/python3/dist-packages/pip"):
+    for folder in (standard.parent, Path("/usr/lib/python3/dist-packages/pip")):
         shutil.copytree(folder, f"root{folder}", ignore=shutil.ignore_patterns("test", "*.a"), ignore_dangling_symlinks=True)
     Path("root/usr/bin").mkdir()
     shutil.copy("/usr/bin/python3", "root/usr/bin/python3")

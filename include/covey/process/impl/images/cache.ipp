@@ -49,7 +49,8 @@ void evict_folders(const build_context& context, const std::string& parent) {
     std::size_t count = 0;
     for (const auto& [age, path] : newest_first) {
         if (bytes <= context.options().max_unused_bytes) bytes += disk_use(path);
-        if (++count <= min_unused || (count <= max_unused && bytes <= context.options().max_unused_bytes)) continue;
+        ++count;
+        if (count <= min_unused || (count <= max_unused && bytes <= context.options().max_unused_bytes)) continue;
         if (const util::descriptor unused = lock_directory(path, LOCK_EX | LOCK_NB))
             rename(path.c_str(), (trash.path() + "/" + std::to_string(count)).c_str());
     }

@@ -1,7 +1,7 @@
 // The indexes of image layouts and archives.
 #include <covey/process/detail/image_builder.hpp>
 
-#ifdef COVEY_PROCESS_JSON
+#if __has_include(<nlohmann/json.hpp>)
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
@@ -12,7 +12,7 @@
 
 namespace covey::detail::images {
 
-#ifdef COVEY_PROCESS_JSON
+#if __has_include(<nlohmann/json.hpp>)
 
 namespace {
 
