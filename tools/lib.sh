@@ -115,7 +115,7 @@ need_to_build() {
 need_to_test() {
     need python3 "drives the tests of the autoscaler, the dashboard and the manual" have python3
     need bubblewrap "runs jobs in images" have bwrap
-    need buildah "builds images" have buildah
+    need buildah,uidmap "builds images" have buildah
     need skopeo "pulls images" have skopeo
     need python3-pip "tests peerd's --pip" python3 -c 'import pip'
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h

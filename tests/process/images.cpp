@@ -56,8 +56,9 @@ struct workshop {
 };
 
 bool has_buildah() {
-    if (shell("buildah info && bwrap --ro-bind / / true") == 0) return true;
-    covey_test::skip("it needs buildah, bubblewrap and user namespaces");
+    const std::string has_ids = "[ $(id -u) = 0 ] || [ $(buildah unshare grep -c . /proc/self/uid_map) -gt 1 ]";
+    if (shell("buildah info && bwrap --ro-bind / / true && { " + has_ids + "; }") == 0) return true;
+    covey_test::skip("it needs bubblewrap, and buildah with root or a range in /etc/subuid");
     return false;
 }
 

@@ -212,8 +212,9 @@ def programs():
 
 def make_context(text):
     need("buildah")
-    if subprocess.run(["buildah", "info"], capture_output=True, check=False).returncode != 0:
-        skip("buildah does not work for this user")
+    probe = "buildah info && { [ $(id -u) = 0 ] || [ $(buildah unshare grep -c . /proc/self/uid_map) -gt 1 ]; }"
+    if subprocess.run(probe, shell=True, capture_output=True, check=False).returncode != 0:
+        skip("buildah needs root, or uidmap and a range in /etc/subuid")
     make_root("project/root", "sh", "cat", "sleep")
     write("project/settings/a.conf", text + "\n")
     write("project/Containerfile", """FROM scratch
