@@ -27,7 +27,7 @@ class builder;
 }  // namespace detail::images
 
 /// An image could not be described, pulled, built or unpacked. The message of a failed build ends with its log.
-class image_error : public basic_error<std::runtime_error> {
+class image_error : public basic_error<> {
 public:
     using basic_error::basic_error;
 };
