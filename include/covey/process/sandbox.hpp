@@ -24,8 +24,8 @@ struct sandbox_options {
     /// The memory beyond which it ends, which is also reserved on its peer. Needs a cgroup, or `allow_sampled_memory`. Zero stands for
     /// 1,024 MiB that are not reserved, and are sampled on a host without a cgroup.
     std::uint32_t memory_mib = 0;
-    option_text resources{};  ///< custom resources to reserve, as for a call
-    option_text where{};      ///< labels of its peer, as for a call
+    option_text resources{};                     ///< custom resources to reserve, as for a call
+    option_text where{};                         ///< labels of its peer, as for a call
     duration timeout = std::chrono::minutes(5);  ///< its lifetime, not counting the build of its image
     std::uint32_t max_processes = 256;           ///< processes and threads, beyond which starting another fails
     std::uint32_t disk_mib = 256;                ///< the size of its writable files, which are kept in memory
@@ -59,9 +59,9 @@ public:
     /// @}
 
     /// Creates or replaces a file, and creates its folders.
-    task<void> write_file(std::string path, std::string contents, bool is_executable = false) const;
+    task<void> write_file(const std::string& path, std::string contents, bool is_executable = false) const;
     /// Returns the contents of a regular file of at most `max_bytes`.
-    task<std::string> read_file(std::string path, std::uint64_t max_bytes = 64 << 20) const;
+    task<std::string> read_file(const std::string& path, std::uint64_t max_bytes = 64 << 20) const;
     /// Copies a file of this host, or the files below a folder, to `path`. It refuses symbolic links in a folder.
     task<void> upload(std::string local_path, std::string path) const;
     /// Copies a regular file of at most `max_bytes` to this host. `local_path` is replaced only by a complete copy.

@@ -82,8 +82,10 @@ private:
         std::vector<descriptor> received;
         const reception got = receive_message(STDIN_FILENO, request, &received);
         if (got == reception::complete && !received.empty()) {
-            if (request.type == message_type::run) start_keeper(std::move(received));
-            else m_relays.emplace_back(std::move(received[0]), static_cast<std::uint16_t>(request.values[0]));
+            if (request.type == message_type::run)
+                start_keeper(std::move(received));
+            else
+                m_relays.emplace_back(std::move(received[0]), static_cast<std::uint16_t>(request.values[0]));
         }
         std::erase_if(m_relays, [](const relay& each) { return each.has_ended(); });
         if (m_max_memory_kib != 0 && clock::now() >= m_next_sample) {

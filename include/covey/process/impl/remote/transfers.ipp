@@ -121,13 +121,13 @@ task<void> download_file(actor<sandbox_actor> there, std::string path, std::stri
 
 namespace covey {
 
-task<void> sandbox::write_file(std::string path, std::string contents, bool is_executable) const {
+task<void> sandbox::write_file(const std::string& path, std::string contents, bool is_executable) const {
     using namespace detail::processes;
     const file_transfer transfer{action::write_file, is_executable ? executable_mode : plain_mode, contents.size()};
     return discarding(transfer_whole(m_actor, transfer_of(path).input(std::move(contents)), transfer));
 }
 
-task<std::string> sandbox::read_file(std::string path, std::uint64_t max_bytes) const {
+task<std::string> sandbox::read_file(const std::string& path, std::uint64_t max_bytes) const {
     using namespace detail::processes;
     return transfer_whole(m_actor, transfer_of(path).max_output(max_bytes), {.what = action::read_file});
 }
