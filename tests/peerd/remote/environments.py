@@ -212,8 +212,9 @@ def programs():
 
 def make_context(text):
     need("buildah")
-    if subprocess.run(["buildah", "info"], capture_output=True, check=False).returncode != 0:
-        skip("buildah does not work for this user")
+    probe = "buildah info && { [ $(id -u) = 0 ] || [ $(buildah unshare grep -c . /proc/self/uid_map) -gt 1 ]; }"
+    if subprocess.run(probe, shell=True, capture_output=True, check=False).returncode != 0:
+        skip("buildah needs root, or uidmap and a range in /etc/subuid")
     make_root("project/root", "sh", "cat", "sleep")
     write("project/settings/a.conf", text + "\n")
     write("project/Containerfile", """FROM scratch
@@ -365,7 +366,7 @@ def pip_in_image():
     options = ["--image", "root", "--pip", "requirements.txt"]
     assert "the image has no python3" in refused(*options, "upper")
 
-    for folder in (standard.parent, "/usr/lib/python3/dist-packages/pip"):
+    for folder in (standard.parent, Path("/usr/lib/python3/dist-packages/pip")):
         shutil.copytree(folder, f"root{folder}", ignore=shutil.ignore_patterns("test", "*.a"), ignore_dangling_symlinks=True)
     Path("root/usr/bin").mkdir()
     shutil.copy("/usr/bin/python3", "root/usr/bin/python3")
