@@ -13,6 +13,8 @@
 #include <call/support.hpp>
 #include <cluster/process.hpp>
 
+#include <csignal>
+#include <sstream>
 #include <thread>
 
 namespace covey_test_fabric_recovery {
@@ -92,6 +94,34 @@ TEST_CASE("a stalled read times out and releases its memory, and the next one wo
     p.host.loses_reads = false;
     finish(p.reader.read(p.shared->where(), p.mine));
     CHECK((p.here == p.there));
+}
+
+TEST_CASE("a half-received read survives being given up, and the end of its port", "[fabric]") {
+    covey_test::process sharer({covey_test::program("fabric_sharer")});
+    fabric::remote_memory where;
+    std::istringstream numbers(sharer.expect("ready "));
+    numbers >> where.first >> where.bytes >> where.key;
+    for (unsigned each = 0; numbers >> each;) where.address.push_back(static_cast<std::byte>(each));
+
+    memory here(64 * mib);
+    auto self = std::make_unique<port>(fabric::port_options{.provider = "tcp;ofi_rxm", .address = "127.0.0.1"});
+    const auto mine = self->share(here, access::none);
+    finish(self->read(where.part(0, 8), mine));
+    const auto stop_soon = [](covey_test::process& whom) -> task<void> {
+        co_await schedule_after(5ms);
+        whom.signal(SIGSTOP);
+    };
+    for (bool is_stalled = false; !is_stalled;) {  // the read may win the race; the next one then finds the process stopped
+        try {
+            sync_wait(when_all(self->read(where, mine, 0, {.stall_timeout = 200ms}), stop_soon(sharer)));
+        } catch (const error& e) {
+            is_stalled = true;
+            CHECK(e.code() == errc::timed_out);
+        }
+    }
+    self->forget(where.address);
+    CHECK_THROWS_WITH(finish(self->read(where, mine)), Contains("given up") || Contains("is gone"));
+    self = nullptr;
 }
 
 task<object<memory>> make(std::size_t bytes) { co_return co_await put(memory(bytes, std::byte{7})); }

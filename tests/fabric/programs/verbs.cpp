@@ -257,7 +257,9 @@ task<void> collectives_case(const cluster& c) {
     ranks.reserve(c.all.size());
     for (const peer_id each : c.all) ranks.push_back(remote(on(each), fn<rank_main>, c.all.size()));
     co_await when_all(std::move(ranks));
-    note(std::to_string(c.self.rdma_statistics().reads - before) + " reads");
+    const rdma_statistics counted = c.self.rdma_statistics();
+    require(counted.reads > before, "large payloads use RDMA: " + text(counted));
+    note(std::to_string(counted.reads - before) + " reads");
 }
 
 // ---- direct access

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <mutex>
 #include <vector>
 
 namespace covey::fabric {
@@ -38,6 +39,23 @@ COVEY_INLINE void port::state::retire(const port_endpoint* failed) noexcept {
     if (has_connections && sender == failed) sender = nullptr;
 }
 
+/// The tcp provider of libfabric 1.17 crashes if a connection is closed in the middle of a read.
+COVEY_INLINE bool port::state::may_close(const port_endpoint& which) const noexcept {
+    return which.in_flight == 0 || provider_name != "tcp;ofi_rxm" || FI_MAJOR(info->fabric_attr->prov_version) >= 118;
+}
+
+/// Afterwards nothing reads or writes local memory. A sender that cannot be closed is left open, and does nothing without progress calls.
+COVEY_INLINE void port::state::close_senders() {
+    static std::mutex abandoned_mutex;
+    static auto& abandoned = *new std::vector<std::unique_ptr<port_endpoint>>;
+    sender = nullptr;
+    for (; endpoints.size() > 1; endpoints.pop_back()) {
+        if (may_close(*endpoints.back())) continue;
+        const std::lock_guard lock(abandoned_mutex);
+        abandoned.push_back(std::move(endpoints.back()));
+    }
+}
+
 /// Closes the retired endpoints whose pieces nobody awaits. Returns true if it closed any.
 COVEY_INLINE bool port::state::close_retired() {
     const std::size_t before = endpoints.size();
@@ -47,7 +65,7 @@ COVEY_INLINE bool port::state::close_retired() {
         const auto awaits = [&](const std::shared_ptr<transfer>& t) {
             return t->is_awaited() && std::any_of(t->pieces.begin(), t->pieces.end(), is_there);
         };
-        if (retired == sender || std::any_of(running.begin(), running.end(), awaits)) {
+        if (retired == sender || !may_close(*retired) || std::any_of(running.begin(), running.end(), awaits)) {
             ++at;
             continue;
         }

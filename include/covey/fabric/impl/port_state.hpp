@@ -184,6 +184,8 @@ struct port::state {
     route* route_for(transfer& t);
     bool is_connected(const std::vector<std::byte>& address) const;
     void retire(const port_endpoint* failed) noexcept;
+    bool may_close(const port_endpoint& which) const noexcept;
+    void close_senders();
     bool close_retired();
     void give_up(const std::vector<std::byte>& address);
     void watch_stalls();

@@ -30,8 +30,7 @@ COVEY_INLINE void port::state::run() noexcept {
     while (work(ended)) ended.clear();  // with their regions, whose end takes a turn of its own
     {
         const std::lock_guard mine(progress);
-        sender = nullptr;
-        endpoints.resize(1);
+        close_senders();
         listener->ep.reset();  // nothing reads or writes the memory any more
         const std::lock_guard lock(mutex);
         is_closed = true;
