@@ -75,7 +75,7 @@ def upgrade():
         raise AssertionError("no new daemon became the leader")
     use_everything(OLD, old, "c")
     use_everything(PEERD, upgraded, "c")
-    assert len(json.loads(peerd("ps", "--all", "--json"))) == 8
+    assert len(json.loads(peerd("ps", "--all", "--json"))) == 9
 
 
 def upgrade_app():
