@@ -64,7 +64,7 @@ foreach(folder launch common remote records jobs relay apps autoscale storage ob
   covey_own_target(peerd_${folder})
   target_link_libraries(peerd PRIVATE peerd_${folder})
 endforeach()
-target_link_libraries(peerd_remote PUBLIC covey::process)
+target_link_libraries(peerd_remote PUBLIC covey::process_images)
 target_link_libraries(peerd_records PUBLIC covey_deps::sqlite)
 target_link_libraries(peerd_relay PRIVATE covey_deps::beast)
 target_link_libraries(peerd_apps PUBLIC covey_deps::cctz)
