@@ -1,5 +1,6 @@
 """The bounds of sandboxes that need a cgroup. Usage: sandboxes.py sandboxes PROCESS_OWNER [PART...]"""
 
+import json
 import os
 import shutil
 import subprocess
@@ -7,7 +8,7 @@ import sys
 from pathlib import Path
 
 from guest import boot, finish, need_guest, require_guest
-from harness import Process, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 
 CGROUPS = Path("/sys/fs/cgroup")
 NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
@@ -72,18 +73,17 @@ def unprivileged():
 
 
 def in_a_job():
-    """The cgroups are those that a daemon makes for a job."""
-    service, _ = enter("peerd.service", delegate=True)
-    (service / "jobs").mkdir()
-    for each in (service, service / "jobs"):
-        (each / "cgroup.subtree_control").write_text("+cpu +memory")
-    job, wrapper = enter("peerd.service/jobs/host.0.1")
-    (job / "memory.max").write_text("300M")
-    (job / "memory.oom.group").write_text("1")
-    check_killed(output_of(*wrapper, *owner(GREEDY, "memory_mib", "32")))
-    # The daemon reads the last two, so it does not blame the job.
-    assert "oom_kill 0" not in (job / "memory.events").read_text()
-    assert all("oom_kill 0" in (job / each).read_text() for each in ("peers/memory.events", "memory.events.local"))
+    peerd("keygen", "key")
+    os.environ["COVEY_KEY_FILE"] = os.path.abspath("key")
+    Path("job").write_text('#!/bin/sh\n"$@" || exit 7\n')
+    os.chmod("job", 0o700)
+    group, wrapper = enter("peerd.service", delegate=True)
+    Process(*wrapper, PEERD, "up", "--json", "--state-dir", "state", "--job-lease", "300").wait_for("up")
+    peerd("submit", "--id", "host", "--memory-mib", "300", "./job", *owner(GREEDY, "memory_mib", "32"), code=7)
+    check_killed(peerd("logs", "host"))
+    assert "memory" not in json.loads(peerd("ps", "--all", "--json"))[0]["reason"]
+    assert "exceeded --memory-mib 80" in peerd("submit", "--id", "greedy", "--memory-mib", "80", "./job", *owner(GREEDY), code=137)
+    until(lambda: not list(group.glob("jobs/*/cgroup.procs")))
 
 
 def mounted():
