@@ -6,6 +6,8 @@
 
 #include <call/support.hpp>
 
+#include <cmath>
+#include <limits>
 #include <numeric>
 #include <thread>
 #include <vector>
@@ -68,6 +70,30 @@ TEST_CASE("ranks reduce, gather and broadcast elements of any number", "[group]"
             if (wrong != 0) throw std::runtime_error("broadcast is wrong");
         }
         co_await g.barrier();
+    }));
+}
+
+/// Element i is a NaN at rank i % (ranks + 1), so that some elements have none.
+template <class T, class Reduction>
+task<void> reduce_with_nans(const cpu_group& g, Reduction how, std::size_t without_nan) {
+    for (const std::size_t count : {7U, 40'001U}) {
+        std::vector<T> all(count, static_cast<T>(g.rank()));
+        for (std::size_t i = g.rank(); i < count; i += g.size() + 1) all[i] = std::numeric_limits<T>::quiet_NaN();
+        co_await g.all_reduce(all, how);
+        for (std::size_t i = 0; i < count; ++i) {
+            const bool is_right = i % (g.size() + 1) == g.size() ? all[i] == static_cast<T>(without_nan) : std::isnan(all[i]);
+            if (!is_right) throw std::runtime_error("element " + std::to_string(i) + " is " + std::to_string(all[i]));
+        }
+    }
+}
+
+TEST_CASE("a NaN at any rank is the minimum and the maximum", "[group]") {
+    covey_test_call::group peers(3);
+    check_all(on_all(peers, 3, [](const cpu_group& g) -> task<void> {
+        co_await reduce_with_nans<float>(g, minimum, 0);
+        co_await reduce_with_nans<float>(g, maximum, 2);
+        co_await reduce_with_nans<double>(g, minimum, 0);
+        co_await reduce_with_nans<double>(g, maximum, 2);
     }));
 }
 

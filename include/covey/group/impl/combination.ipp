@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <cstring>
+#include <type_traits>
 
 namespace covey::detail {
 
@@ -56,10 +57,11 @@ template <class T, reduction_kind How>
         a = a + b;
     } else if constexpr (How == reduction_kind::product) {
         a = a * b;
-    } else if constexpr (How == reduction_kind::minimum) {
-        a = b < a ? b : a;
     } else {
-        a = a < b ? b : a;
+        auto takes_second = How == reduction_kind::minimum ? b < a : a < b;
+        // A comparison alone keeps a NaN only in the first operand, so the result would depend on which rank has it.
+        if constexpr (std::is_floating_point_v<T>) takes_second |= b != b;  // NOLINT(misc-redundant-expression): finds NaNs
+        a = takes_second ? b : a;
     }
     std::memcpy(out, &a, sizeof a);
 }
