@@ -94,6 +94,8 @@ TEST_CASE("a NaN at any rank is the minimum and the maximum", "[group]") {
         co_await reduce_with_nans<float>(g, maximum, 2);
         co_await reduce_with_nans<double>(g, minimum, 0);
         co_await reduce_with_nans<double>(g, maximum, 2);
+        co_await reduce_with_nans<long double>(g, minimum, 0);
+        co_await reduce_with_nans<long double>(g, maximum, 2);
     }));
 }
 

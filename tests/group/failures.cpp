@@ -176,6 +176,25 @@ TEST_CASE("ranks that each take themselves for the root are told so", "[group][f
     }
 }
 
+TEST_CASE("a rank that goes on after naming an invalid root gets no data of another operation", "[group][failures]") {
+    covey_test_call::group peers(2);
+    const auto broadcasts = [](cpu_group g) -> task<void> {
+        std::vector<int> value{g.rank() == 0 ? 11 : 0};
+        try {
+            co_await g.broadcast(value, g.rank() == 0 ? 0 : std::size_t{1} << 32);
+        } catch (const error& e) {
+            if (g.rank() == 0 || e.code() != errc::bad_argument) throw;
+        }
+        co_await g.broadcast(value);
+        if (g.rank() != 0) throw std::runtime_error("it received " + std::to_string(value[0]));
+    };
+    for (const outcome& o : each(peers, broadcasts, broadcasts)) {
+        INFO(o.text);
+        CHECK(o.code == errc::group_broken);
+        CHECK_THAT(o.text, Catch::Contains("the root does not exist"));
+    }
+}
+
 TEST_CASE("who leaves a broken group is not waited for", "[group][failures]") {
     covey_test_call::group peers(3);
     const auto fails = [](const cpu_group& g) -> task<bool> {

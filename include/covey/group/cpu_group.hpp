@@ -114,7 +114,7 @@ public:
     template <detail::contiguous R, class Reduction>
     task<void> reduce(R&& all, Reduction&& how, std::size_t root = 0) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::reduce, span_of(all), std::forward<Reduction>(how), check_rank(root));
+        return start_reduction(detail::collective::reduce, span_of(all), std::forward<Reduction>(how), narrow(root));
     }
     /// Rank r gets the element-wise reduction of ranks 0 to r. Operands keep that order, so `how` need only be associative.
     template <detail::contiguous R, class Reduction>
@@ -138,27 +138,27 @@ public:
     /// All ranks have what `root` had.
     template <detail::contiguous R>
     task<void> broadcast(R&& all, std::size_t root = 0) const {
-        return start(in_place(detail::collective::broadcast, span_of(all), check_rank(root)));
+        return start(in_place(detail::collective::broadcast, span_of(all), narrow(root)));
     }
     /// `root` gets the concatenation of each rank's `mine` in `all`, which must be `size()` times as long. Other ranks ignore `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
     task<void> gather(const Mine& mine, All&& all, std::size_t root = 0) const {
-        return start(between(detail::collective::gather, mine, span_of(all), std::span(mine).size(), check_rank(root)));
+        return start(between(detail::collective::gather, mine, span_of(all), std::span(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
     task<void> gather(const Mine& mine, All&& all, counts sizes, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::gather, mine, span_of(all), 0, check_rank(root)), {}, sizes));
+        return start(with_counts(between(detail::collective::gather, mine, span_of(all), 0, narrow(root)), {}, sizes));
     }
     /// Each rank gets its part of the root's `all` in `mine`. `all` must be `size()` times as long; other ranks ignore it.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
     task<void> scatter(const All& all, Mine&& mine, std::size_t root = 0) const {
-        return start(between(detail::collective::scatter, all, span_of(mine), span_of(mine).size(), check_rank(root)));
+        return start(between(detail::collective::scatter, all, span_of(mine), span_of(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
     task<void> scatter(const All& all, counts sizes, Mine&& mine, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::scatter, all, span_of(mine), 0, check_rank(root)), sizes, {}));
+        return start(with_counts(between(detail::collective::scatter, all, span_of(mine), 0, narrow(root)), sizes, {}));
     }
     /// Part j of rank i's `out` becomes part i of rank j's `in`. Both have the same length, a multiple of `size()`, and must not overlap.
     template <detail::contiguous Out, detail::contiguous_like<Out> In>
@@ -219,6 +219,8 @@ private:
         if (rank < size()) return static_cast<std::uint32_t>(rank);
         throw error(errc::bad_argument, "rank " + std::to_string(rank) + " of a group of " + std::to_string(size()));
     }
+    /// The operation itself refuses a root that does not exist. Otherwise this rank's next call would match the others' current one.
+    static std::uint32_t narrow(std::size_t root) noexcept { return root < UINT32_MAX ? static_cast<std::uint32_t>(root) : UINT32_MAX; }
     static std::uint16_t check_tag(std::size_t tag) {
         if (tag <= max_tag) return static_cast<std::uint16_t>(tag);
         throw error(errc::bad_argument, "the tag of a message is " + std::to_string(tag) + "; use 0 to " + std::to_string(max_tag));

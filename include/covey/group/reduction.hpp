@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <type_traits>
 
 namespace covey {
 
@@ -30,6 +31,9 @@ struct minimum_t {
     static constexpr reduction_kind kind = reduction_kind::minimum;  ///< by which the library knows it
     template <class T>
     constexpr T operator()(const T& a, const T& b) const {
+        if constexpr (std::is_floating_point_v<T>) {
+            if (b != b) return b;  // a NaN
+        }
         return b < a ? b : a;
     }
 };
@@ -38,6 +42,9 @@ struct maximum_t {
     static constexpr reduction_kind kind = reduction_kind::maximum;  ///< by which the library knows it
     template <class T>
     constexpr T operator()(const T& a, const T& b) const {
+        if constexpr (std::is_floating_point_v<T>) {
+            if (b != b) return b;  // a NaN
+        }
         return a < b ? b : a;
     }
 };

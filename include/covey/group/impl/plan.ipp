@@ -66,6 +66,7 @@ public:
     }
 
     plan make() && {
+        if (m_request.of.root >= m_all.size) refuse(concat({"the root does not exist in a group of ", m_all.size}));
         const bytes data = m_request.data;
         switch (m_request.only_compares ? collective::barrier : m_request.of.what) {
             case collective::barrier: barrier(); break;
