@@ -240,6 +240,9 @@ TEST_CASE("the inputs of a build are found in its texts") {
         paths.push_back(each.path);
     CHECK(paths == words{"\"more files.txt\"", "more files.txt", "wheels", "./lib", "/srv/a b.whl"});
     CHECK(internals::scan_package_list("prefix: /opt/env\nvariables:\n  DATA: /data\n").empty());
+    for (const char* const line :
+         {"./it's  [a]/b", "./it's  [a]/b[x,y] ; os_name=='posix'", "  - ./it's  [a]/b --hash=c", "./it's  [a]/b # c"})
+        CHECK(internals::scan_package_list(line).at(0).path == "./it's  [a]/b");
 
     for (const auto& each : fs::directory_iterator(COVEY_TESTS_DIR "/fuzz/corpus/image_inputs")) {
         for (unsigned seed = 0; seed < 1000; ++seed) {

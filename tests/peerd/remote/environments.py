@@ -315,10 +315,14 @@ http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_fo
 """
 
 
-def pip():
+def need_pip():
     os.environ.update(PATH=os.path.dirname(sys.executable) + ":" + os.environ["PATH"], PIP_NO_CACHE_DIR="1")
     if subprocess.run(["python3", "-m", "pip", "--version"], capture_output=True, check=False).returncode != 0:
         skip("it needs pip")
+
+
+def pip():
+    need_pip()
     start()
     make_wheel("project/wheels", "upper", "one", requires="lower")
     make_wheel("project/wheels", "lower", "low")
@@ -354,6 +358,28 @@ def pip():
     assert "python3 is not in PATH" in refused(*job, PATH=path_without("python"))
 
 
+def pip_inputs():
+    """However pip is told of a file, a change of that file installs again. No setting makes it install elsewhere."""
+    need_pip()
+    start()
+    Path("requirements.txt").write_text("--no-index\r\n-r \u00e4.txt\r\n", encoding="utf-16")
+    write("\u00e4.txt", "./my wheels/${KIND}/upper-1-py3-none-any.whl\n")
+    job = ["--pip", "requirements.txt", "upper"]
+    for kind, value in (("a", "one"), ("b", "two"), ("b", "three")):
+        make_wheel(f"my wheels/{kind}", "upper", value)
+        assert submit(*job, KIND=kind)[0] == f"script {value}\n"
+    assert submit(*job, KIND="a") == ("script one\n", "")
+
+    write("limits.txt", "upper==1\n")
+    write("pip.conf", "[install]\nuser = true\n" + "".join(f"{name} = {os.getcwd()}/elsewhere\n" for name in ("target", "prefix", "root")))
+    settings = {"KIND": "a", "PIP_CONSTRAINT": "limits.txt", "PIP_CONFIG_FILE": os.path.abspath("pip.conf")}
+    assert submit(*job, **settings)[0] == "script one\n" and not Path("elsewhere").exists()
+    write("limits.txt", "upper==2\n")
+    assert "cannot install with pip" in refused(*job, **settings)
+    Path("requirements.txt").write_bytes(b"\xff\xfe\x00\xdc")
+    assert "not valid UTF-16" in refused(*job)
+
+
 def pip_in_image():
     """pip adds to the packages of the image's own Python, which is the system's here."""
     standard = Path("/usr/lib", Path("/usr/bin/python3").resolve().name, "os.py")
@@ -362,7 +388,8 @@ def pip_in_image():
     start()
     make_root("root", "sh")
     make_wheel("wheels", "upper", "one", requires="lower")
-    write("requirements.txt", "--no-index\n./wheels/upper-1-py3-none-any.whl\n")
+    write("requirements.txt", "--no-index\n./${WHEELS}/upper-1-py3-none-any.whl\n")
+    os.environ["WHEELS"] = "wheels"
     options = ["--image", "root", "--pip", "requirements.txt"]
     assert "the image has no python3" in refused(*options, "upper")
 
@@ -425,4 +452,4 @@ variables:
 
 
 if __name__ == "__main__":
-    run_case({each.__name__: each for each in (archives, programs, containerfile, registry, pip, pip_in_image, conda)}[sys.argv[1]])
+    run_case({each.__name__: each for each in (archives, programs, containerfile, registry, pip, pip_inputs, pip_in_image, conda)}[sys.argv[1]])

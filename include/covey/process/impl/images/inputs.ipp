@@ -17,10 +17,10 @@ std::string lower_case(std::string text) {
     return text;
 }
 
-/// Returns the words of each line, without comment lines, and with continued lines joined.
-std::vector<std::vector<std::string>> logical_lines(std::string_view text) {
+/// Returns the lines that are neither blank nor comments, with continued lines joined.
+std::vector<std::string> logical_lines(std::string_view text) {
     if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
-    std::vector<std::vector<std::string>> lines;
+    std::vector<std::string> lines;
     std::string joined;
     for (std::string& line : split(text, "\r\n")) {
         line.erase(line.find_last_not_of(" \t") + 1);
@@ -29,12 +29,12 @@ std::vector<std::vector<std::string>> logical_lines(std::string_view text) {
         if (line.back() == '\\') {
             joined.pop_back();
         } else {
-            lines.push_back(split(joined, " \t"));
+            lines.push_back(joined);
             joined.clear();
         }
     }
-    lines.push_back(split(joined, " \t"));
-    std::erase_if(lines, [](const std::vector<std::string>& each) { return each.empty(); });
+    lines.push_back(joined);
+    std::erase_if(lines, [](const std::string& each) { return has_only(each, " \t"); });
     return lines;
 }
 
@@ -112,6 +112,22 @@ std::string path_in_word(std::string word) {
     return word;
 }
 
+bool is_archive(const std::string& path) {
+    return path.ends_with(".whl") || path.ends_with(".zip") || path.find(".tar") != std::string::npos;
+}
+
+/// pip takes all before a line's options and markers as one requirement, in which spaces and quotes are ordinary characters. Returns that
+/// if it is a path with such characters, or else an empty text.
+std::string unquoted_path(std::string line) {
+    line.erase(0, line.find_first_not_of(" \t"));
+    if (line.starts_with("- ")) line.erase(0, line.find_first_not_of(' ', 1));  // an item of an environment file
+    line.erase(std::min({line.find(" -"), line.find(" #"), line.find("\t#"), line.find_first_of({";\0", 2}), line.size()}));
+    line.erase(line.find_last_not_of(" \t") + 1);
+    if (line.ends_with(']')) line.erase(std::min(line.rfind('['), line.size()));
+    const bool is_path = !line.starts_with('-') && line.find("://") == std::string::npos && (has_any(line, "/") || is_archive(line));
+    return is_path && has_any(line, " \t\"'[") ? line : "";
+}
+
 }  // namespace
 
 std::vector<std::string> split(std::string_view text, std::string_view separators) {
@@ -127,7 +143,7 @@ std::vector<std::string> split(std::string_view text, std::string_view separator
 containerfile_inputs scan_containerfile(std::string_view text) {
     containerfile_scanner scanner;
     if (text.find("escape") < text.find("FROM")) scanner.give_up();  // another character may continue lines
-    for (const std::vector<std::string>& line : logical_lines(text)) scanner.add(line);
+    for (const std::string& line : logical_lines(text)) scanner.add(split(line, " \t"));
     return scanner.finish();
 }
 
@@ -147,8 +163,7 @@ std::vector<package_input> scan_package_words(const std::vector<std::string>& al
         if (is_list && path != word && !has_any(word, {"\0", 1})) found.push_back({word, true, false});  // a name may have any character
         const bool is_editable = option == "-e" || option == "--editable";
         const bool is_named = is_list || is_editable || option == "-f" || option == "--find-links" || path.starts_with('.');
-        const bool is_archive = path.ends_with(".whl") || path.ends_with(".zip") || path.find(".tar") != std::string::npos;
-        if (!path.empty() && (is_named || is_archive || has_any(path, "/"))) found.push_back({path, is_list, is_editable});
+        if (!path.empty() && (is_named || is_archive(path) || has_any(path, "/"))) found.push_back({path, is_list, is_editable});
         option.clear();
     }
     return found;
@@ -156,8 +171,10 @@ std::vector<package_input> scan_package_words(const std::vector<std::string>& al
 
 std::vector<package_input> scan_package_list(std::string_view text) {
     std::vector<package_input> found;
-    for (const std::vector<std::string>& line : logical_lines(text)) {
+    for (const std::string& whole : logical_lines(text)) {
+        const std::vector<std::string> line = split(whole, " \t");
         if (line[0].ends_with(':')) continue;  // a setting of an environment file, such as its prefix or a variable
+        if (std::string path = unquoted_path(whole); !path.empty()) found.push_back({std::move(path), false, false});
         // A quoted path may have spaces.
         std::vector<std::string> joined;
         bool is_quoted = false;

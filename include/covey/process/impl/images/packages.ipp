@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 #include <map>
 #include <set>
 
@@ -51,7 +52,8 @@ with open(f"{to}/site/covey-inherited.pth", "w") as file:
     file.writelines(f"import site; site.addsitedir({each!a})\n" for each in site.getsitepackages() if os.path.isdir(each))
 os.environ["PYTHONPATH"] = ":".join(filter(None, [f"{to}/site", os.environ.get("PYTHONPATH")]))
 python = f"{to}/bin/python"
-os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *sys.argv[2:]])
+nowhere_else = ["--no-user", "--target=", "--root=/", "--prefix", to]  # whatever the user's settings say
+os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *nowhere_else, *sys.argv[2:]])
 )py";
 
 words host_variables() {
@@ -62,6 +64,23 @@ words host_variables() {
 }
 
 std::string name_of_variable(const std::string& assignment) { return assignment.substr(0, assignment.find('=')); }
+
+/// Returns a list of packages as UTF-8. pip also reads UTF-16, which `pip freeze >` writes in PowerShell.
+std::string read_list(const std::string& path) {
+    std::string bytes = read_text(path, std::size_t{16} << 20);
+    const bool is_big_endian = bytes.starts_with("\xFE\xFF");
+    if (!is_big_endian && !bytes.starts_with("\xFF\xFE")) return bytes;
+    std::u16string units;
+    for (std::size_t i = 2; i + 1 < bytes.size(); i += 2) {
+        const unsigned first = static_cast<unsigned char>(bytes[i]), second = static_cast<unsigned char>(bytes[i + 1]);
+        units += static_cast<char16_t>(is_big_endian ? first << 8 | second : second << 8 | first);
+    }
+    try {
+        return std::filesystem::path(units).string();
+    } catch (const std::system_error&) {
+        throw image_error("cannot read " + path + ": it is not valid UTF-16; save it as UTF-8");
+    }
+}
 
 /// The local files that an installation reads.
 class local_inputs {
@@ -80,10 +99,16 @@ public:
         for (const package_input& each : inputs) {
             if (is_local(each.path, root)) add(each, ".");
         }
+        for (const char* const name : {"PIP_CONSTRAINT", "PIP_REQUIREMENT"}) {
+            const char* const lists = std::getenv(name);
+            for (const std::string& each : split(lists != nullptr ? lists : "", " \t\n")) add({each, true, false}, ".");
+        }
     }
 
     std::string finish_key() { return m_key.finish(); }
     const std::set<std::string>& paths() const { return m_paths; }
+    /// The names of this host's variables that the lists use.
+    const std::set<std::string>& variables() const { return m_variables; }
 
 private:
     static bool is_local(const std::string& path, const std::string& root) {
@@ -103,8 +128,23 @@ private:
             m_key.add_field(type == S_IFREG ? remembered_hash(path) : "");
             if (type == S_IFDIR) add_contents(m_key, path + "/.", path + "/.", is_build_output);
             if (type != S_IFREG || !input.is_list) continue;
-            for (const package_input& each : scan_package_list(read_text(path, std::size_t{16} << 20))) add(each, parent_of(path));
+            for (const package_input& each : scan_package_list(expand_variables(read_list(path)))) add(each, parent_of(path));
         }
+    }
+
+    /// Replaces each ${NAME} as pip does, and adds its value to the key.
+    std::string expand_variables(std::string_view text) {
+        std::string expanded;
+        for (std::size_t at = text.find("${"); at != std::string_view::npos; at = text.find("${")) {
+            const std::size_t end = std::min(text.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_", at + 2), text.size());
+            const std::string name(text.substr(at + 2, end - at - 2));
+            const char* const value = text.substr(end).starts_with('}') ? std::getenv(name.c_str()) : nullptr;
+            const bool is_set = value != nullptr && *value != '\0';
+            expanded.append(text.substr(0, is_set ? at : end)).append(is_set ? value : "");
+            text.remove_prefix(is_set ? end + 1 : end);
+            if (is_set && m_variables.insert(name).second) m_key.add_field(name + "=" + value);
+        }
+        return expanded.append(text);
     }
 
     /// pip writes these while it installs a folder.
@@ -114,6 +154,7 @@ private:
 
     hasher m_key;
     std::set<std::string> m_paths;
+    std::set<std::string> m_variables;
 };
 
 /// A command line of bubblewrap for one installation.
@@ -179,8 +220,9 @@ private:
     words m_options;
 };
 
-/// Passes this host's proxies and settings of pip into an image, with the certificates and folders that they name.
-void share_pip_settings(installation& inside) {
+/// Passes this host's proxies and settings of pip into an image, with the certificates and folders that they name, and the variables
+/// in `also`.
+void share_pip_settings(installation& inside, const std::set<std::string>& also) {
     const char* const home = std::getenv("HOME");
     const char* const chosen = std::getenv("PIP_CONFIG_FILE");
     const std::string user = home != nullptr ? home : "";
@@ -188,7 +230,8 @@ void share_pip_settings(installation& inside) {
     for (const std::string& each : host_variables()) {
         const std::string name = name_of_variable(each);
         if (name.starts_with("PIP_")) settings.append(each).append("\n");
-        if (!name.starts_with("PIP_") && !name.ends_with("_PROXY") && !name.ends_with("_proxy")) inside.add_options({"--unsetenv", name});
+        const bool is_kept = name.starts_with("PIP_") || name.ends_with("_PROXY") || name.ends_with("_proxy") || also.contains(name);
+        if (!is_kept) inside.add_options({"--unsetenv", name});
     }
     for (const std::string& each :
          words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
@@ -288,7 +331,7 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
         context.report("installing with pip: " + joined(arguments));
         installation inside(to.has_base ? root.path : "", prefix, folder);
         if (to.has_base) {
-            share_pip_settings(inside);
+            share_pip_settings(inside, inputs.variables());
             for (const std::string& each : inputs.paths()) inside.share(each, true);
             const std::string start = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;
             inside.add_options({"--dir", start, "--chdir", start, "--setenv", "PATH", to.search_path()});
