@@ -114,6 +114,9 @@ def check_scripts(*command):
     for how in (["python3", "-X", "utf8", "-u", "lib/it's.py"], [str(script)], [str(script.absolute())]):
         assert peerd(*command, "--working-dir", "project", *how, "a b") == "42 a b\n"
         script.chmod(0o755)
+    Path("-dash.py").write_text("print('dash')")
+    for how in (["./-dash.py"], ["python3", "--", "-dash.py"]):
+        assert peerd(*command, *how) == "dash\n"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", "venv"], check=True)
     for python in ("venv/bin/python", "python"):
         assert peerd(*command, python, "-c", "import sys; print(sys.prefix)") == os.path.abspath("venv") + "\n"

@@ -25,6 +25,7 @@ std::size_t index_of_script(const std::vector<std::string>& argv, bool is_python
     for (std::size_t i = 1; i < argv.size(); ++i) {
         const std::string& word = argv[i];
         if (!word.starts_with('-')) return i;
+        if (word == "--") return i + 1 < argv.size() ? i + 1 : 0;
         if (word.starts_with("--")) continue;
         const std::size_t value_at = word.find_first_of(takes_value);
         if (word.find_first_of(runs_no_file) < value_at) return 0;
@@ -86,7 +87,10 @@ bundle collect_rank_program(std::vector<std::string>& argv, bundle_options optio
     if (is_python_name(name) || name == "sh" || name == "bash") {
         const bool is_relative_path = name != argv[0] && !argv[0].starts_with('/');
         command = interpreter = is_relative_path ? fs::absolute(argv[0]).lexically_normal().string() : argv[0];
-        if (const std::size_t at = index_of_script(argv, is_python_name(name))) argv[at] = ship_script(argv[at], options);
+        if (const std::size_t at = index_of_script(argv, is_python_name(name))) {
+            const std::string shipped = ship_script(argv[at], options);
+            argv[at] = shipped != argv[at] && shipped.starts_with('-') ? "./" + shipped : shipped;  // or it would be an option
+        }
         if (options.has_image()) command.clear();  // the image has the interpreter, and perhaps no shell
     } else if (name != argv[0] ? fs::exists(argv[0]) : !options.has_image()) {
         const std::string path = path_of(argv[0]);
