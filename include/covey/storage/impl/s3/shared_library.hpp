@@ -8,6 +8,7 @@
 #include <string>
 
 /// Declares a member of a class derived from shared_library that points to the function.
+// NOLINTNEXTLINE(bugprone-macro-parentheses): `member` is the name of a declaration
 #define COVEY_LOADED_FUNCTION(member, function) decltype(&(function)) member = load<decltype(function)>(#function)
 
 namespace covey::storage::detail::s3 {
