@@ -13,6 +13,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <sys/file.h>
 #include <unistd.h>
@@ -27,7 +28,10 @@ namespace {
 
 struct hasher::state {
     EVP_MD_CTX* context = EVP_MD_CTX_new();
-    ~state() { EVP_MD_CTX_free(context); }
+    ~state() {
+        EVP_MD_CTX_free(context);
+        OPENSSL_thread_stop();  // a thread for blocking calls may outlive OpenSSL's cleanup at exit
+    }
 };
 
 hasher::hasher() : m_state(std::make_unique<state>()) {
