@@ -55,7 +55,7 @@ struct transfer {
     std::byte* into = nullptr;
     std::size_t bytes = 0;
 
-    /// For whoever carries out the plan.
+    /// Used by the executor of the plan.
     struct progress {
         std::size_t done = 0;      ///< bytes that were consumed, or have left the sender's memory
         std::size_t issued = 0;    ///< of a send

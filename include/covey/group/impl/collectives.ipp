@@ -428,7 +428,7 @@ private:
 
 }  // namespace group_ops
 
-// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): whoever awaits this owns the group
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the caller owns the group
 COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
     using group_ops::spin_wait;
     using state = group_ops::execution::state;

@@ -361,7 +361,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
 // ---- its beginning
 
 /// A fast rank may break the group while this one is still connecting. The group has formed then, and the first operation reports why
-/// it broke; forming it anew would wait in vain for that rank.
+/// it broke; a new epoch would never get that rank.
 inline task<void> connect_group(std::shared_ptr<group_state> group) {
     try {
         co_await group->links().connect();

@@ -1,4 +1,4 @@
-// Published ports. A socket of the host never enters the sandbox, where it could be connected anew to any of the host's addresses.
+// Published ports. A socket of the host never enters the sandbox, where it could be reconnected to any of the host's addresses.
 #include <covey/process/impl/sandboxes/box.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/scope.hpp>
