@@ -2,6 +2,9 @@
 
 #include <peerd/relay/http_head.hpp>
 
+#include <algorithm>
+#include <charconv>
+
 namespace peerd::relaying {
 
 namespace {
@@ -13,8 +16,18 @@ constexpr std::size_t max_port_replay_bytes = std::size_t{64} << 20;
 constexpr std::size_t small_replay_bytes = std::size_t{8} << 10;
 /// Longer than it takes to notice a silent host.
 constexpr auto max_hold_time = 1s;
+constexpr auto max_prompt_wait = 1s;
 
 static_assert(message_reader::max_head_bytes <= channel::window);
+
+/// Returns how much of the body can arrive before a replica has answered. A chunked one may be a stream, and is not awaited.
+std::size_t early_body_bytes(std::string_view head) {
+    if (!header_value(head, "expect", ",").empty()) return 0;
+    const std::string text = header_value(head, "content-length", ",");
+    std::size_t length = 0;
+    std::from_chars(text.data(), text.data() + text.size(), length);
+    return std::min(length, channel::window);
+}
 
 }  // namespace
 
@@ -30,8 +43,13 @@ exchange::exchange(router& routes, activity& owner, channel& client, std::string
         m_facts = *m_request->head();
         m_replay = forwarded_head(head, m_facts, client_host);
         m_can_retry = m_facts.is_idempotent;
+        if (routes.key().is_prompt()) m_awaited = early_body_bytes(head);
     }
-    m_ticket.acquire();
+    if (m_awaited == 0) {
+        m_ticket.acquire();
+    } else {
+        m_deadline = now() + max_prompt_wait;
+    }
 }
 
 exchange::~exchange() {
@@ -41,6 +59,7 @@ exchange::~exchange() {
 
 bool exchange::advance() {
     if (m_outcome != outcome::undecided) return false;
+    if (m_awaited != 0) return read_prompt();
     if (!m_is_connected) return reach_replica();
     const bool has_transferred = m_connection->transfer();
     if (!m_connection->input().empty()) stop_counting_as_new();
@@ -49,6 +68,18 @@ bool exchange::advance() {
     if (!m_connection || check_end()) return true;
     if (has_transferred && m_response) m_connection->acknowledge();
     return has_transferred || has_moved;
+}
+
+/// Leaves the body in the client's input, from where it is forwarded as usual.
+bool exchange::read_prompt() {
+    if (m_client.input().size() < m_awaited && !m_client.has_ended() && now() < m_deadline) {
+        m_owner.wake_by(m_deadline);
+        return false;
+    }
+    m_ticket.set_prefixes(prompt_prefixes(m_client.input().substr(0, std::exchange(m_awaited, 0))));
+    m_deadline = now() + m_router.options().wait_timeout;
+    m_ticket.acquire();
+    return true;
 }
 
 /// Nothing is sent before the replica has accepted the connection, so until then any request can go elsewhere.

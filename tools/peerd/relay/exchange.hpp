@@ -26,6 +26,7 @@ public:
     bool is_answered() const noexcept { return m_is_answered; }
 
 private:
+    bool read_prompt();
     bool reach_replica();
     bool forward_request();
     bool forward_response();
@@ -58,7 +59,8 @@ private:
     std::size_t m_sent = 0;         // of m_replay, on this connection
     std::size_t m_accounted = 0;    // in the router's replay_bytes
     std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
-    clock::time_point m_deadline;   // for reaching a replica, and later for holding its response
+    std::size_t m_awaited = 0;      // bytes of the body that are needed to choose a replica
+    clock::time_point m_deadline;   // for those, then for reaching a replica, and later for holding its response
     unsigned m_retries = 0;
     outcome m_outcome = outcome::undecided;
     bool m_can_retry = false;

@@ -38,7 +38,7 @@ struct replica_address {
 };
 
 struct route_options {
-    /// "header:NAME", "cookie:NAME", "query:NAME", "path" or "client". Requests without that key go to the least loaded replica.
+    /// "header:NAME", "cookie:NAME", "query:NAME", "path", "client" or "prompt". Requests without it go to the least loaded replica.
     std::string key;
     /// Requests that this port gives one replica at a time; further ones wait. 0: no limit.
     std::size_t max_in_flight = 0;

@@ -4,6 +4,8 @@
 
 #include <covey/core/hash.hpp>
 
+#include <algorithm>
+#include <limits>
 #include <stdexcept>
 
 namespace peerd::relaying {
@@ -32,14 +34,15 @@ route_key::route_key(std::string_view text) {
     m_name = name;
     if (text == "path") m_source = source::path;
     if (text == "client") m_source = source::client;
+    if (text == "prompt") m_source = source::prompt;
     if (covey::http::detail::is_token(name)) {
         if (kind == "header") m_source = source::header;
         if (kind == "cookie") m_source = source::cookie;
         if (kind == "query") m_source = source::query;
     }
     if (m_source == source::none && !text.empty()) {
-        throw std::runtime_error(concat(
-            {"cannot route by \"", covey::util::printable(text, 80), "\": use header:NAME, cookie:NAME, query:NAME, path or client"}));
+        throw std::runtime_error(concat({"cannot route by \"", covey::util::printable(text, 80),
+                                         "\": use header:NAME, cookie:NAME, query:NAME, path, client or prompt"}));
     }
 }
 
@@ -57,20 +60,33 @@ std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_vi
     return route_hash(value);
 }
 
-std::optional<std::size_t> route_policy::choose(std::span<const route_candidate> candidates, const route_wish& wish) noexcept {
+/// A short match does not count, or a common preamble would draw all conversations to one replica.
+std::size_t route_policy::affinity(const route_candidate& candidate, const route_wish& wish, std::size_t min_in_flight) const noexcept {
+    if (candidate.is_full || candidate.in_flight > (2 * min_in_flight) + 2) return 0;
+    const std::size_t length = m_prefixes.match(candidate.id, wish.prefixes);
+    return 4 * length >= wish.prefixes.size() ? length : 0;
+}
+
+std::optional<std::size_t> route_policy::choose(std::span<const route_candidate> candidates, const route_wish& wish) {
+    std::size_t min_in_flight = std::numeric_limits<std::size_t>::max();
+    for (const route_candidate& each : candidates) min_in_flight = std::min(min_in_flight, each.in_flight);
     std::optional<std::size_t> best;
     std::uint64_t best_cost = 0;
+    std::size_t best_affinity = 0;
     for (std::size_t offset = 0; offset < candidates.size(); ++offset) {
         const std::size_t index = (m_next + offset) % candidates.size();
         const route_candidate& each = candidates[index];
         if (each.id == wish.avoided && candidates.size() > 1) continue;
         const std::uint64_t cost = wish.key ? covey::mix64(*wish.key ^ each.id) : each.in_flight;
-        if (best && cost >= best_cost) continue;
+        const std::size_t own_affinity = affinity(each, wish, min_in_flight);
+        if (best && (own_affinity != best_affinity ? own_affinity < best_affinity : cost >= best_cost)) continue;
         best = index;
         best_cost = cost;
+        best_affinity = own_affinity;
     }
     if (!best || candidates[*best].is_full) return std::nullopt;
-    if (!wish.key) m_next = *best + 1;
+    if (!wish.key && best_affinity == 0) m_next = *best + 1;
+    m_prefixes.add(candidates[*best].id, wish.prefixes);
     return best;
 }
 

@@ -1,6 +1,8 @@
 // Chooses the replica for a request, without I/O.
 #pragma once
 
+#include <peerd/relay/prompt_prefixes.hpp>
+
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -21,9 +23,11 @@ public:
 
     /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`.
     std::optional<std::uint64_t> of(std::string_view head, std::string_view client) const;
+    /// Returns true if the choice depends on the request's body instead.
+    bool is_prompt() const noexcept { return m_source == source::prompt; }
 
 private:
-    enum class source : std::uint8_t { none, header, cookie, query, path, client };
+    enum class source : std::uint8_t { none, header, cookie, query, path, client, prompt };
 
     source m_source = source::none;
     std::string m_name;
@@ -38,16 +42,21 @@ struct route_candidate {
 struct route_wish {
     std::optional<std::uint64_t> key;
     std::optional<std::uint64_t> avoided;  ///< the candidate that has just failed this request; taken only if there is no other
+    std::vector<std::uint64_t> prefixes;   ///< of its prompt
 };
 
-/// Keys use rendezvous hashing, so adding or removing a replica moves only that replica's keys. Other requests go to the replica with
-/// the fewest in flight, and equal ones take turns.
+/// Keys use rendezvous hashing, so adding or removing a replica moves only that replica's keys. A prompt goes to the replica that
+/// was given most of it, unless that is overloaded. Other requests go to the replica with the fewest in flight, and equal ones take turns.
 class route_policy {
 public:
     /// Returns an index, or nothing if the request must wait.
-    std::optional<std::size_t> choose(std::span<const route_candidate> candidates, const route_wish& wish) noexcept;
+    std::optional<std::size_t> choose(std::span<const route_candidate> candidates, const route_wish& wish);
 
 private:
+    /// Returns how many blocks of the prompt speak for this candidate.
+    std::size_t affinity(const route_candidate& candidate, const route_wish& wish, std::size_t min_in_flight) const noexcept;
+
+    prefix_table m_prefixes;
     std::size_t m_next = 0;
 };
 

@@ -7,7 +7,7 @@
 namespace peerd::relaying {
 
 router::ticket::ticket(router& routes, activity& owner, std::optional<std::uint64_t> key) noexcept
-    : m_router(routes), m_owner(owner), m_wish{key, std::nullopt} {
+    : m_router(routes), m_owner(owner), m_wish{key, std::nullopt, {}} {
     routes.integrate_load();
     ++routes.m_tickets;
     ++routes.m_total_requests;
