@@ -187,6 +187,8 @@ def programs():
     assert submit(*image, "--files", "note", "/opt/tools/real")[0] == "/covey/work\n"
     assert submit(*image, "echo", "of this machine")[0] == "of this machine\n"
     assert "nowhere: no such program in the image or on this machine" in refused(*image, "nowhere", code=127)
+    for option in ("--image", "--conda", "--pip", "--working-dir"):  # as with an unset variable
+        assert option in refused(option, "", "true", code=2)
     assert submit(*image, "sh", "-c", 'echo kept > "$HOME/f"; cat "$HOME/f"')[0] == "kept\n"
 
     script = 'nvidia-smi; IFS=:; for d in $LD_LIBRARY_PATH; do [ -e $d/libcuda.so.1 ] && cd $d && cat libcuda.so.1 && echo *; done; :'

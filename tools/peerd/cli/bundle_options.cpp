@@ -17,7 +17,8 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
     command.add_flag("--no-libraries", options.no_libraries, "Do not send the program's shared libraries")->excludes(library);
     command
         .add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
-        ->type_name("IMAGE");
+        ->type_name("IMAGE")
+        ->check([](const std::string& text) { return std::string(text.empty() ? "is empty; leave it out to run without an image" : ""); });
     command.add_option("--conda", options.conda, "Environment file whose packages micromamba installs")
         ->type_name("FILE")
         ->check(CLI::ExistingFile);
