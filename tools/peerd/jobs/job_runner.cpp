@@ -413,9 +413,9 @@ covey::task<void> job_runner::launch(attempt& each) {
         });
     for (const launch_step& step : m_setup.steps) co_await step(spec, order, options);
     if (const auto left = spec.extras.find(left_storage_extra); left != spec.extras.end() && each.has_main()) {
-        std::string warning = "warning: this start on " + m_setup.identity.name + " cannot see the default storage of daemon " +
-                              left->second +
-                              ", so durable steps that were recorded there will RUN AGAIN; give all daemons the same --storage";
+        std::string warning = "warning: the last start used the default storage of daemon " + left->second + ". Unless " +
+                              m_setup.identity.name +
+                              " now has that folder, its durable steps will RUN AGAIN; give all daemons the same --storage";
         co_await add_to_log(each, std::move(warning));
     }
     const auto look = [&] { return m_host.programs().find(spec.program); };
