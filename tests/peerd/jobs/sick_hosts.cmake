@@ -1,4 +1,5 @@
 covey_add_peerd_script(sick_hosts jobs/sick_hosts.py test_jobs no_jobs copies lost_node)
+covey_add_peerd_script(log_lines jobs/log_lines.py test_jobs submitted launched)
 if(has_toml)
   covey_add_peerd_script(sick_hosts jobs/sick_hosts.py test_jobs replaced)
 endif()

@@ -18,7 +18,8 @@ void log_printer::print(std::uint32_t peer, bool is_error, const std::string& te
         return;
     }
     sink& to = is_error ? m_err : m_out;
-    m_lines.try_emplace(from, peer == 0 ? "" : "[" + std::to_string(peer) + "] ", to).first->second.feed(text);
+    const std::string prefix = peer == 0 ? "" : "[" + std::to_string(peer) + "] ";
+    m_lines.try_emplace(from, prefix, to, line_prefixer::max_own_line_bytes).first->second.feed(text);
     to.flush(-1);
 }
 

@@ -1,5 +1,7 @@
 #include <peerd/jobs/log_lines.hpp>
 
+#include <peerd/launch/output.hpp>
+
 #include <algorithm>
 #include <string_view>
 
@@ -88,7 +90,11 @@ void log_lines::add_text(const log_piece& piece) {
     const std::size_t whole = text.rfind('\n') + 1;
     if (whole != 0) m_ready.push_back({m_time_ms, piece.peer, piece.is_error, std::exchange(part, {}).append(text.substr(0, whole))});
     part.append(text.substr(whole));
-    if (part.size() > max_unfinished_line_bytes) m_ready.push_back({m_time_ms, piece.peer, piece.is_error, std::exchange(part, {}) + "\n"});
+    if (part.size() <= max_unfinished_line_bytes) return;
+    const std::size_t length = character_start(part, max_unfinished_line_bytes);
+    m_ready.push_back({m_time_ms, piece.peer, piece.is_error, part.substr(0, length) + "\n"});
+    m_ready.push_back({m_time_ms, 0, true, "peerd: a line above 1 MiB was split here\n"});
+    part.erase(0, length);
 }
 
 void log_lines::end_lines() {

@@ -31,21 +31,23 @@ void sink::flush(int limit_ms) noexcept {
     }
 }
 
+std::size_t character_start(std::string_view text, std::size_t at) noexcept {
+    for (std::size_t back = 0; back < 4 && back <= at; ++back) {
+        if ((static_cast<unsigned char>(text[at - back]) & 0xc0) != 0x80) return at - back;
+    }
+    return at;
+}
+
 void line_prefixer::feed(std::string_view bytes) {
     while (!bytes.empty()) {
-        const std::size_t room = line_bytes_max - m_partial.size();
-        const std::size_t end = bytes.substr(0, room).find('\n');
-        if (end != std::string_view::npos) {
-            m_partial += bytes.substr(0, end);
-            bytes.remove_prefix(end + 1);
-        } else {
-            const std::size_t taken = std::min(room, bytes.size());
-            m_partial += bytes.substr(0, taken);
-            bytes.remove_prefix(taken);
-            if (m_partial.size() < line_bytes_max) return;
-        }
-        pass_on(m_partial);
-        m_partial.clear();
+        const std::string_view fitting = bytes.substr(0, m_max_bytes + 1 - m_partial.size());  // with the newline
+        const std::size_t end = std::min(fitting.find('\n'), fitting.size());
+        m_partial += fitting.substr(0, end);
+        bytes.remove_prefix(std::min(end + 1, fitting.size()));
+        if (end == fitting.size() && m_partial.size() <= m_max_bytes) return;
+        const std::size_t length = end < fitting.size() ? m_partial.size() : character_start(m_partial, m_max_bytes);
+        pass_on(std::string_view(m_partial).substr(0, length));
+        m_partial.erase(0, length);
     }
 }
 

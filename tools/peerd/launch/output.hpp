@@ -37,10 +37,13 @@ private:
 /// Cuts a stream of bytes into lines and passes them on with a prefix.
 class line_prefixer {
 public:
-    line_prefixer(std::string prefix, sink& to) : m_prefix(std::move(prefix)), m_to(&to) {}
+    /// For an output to which another process writes too: a line and its prefix fit into one atomic write (PIPE_BUF is 4096 on Linux).
+    static constexpr std::size_t max_shared_line_bytes = 4000;
+    static constexpr std::size_t max_own_line_bytes = std::size_t{2} << 20;
 
-    /// A longer line is passed on as several, each of them with its prefix one piece (PIPE_BUF is 4096 on Linux).
-    static constexpr std::size_t line_bytes_max = 4000;
+    /// A line above `max_bytes` is passed on as several, which are split between UTF-8 characters.
+    line_prefixer(std::string prefix, sink& to, std::size_t max_bytes = max_shared_line_bytes)
+        : m_prefix(std::move(prefix)), m_to(&to), m_max_bytes(max_bytes) {}
 
     void feed(std::string_view bytes);
     /// Passes on a last line that has no end.
@@ -53,8 +56,12 @@ private:
 
     std::string m_prefix;
     sink* m_to;
+    std::size_t m_max_bytes;
     std::string m_partial;
     std::function<void(std::string_view)> m_reader;
 };
+
+/// Returns `at`, or the start of the UTF-8 character that it points into.
+std::size_t character_start(std::string_view text, std::size_t at) noexcept;
 
 }  // namespace peerd

@@ -116,7 +116,8 @@ void rank_job::start() {
         if (!machine.empty() && (m_ranks.empty() || m_ranks.back().machine != machine))
             line += ", " + std::to_string(std::count(machines.begin(), machines.end(), machine)) + " on " + machine;
         const std::string number = std::to_string(m_ranks.size()), prefix = m_ranks.empty() ? "" : "[" + number + "] ";
-        m_ranks.push_back({"rank " + number + (machine.empty() ? "" : " on " + machine), machine, {prefix, m_out}, {prefix, m_err}});
+        const auto lines_to = [&](sink& to) { return line_prefixer(prefix, to, line_prefixer::max_own_line_bytes); };
+        m_ranks.push_back({"rank " + number + (machine.empty() ? "" : " on " + machine), machine, lines_to(m_out), lines_to(m_err)});
     }
     if (!line.empty()) say("job " + m_start.job + ":" + line.substr(1));
 }
