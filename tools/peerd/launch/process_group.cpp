@@ -244,7 +244,7 @@ bool process_group::update() {
         waitpid(m_pid, nullptr, 0);
         m_phase = phase::ended;
     } else if (is_late && m_phase == phase::lingering) {
-        stop();
+        stop(m_orphan_grace);
     } else if (is_late) {
         m_has_timed_out = m_has_timed_out || m_phase == phase::stopping;
         kill();

@@ -39,6 +39,8 @@ public:
     void signal(int number) const;
     /// Sends SIGTERM to all, once, and SIGKILL to those that remain after `limit`.
     void stop(clock::duration limit = grace);
+    /// Sets the limit for the descendants of a leader that ends by itself.
+    void set_orphan_grace(clock::duration limit) noexcept { m_orphan_grace = limit; }
     void kill();
     /// Extends the time to stop, after a pause.
     void postpone(clock::duration by) noexcept;
@@ -65,6 +67,7 @@ private:
     std::optional<int> m_status;
     phase m_phase = phase::running;
     clock::time_point m_deadline = clock::time_point::max();
+    clock::duration m_orphan_grace = grace;
     bool m_has_timed_out = false;
     descriptor m_awaited;  // a pidfd of the leader, and later of any remaining process
     pipe_ends m_tie;

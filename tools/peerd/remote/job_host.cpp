@@ -350,6 +350,7 @@ void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32
     for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
     if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, job.m_launch.limits);
     lifecycle.start(std::move(p));
+    lifecycle.process().set_orphan_grace(job.m_launch.stop_grace);
     job.m_monitor->on_start(number, lifecycle.process().pid());
     if (is_main) job.m_main_pid = lifecycle.process().pid();
 }
