@@ -54,6 +54,31 @@ TEST_CASE("a binary file is one row", "[data][io]") {
     CHECK(scan(from, {.columns = {{0}}}).rows() == strings{first, second});
 }
 
+TEST_CASE("a document is one row of UTF-8, or bad input", "[data][io]") {
+    using namespace std::string_literals;
+    const temporary_directory folder;
+    const std::string long_text = std::string(3 << 20, 'a') + "\xC3\xA9";
+    const std::vector<std::pair<std::string, std::string>> good{{"", ""},
+                                                                {"one\r\n\r\ntwo", "one\r\n\r\ntwo"},
+                                                                {"\xEF\xBB\xBF", ""},
+                                                                {"\xEF\xBB\xBFx", "x"},
+                                                                {"\xFF\xFE\xE9\0\n\0"s, "\xC3\xA9\n"},
+                                                                {"\xFE\xFF\xD8\x3D\xDE\0"s, "\xF0\x9F\x98\x80"},
+                                                                {long_text, long_text}};
+    strings rows;
+    for (const auto& [bytes, text] : good) rows.push_back(folder.write("good" + std::to_string(rows.size()), bytes) + "|" + text);
+    std::size_t bad_count = 0;
+    for (const std::string& bytes : {"caf\xE9"s, "a\0b\0"s, "\xFF\xFEx"s, "\xFF\xFE\0\0x\0\0\0"s, long_text + "\xC3"}) {
+        const std::string path = folder.write("bad" + std::to_string(bad_count++), bytes);
+        CHECK_THROWS_WITH(scan({.format = file_format::documents, .paths = {path}}), Contains(path) && Contains("save it as UTF-8"));
+    }
+    const source all = skipping({.format = file_format::documents, .paths = {folder.path()}});
+    const contents found = scan(all);
+    CHECK((found.rows() == rows));
+    CHECK(found.skipped_positions().size() == bad_count);
+    CHECK(scan(all, {.columns = {{0}}}).rows().size() == good.size());
+}
+
 TEST_CASE("JSON types are inferred without changing values", "[data][io]") {
     const temporary_directory folder;
     const std::string path = folder.write("a.jsonl",

@@ -213,6 +213,7 @@ TEST_CASE("bad input stops a run at its line, or is skipped and listed", "[data]
     CHECK(statistics.skipped[0].position == "line 3");
     CHECK(peers[0].run(data::read_text(file).limit(1).collect()) == std::vector<std::string>{"X;Y"});
     CHECK(peers[0].run(data::read_binary(file).collect()).at(0).path == file);
+    CHECK(peers[0].run(data::read_documents(file).collect()).at(0).text.starts_with("X;Y\r\n1,5"));
 }
 
 }  // namespace covey_test_data_rows

@@ -20,6 +20,7 @@ enum class file_format : std::uint8_t {
     text,        ///< a row per line, in the column `text`
     binary,      ///< a row per file, in the columns `path` and `bytes`
     delta,       ///< the current snapshot of a Delta Lake table
+    documents,   ///< a row per text file, in the columns `path` and `text`
 };
 
 /// What happens to a record or file that cannot be read.

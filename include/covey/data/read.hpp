@@ -75,6 +75,18 @@ dataset<T> read_binary(const paths& from, const read_options& options = {}) {
     return read<T>(from, options, file_format::binary);
 }
 
+/// A row of `read_documents`.
+struct text_file {
+    std::string path;  ///< absolute, or a URI
+    std::string text;  ///< the whole content as UTF-8, without a byte order mark
+};
+
+/// Reads each text file as one row. A file that is neither UTF-8 nor UTF-16 with a byte order mark is bad input.
+template <row_or_batch T = text_file>
+dataset<T> read_documents(const paths& from, const read_options& options = {}) {
+    return read<T>(from, options, file_format::documents);
+}
+
 /// The numbers from 0 up to but not including `end`, in the column `value`.
 inline dataset<std::int64_t> range(std::int64_t end) { return dataset<std::int64_t>(detail::make_plan(detail::range_node{end})); }
 

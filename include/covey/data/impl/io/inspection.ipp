@@ -71,7 +71,8 @@ private:
             case file_format::json_lines: return inspect_json(m_from, file, m_split_bytes);
             case file_format::ipc: return inspect_ipc(file, m_split_bytes);
             case file_format::text: return {text_schema(), split_lines(file, m_split_bytes)};
-            case file_format::binary: return inspect_binary(file);
+            case file_format::binary: return inspect_whole(file, binary_schema());
+            case file_format::documents: return inspect_whole(file, document_schema());
             default: throw std::invalid_argument("the listing has no file format");
         }
     }

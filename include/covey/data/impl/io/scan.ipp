@@ -78,6 +78,7 @@ public:
                 case file_format::ipc: m_reader = std::make_unique<ipc_reader>(part, wanted); break;
                 case file_format::text: m_reader = std::make_unique<text_reader>(part, wanted); break;
                 case file_format::binary: m_reader = std::make_unique<binary_reader>(part, wanted); break;
+                case file_format::documents: m_reader = std::make_unique<document_reader>(part); break;
                 default: throw std::invalid_argument("the split has no file format");
             }
         } catch (const std::exception& error) {

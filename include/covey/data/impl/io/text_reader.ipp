@@ -11,6 +11,7 @@ inline constexpr std::string_view not_utf8 = "the line is not valid UTF-8; save 
 
 inline schema_ptr text_schema() { return arrow::schema({arrow::field("text", arrow::utf8())}); }
 inline schema_ptr binary_schema() { return arrow::schema({arrow::field("path", arrow::utf8()), arrow::field("bytes", arrow::binary())}); }
+inline schema_ptr document_schema() { return arrow::schema({arrow::field("path", arrow::utf8()), arrow::field("text", arrow::utf8())}); }
 
 class text_reader final : public line_format_reader {
 public:
@@ -38,9 +39,20 @@ private:
     schema_ptr m_schema = text_schema();
 };
 
-inline file_layout inspect_binary(const input_file& file) {
-    if (file.size >= std::numeric_limits<std::int32_t>::max()) fail(file.path, "a file of 2 GiB or more does not fit in a row; split it");
-    return {binary_schema(), {{.file = file, .end = file.size, .rows = 1, .bytes = file.size + std::ssize(file.path)}}};
+inline void check_fits_in_row(const input_file& file, std::int64_t bytes) {
+    if (bytes >= std::numeric_limits<std::int32_t>::max()) fail(file.path, "a file of 2 GiB or more does not fit in a row; split it");
+}
+
+template <std::derived_from<arrow::BinaryArray> Array>
+array_ptr one_value(const std::shared_ptr<arrow::Buffer>& value) {
+    const auto offsets = arrow::Buffer::FromVector(std::vector<std::int32_t>{0, static_cast<std::int32_t>(value->size())});
+    return std::make_shared<Array>(1, offsets, value);
+}
+
+/// Returns the layout of a file that is one row.
+inline file_layout inspect_whole(const input_file& file, schema_ptr columns) {
+    check_fits_in_row(file, file.size);
+    return {std::move(columns), {{.file = file, .end = file.size, .rows = 1, .bytes = file.size + std::ssize(file.path)}}};
 }
 
 class binary_reader final : public file_reader {
@@ -60,14 +72,34 @@ public:
     std::string position(std::int64_t) const override { return {}; }
 
 private:
-    template <class Array>
-    static array_ptr one_value(const std::shared_ptr<arrow::Buffer>& value) {
-        const auto offsets = arrow::Buffer::FromVector(std::vector<std::int32_t>{0, static_cast<std::int32_t>(value->size())});
-        return std::make_shared<Array>(1, offsets, value);
-    }
-
     input_file m_file;
     bool m_wants_bytes;
+    bool m_done = false;
+};
+
+/// Reads the text even if no column needs it, so that all plans skip the same files.
+class document_reader final : public file_reader {
+public:
+    explicit document_reader(const split& part) : m_file(part.file) { arrow::util::InitializeUTF8(); }
+
+    batch next() override {
+        if (std::exchange(m_done, true)) return nullptr;
+        text_input input(m_file, 0);
+        std::string text;
+        while (input.read(text, std::clamp<std::int64_t>(m_file.size, 4096, 1 << 20))) check_fits_in_row(m_file, std::ssize(text));
+        if (text.find('\0') != std::string::npos)
+            fail(m_file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
+        if (!arrow::util::ValidateUTF8(text)) fail(m_file.path, "the file is not valid UTF-8; save it as UTF-8");
+        if (!arrow::util::ValidateUTF8(m_file.path)) fail(m_file.path, "the file's name is not valid UTF-8; rename it");
+        return arrow::RecordBatch::Make(document_schema(), 1,
+                                        {one_value<arrow::StringArray>(arrow::Buffer::FromString(m_file.path)),
+                                         one_value<arrow::StringArray>(arrow::Buffer::FromString(std::move(text)))});
+    }
+
+    std::string position(std::int64_t) const override { return {}; }
+
+private:
+    input_file m_file;
     bool m_done = false;
 };
 
