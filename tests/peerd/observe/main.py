@@ -11,6 +11,7 @@ CASES = {
     "hosted": (views.hosted, "[waits]"),
     "submitted": (views.submitted, "[waits]"),
     "app": (views.app, "[waits]"),
+    "tokens": (views.tokens, "[waits]"),
     "roles": (views.roles, "[waits]"),
     "browser": (views.browser, "[busy]"),
     "size": (footprint.size, "[waits]"),

@@ -251,6 +251,47 @@ def local():
     assert not os.listdir(os.environ["XDG_RUNTIME_DIR"] + "/covey")
 
 
+ENGINE = """import http.server, os, time
+class Engine(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        keys = {"Bearer " + os.environ[name] for name in ("LLAMA_API_KEY", "VLLM_API_KEY")}
+        self.send_response(200 if keys == {self.headers["Authorization"]} else 401)
+        self.send_header("Content-Type", "text/event-stream")
+        self.end_headers()
+        for _ in range(3):
+            time.sleep(0.05)
+            self.wfile.write(b'data: {"choices": [{"text": "a"}]}\\n\\n')
+http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Engine).serve_forever()
+"""
+
+
+def tokens():
+    """A stand-in for an engine gets the app's token under its own variable, and its streams are measured."""
+    need_state_directories()
+    peerd("keygen", "secrets.key")
+    _, address = start_daemons("--secrets-key", "secrets.key", has_state=True)
+    mesh = ["--address", address, "--key-file", "key"]
+    dashboard = Dashboard(*mesh)
+    peerd("secret", "set", *mesh, "COVEY_HTTP_TOKEN", stdin="0123456789abcdef")
+    url = json.loads(peerd("deploy", *mesh, "--json", "--name", "chat", "--secret", "COVEY_HTTP_TOKEN", "--no-libraries", "/bin/sh", "-c",
+                           'exec "$0" -c "$1"', sys.executable, ENGINE))["url"]
+    request = urllib.request.Request(url + "/v1/completions", b"{}", {"Authorization": "Bearer 0123456789abcdef"})
+    assert fetch(request).count("data:") == 3
+    until(lambda: dashboard.get("/metrics"), lambda text: re.search(r'^covey_app_tokens_total{peer="\S+",app="chat"} 3$', text, re.MULTILINE))
+    [shown] = until(lambda: fetch(request) and dashboard.state()["mesh"]["language_models"], lambda apps: all(apps[0].values()))
+    assert shown["name"] == "chat" and shown["first_token_ns"] > 5e7, shown
+    if program := shutil.which("chromium"):
+        page = Browser(program, os.path.abspath("profile"))
+        cleanup.callback(page.close)
+        page.open(dashboard.url)
+        until(lambda: page.text("#jobs"), lambda text: "app:chat" in text)
+        page.evaluate("document.querySelector('#jobs tr:last-child').click()")
+        until(lambda: page.text("#language-models"), lambda text: "first token after" in text and "tokens/s per stream" in text)
+    peerd("app", "remove", *mesh, "chat")
+    until(lambda: dashboard.get("/metrics"), lambda text: "covey_app_" not in text)
+
+
 def browser():
     program = shutil.which("chromium") or shutil.which("chromium-browser")
     if not program:

@@ -1,12 +1,14 @@
 // Runs a relay with one port. Each line of input is a command, which is answered with one line: JSON, or plain text after "!".
 #include <peerd/relay/relay.hpp>
 
+#include <covey/core/metrics.hpp>
 #include <covey/sched/pool.hpp>
 #include <covey/task/sync_wait.hpp>
 
 #include <atomic>
 #include <iomanip>
 #include <iostream>
+#include <numeric>
 #include <sstream>
 
 namespace {
@@ -32,6 +34,8 @@ public:
             std::cout << m_relay.users(next(words));
         } else if (command == "load") {
             print(m_port->load());
+        } else if (command == "metrics") {
+            print(covey::metrics::collect());
         } else if (command == "probe") {
             peerd::health_check check;
             words >> check.port;
@@ -79,6 +83,17 @@ private:
                   << R"(,"failures":)" << load.failures << R"(,"seconds":)" << load.request_seconds << R"(,"demands":)" << m_demands;
         for (const peerd::replica_load& each : load.replicas)
             std::cout << ',' << std::quoted(each.id) << R"(:{"in_flight":)" << each.in_flight << R"(,"ejected":)" << each.is_ejected << '}';
+        std::cout << '}';
+    }
+
+    /// Gives each metric's value and number of observations.
+    static void print(const covey::metrics::snapshot& all) {
+        std::cout << R"({"":0)";
+        for (const covey::metrics::family& each : all.families) {
+            for (const covey::metrics::sample& series : each.samples)
+                std::cout << ',' << std::quoted(each.name) << ":[" << std::to_string(series.value) << ','
+                          << std::reduce(series.buckets.begin(), series.buckets.end()) << ']';
+        }
         std::cout << '}';
     }
 

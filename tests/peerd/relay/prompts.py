@@ -11,10 +11,10 @@ LONG_MS = 600000
 PIECES = ["word ", "é", "\\", '"', "\n", '"messages":', '"model":"x"}', "]", "{", ",", "日本"]
 
 
-def start(names, max_requests=0):
+def start(names, max_requests=0, key="prompt"):
     relay, replicas = Relay(), [Replica(name) for name in names]
     relay.route(*replicas)
-    relay("options", max_requests, 99, LONG_MS, "prompt")
+    relay("options", max_requests, 99, LONG_MS, key)
     return relay, replicas
 
 
@@ -119,5 +119,19 @@ def bodies():
     relay.wait(in_flight=0)
 
 
+def models():
+    relay, replicas = start("abc", key="model")
+    chance = random.Random(4)
+    homes: dict[str, set[str]] = {}
+    for _ in range(150):
+        model = f"org/model-{chance.randrange(20)}"
+        members = [("model", model), ("prompt", text(chance, 50)), ("extra", {"model": chance.random()})]
+        chance.shuffle(members)
+        body = json.dumps(dict(members), indent=chance.choice([None, 1]), separators=chance.choice([None, (",", ":")]))
+        homes.setdefault(model, set()).add(ask(relay, replicas, body.encode()))
+    assert all(len(each) == 1 for each in homes.values()) and set().union(*homes.values()) == set("abc"), homes
+    assert {ask(relay, replicas, b'{"model":null}') for _ in range(3)} == set("abc")
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (prefixes, overload, bodies)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (prefixes, overload, bodies, models)}[sys.argv[1]])

@@ -80,6 +80,7 @@ void app_gateway::route(const app_entry& entry, const heard_reports& reports, bo
         }
     }
     route_options options;
+    options.app = m_name;
     if (app != nullptr) {
         const app_version& version = app->versions.front();
         options.key = version.options.route_by;

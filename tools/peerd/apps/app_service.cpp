@@ -180,7 +180,11 @@ void app_service::update() {
     }
     take(own, now);
     std::erase_if(m_reports, [now](const auto& each) { return now - each.second.at > silent_report_lifetime; });
-    std::erase_if(m_apps, [&](const auto& each) { return !m_catalog.contains(each.first) && !own.apps.contains(each.first); });
+    std::erase_if(m_apps, [&](const auto& each) {
+        const bool is_gone = !m_catalog.contains(each.first) && !own.apps.contains(each.first);
+        if (is_gone) remove_app_metrics(each.first);
+        return is_gone;
+    });
     for (auto& [name, each] : m_apps) {
         const app_entry& entry = entry_of(name);
         each.gateway.route(entry, m_reports, now < each.refuses_until || (m_is_closing && each.local), now);

@@ -146,6 +146,15 @@ void replica_host::add_port(const job_spec& spec, job_order& order, launch_optio
     });
 }
 
+void pass_token_to_engines(launch_options& launch) {
+    launch.adjustments.emplace_back([](program& what, std::uint32_t) {
+        const std::string token = last_value_of(what.environment, "COVEY_HTTP_TOKEN=");
+        for (const char* const variable : {"LLAMA_API_KEY=", "VLLM_API_KEY="}) {
+            if (!token.empty() && last_value_of(what.environment, variable).empty()) what.environment.push_back(variable + token);
+        }
+    });
+}
+
 covey::task<void> replica_host::add_files(const job_spec& spec, job_order& order, launch_options& launch) {
     std::shared_ptr<replica> each;
     std::shared_ptr<const workspace> folder;

@@ -71,4 +71,7 @@ private:
     std::uint64_t m_last_token = 0;
 };
 
+/// A launch step after that of the secrets. Gives COVEY_HTTP_TOKEN to llama.cpp and vLLM, which would otherwise serve anyone.
+void pass_token_to_engines(launch_options& launch);
+
 }  // namespace peerd

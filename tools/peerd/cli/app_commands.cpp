@@ -328,7 +328,7 @@ void add_replica_options(CLI::App& command, app_options& options) {
     add_seconds(command, "--drain-timeout", options.drain_timeout_s, "Seconds for the requests of a replica that is replaced",
                 {1U, 86400U});
     add_value(command, "--route-by", "KEY", replicas.route_by,
-              "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path, client or prompt")
+              "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path, client, model or prompt")
         ->check(check_by(check_route_key));
 }
 

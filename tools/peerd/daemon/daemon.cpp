@@ -209,6 +209,7 @@ private:
     }
 
     covey::task<void> add_files(const job_spec& spec, job_order& order, launch_options& launch) {
+        if (is_replica_id(spec.id)) pass_token_to_engines(launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) {
             co_await m_apps->replicas().add_files(spec, order, launch);

@@ -317,6 +317,7 @@ void picture::take_samples(time_point now) {
             if (m.is == fate::here) live.push_back(&m.registered);
         }
         m_deployments.sample(live, seconds);
+        m_language_models.sample(live, seconds);
     }
     // Half of it was there before, so that numbers can be read.
     const auto take = [&](rate& r) {
@@ -457,6 +458,7 @@ nlohmann::json picture::state(time_point now, std::int64_t wall_ms) const {
             {"waiting", waiting_json()},
             {"actors", actors_json()},
             {"deployments", m_deployments.to_json()},
+            {"language_models", m_language_models.to_json()},
             {"events", std::move(events)}};
 }
 

@@ -3,6 +3,7 @@
 
 #include <peerd/launch/job_report.hpp>
 #include <peerd/observe/deployments.hpp>
+#include <peerd/observe/language_models.hpp>
 
 #include <covey/actor/names.hpp>
 #include <covey/call/statistics.hpp>
@@ -169,6 +170,7 @@ private:
     std::array<std::uint64_t, covey::call_counts::exception> m_refused{};
     std::deque<event> m_events;
     deployments m_deployments;
+    language_models m_language_models;
     time_point m_next_sample, m_rates_since;
     bool m_has_news = false;  // since then
     unsigned m_measured = 0;  // how often, 3 at most: the first time counts from an unknown moment

@@ -29,6 +29,12 @@ std::size_t early_body_bytes(std::string_view head) {
     return std::min(length, channel::window);
 }
 
+bool is_post_to(std::string_view head, std::string_view end_of_path) {
+    if (!head.starts_with("POST ")) return false;
+    std::string_view target = target_of(head);
+    return take_until(target, '?').ends_with(end_of_path);
+}
+
 }  // namespace
 
 exchange::exchange(router& routes, activity& owner, channel& client, std::string_view client_host, std::unique_ptr<message_reader> request,
@@ -38,12 +44,14 @@ exchange::exchange(router& routes, activity& owner, channel& client, std::string
       m_client(client),
       m_ticket(routes, owner, routes.key().of(head, client_host)),
       m_request(std::move(request)),
+      m_arrival(now()),
       m_deadline(now() + routes.options().wait_timeout) {
     if (m_request) {
         m_facts = *m_request->head();
         m_replay = forwarded_head(head, m_facts, client_host);
-        m_can_retry = m_facts.is_idempotent;
-        if (routes.key().is_prompt()) m_awaited = early_body_bytes(head);
+        m_is_completion = is_post_to(head, "/completions");
+        m_can_retry = m_facts.is_idempotent || (routes.key().reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
+        if (routes.key().reads_body()) m_awaited = early_body_bytes(head);
     }
     if (m_awaited == 0) {
         m_ticket.acquire();
@@ -76,7 +84,7 @@ bool exchange::read_prompt() {
         m_owner.wake_by(m_deadline);
         return false;
     }
-    m_ticket.set_prefixes(prompt_prefixes(m_client.input().substr(0, std::exchange(m_awaited, 0))));
+    m_ticket.set_wish(m_router.key().wish_of(m_client.input().substr(0, std::exchange(m_awaited, 0))));
     m_deadline = now() + m_router.options().wait_timeout;
     m_ticket.acquire();
     return true;
@@ -203,17 +211,29 @@ bool exchange::read_response_head() {
         m_keeps_client = response.keep_alive && m_facts.keep_alive && !m_router.is_closed();
         m_held.reserve(input.size());
         m_held += response.keep_alive && !m_keeps_client ? std::string_view(closing_head(head)) : head;
+        m_held_head = m_held.size();
         m_deadline = now() + max_hold_time;
+        if (m_is_completion && response.status == 200) measure_tokens(head);
     }
     m_connection->consume(head.size());
     return true;
 }
 
-/// Holds an incomplete response of known length for a moment, because the request cannot be retried once the client has any of it.
+void exchange::measure_tokens(std::string_view response_head) {
+    const bool is_stream = header_value(response_head, "content-type", ",").starts_with("text/event-stream");
+    m_meter = std::make_unique<token_meter>(token_metrics(m_router.options().app), is_stream, m_arrival);
+    m_response->on_content = [this](std::string_view content) { m_meter->read(content, now()); };
+}
+
+/// The request cannot be retried once the client has any of the response. So this holds an incomplete response of known length for a
+/// moment, and the head of a completion until its body begins.
 void exchange::deliver_response() {
     account_for_replay();
-    const bool is_worth_holding = m_can_retry && m_response->head()->has_length && !m_response->is_complete() && m_request->is_complete();
-    if (is_worth_holding && !m_client.has_ended() && now() < m_deadline) return m_owner.wake_by(m_deadline);
+    if (m_can_retry && !m_response->is_complete() && m_request->is_complete() && !m_client.has_ended()) {
+        const message_head& response = *m_response->head();
+        if (response.has_length && now() < m_deadline) return m_owner.wake_by(m_deadline);
+        if (m_is_completion && !response.ends_with_connection && m_held.size() == m_held_head) return;
+    }
     if (m_held.empty()) return;
     send_to_client(std::exchange(m_held, {}));
     m_has_responded = true;
@@ -303,6 +323,7 @@ void exchange::fail(int status, std::string_view reason) {
 
 void exchange::end(outcome result) noexcept {
     abort_connection();
+    m_meter.reset();
     m_ticket.release();
     m_outcome = result;
 }

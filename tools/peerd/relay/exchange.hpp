@@ -3,6 +3,7 @@
 
 #include <peerd/relay/message_reader.hpp>
 #include <peerd/relay/router.hpp>
+#include <peerd/relay/token_meter.hpp>
 
 namespace peerd::relaying {
 
@@ -31,6 +32,7 @@ private:
     bool forward_request();
     bool forward_response();
     bool read_response_head();
+    void measure_tokens(std::string_view response_head);
     void deliver_response();
     bool check_end();
     void on_replica_failure();
@@ -53,16 +55,20 @@ private:
     std::unique_ptr<message_reader> m_request;
     std::unique_ptr<message_reader> m_response;
     std::unique_ptr<channel> m_connection;
+    std::unique_ptr<token_meter> m_meter;
     message_head m_facts;           // of the request
     std::string m_replay;           // the request so far, until it has been sent and cannot be retried
     std::string m_held;             // response bytes that the client has not been sent
     std::size_t m_sent = 0;         // of m_replay, on this connection
     std::size_t m_accounted = 0;    // in the router's replay_bytes
-    std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
     std::size_t m_awaited = 0;      // bytes of the body that are needed to choose a replica
-    clock::time_point m_deadline;   // for those, then for reaching a replica, and later for holding its response
+    std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
+    std::size_t m_held_head = 0;    // of m_held
+    clock::time_point m_arrival;
+    clock::time_point m_deadline;  // for the awaited bytes, then for reaching a replica, and later for holding its response
     unsigned m_retries = 0;
     outcome m_outcome = outcome::undecided;
+    bool m_is_completion = false;  // a request for generated text
     bool m_can_retry = false;
     bool m_is_connected = false;
     bool m_is_new = false;  // the replica counts the connection as one without a response

@@ -140,12 +140,16 @@ private:
         m_scanned = 0;
     }
 
-    std::size_t on_chunk_body_impl(std::uint64_t, text data, code&) override {
+    std::size_t on_chunk_body_impl(std::uint64_t, text data, code& failure) override {
         m_chunk_left -= data.size();
+        return on_body_impl(data, failure);
+    }
+
+    std::size_t on_body_impl(text data, code&) override {
+        if (on_content) on_content({data.data(), data.size()});
         return data.size();
     }
 
-    std::size_t on_body_impl(text data, code&) override { return data.size(); }
     void on_header_impl(code&) override {}
     void on_body_init_impl(const boost::optional<std::uint64_t>&, code&) override {}
     void on_finish_impl(code&) override {}

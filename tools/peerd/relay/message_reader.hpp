@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -50,6 +51,9 @@ public:
     virtual const message_head* head() const noexcept = 0;
     virtual const message_fault* fault() const noexcept = 0;
     virtual bool is_complete() const noexcept = 0;
+
+    /// If set, `read_body` calls it with the content, which has no chunk framing.
+    std::function<void(std::string_view)> on_content;
 };
 
 }  // namespace peerd::relaying

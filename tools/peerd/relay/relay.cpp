@@ -3,6 +3,7 @@
 #include <peerd/relay/client_connection.hpp>
 #include <peerd/relay/health_probe.hpp>
 #include <peerd/relay/hop_server.hpp>
+#include <peerd/relay/token_meter.hpp>
 
 #include <covey/util/text.hpp>
 
@@ -26,6 +27,8 @@ bool relay_reads_http() noexcept {
     return true;
 #endif
 }
+
+void remove_app_metrics(const std::string& app) { relaying::token_metrics::remove(app); }
 
 void check_route_key(const std::string& key) {
     static_cast<void>(relaying::route_key(key));

@@ -38,7 +38,8 @@ struct replica_address {
 };
 
 struct route_options {
-    /// "header:NAME", "cookie:NAME", "query:NAME", "path", "client" or "prompt". Requests without it go to the least loaded replica.
+    /// "header:NAME", "cookie:NAME", "query:NAME", "path", "client", "model" or "prompt". Requests without it go to the least loaded
+    /// replica. With the last two, completions and embeddings are retried until the client has a part of them.
     std::string key;
     /// Requests that this port gives one replica at a time; further ones wait. 0: no limit.
     std::size_t max_in_flight = 0;
@@ -46,8 +47,12 @@ struct route_options {
     std::size_t max_waiting = 4096;
     std::chrono::milliseconds wait_timeout = std::chrono::seconds(60);
     /// @}
+    /// The label of the metrics of generated tokens.
+    std::string app;
 };
 
+/// Stops exporting the metrics of an app that is gone.
+void remove_app_metrics(const std::string& app);
 /// Throws std::runtime_error unless `key` is empty or valid for route_options.
 void check_route_key(const std::string& key);
 /// Returns false if peerd was built without Boost. It then relays each connection as one long request.

@@ -34,6 +34,7 @@ route_key::route_key(std::string_view text) {
     m_name = name;
     if (text == "path") m_source = source::path;
     if (text == "client") m_source = source::client;
+    if (text == "model") m_source = source::model;
     if (text == "prompt") m_source = source::prompt;
     if (covey::http::detail::is_token(name)) {
         if (kind == "header") m_source = source::header;
@@ -42,7 +43,7 @@ route_key::route_key(std::string_view text) {
     }
     if (m_source == source::none && !text.empty()) {
         throw std::runtime_error(concat({"cannot route by \"", covey::util::printable(text, 80),
-                                         "\": use header:NAME, cookie:NAME, query:NAME, path, client or prompt"}));
+                                         "\": use header:NAME, cookie:NAME, query:NAME, path, client, model or prompt"}));
     }
 }
 
@@ -58,6 +59,16 @@ std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_vi
     if (m_source == source::query) value = value_in(query, '&', m_name, query_decoded);
     if (value.empty()) return std::nullopt;
     return route_hash(value);
+}
+
+route_wish route_key::wish_of(std::string_view body) const {
+    route_wish wish;
+    if (m_source == source::prompt) {
+        wish.prefixes = prompt_prefixes(body);
+    } else if (const std::string_view model = requested_model(body); !model.empty()) {
+        wish.key = route_hash(model);
+    }
+    return wish;
 }
 
 /// A short match does not count, or a common preamble would draw all conversations to one replica.

@@ -14,6 +14,12 @@ namespace peerd::relaying {
 /// Is the same in every daemon and version, so that all ports agree on a key's replica.
 std::uint64_t route_hash(std::string_view text) noexcept;
 
+struct route_wish {
+    std::optional<std::uint64_t> key;
+    std::optional<std::uint64_t> avoided;  ///< the candidate that has just failed this request; taken only if there is no other
+    std::vector<std::uint64_t> prefixes;   ///< of its prompt
+};
+
 /// The part of a request that selects its replica.
 class route_key {
 public:
@@ -23,11 +29,13 @@ public:
 
     /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`.
     std::optional<std::uint64_t> of(std::string_view head, std::string_view client) const;
-    /// Returns true if the choice depends on the request's body instead.
-    bool is_prompt() const noexcept { return m_source == source::prompt; }
+    /// Returns true if the choice depends on the body of a request to a language model instead.
+    bool reads_body() const noexcept { return m_source == source::model || m_source == source::prompt; }
+    /// Takes the beginning of that body.
+    route_wish wish_of(std::string_view body) const;
 
 private:
-    enum class source : std::uint8_t { none, header, cookie, query, path, client, prompt };
+    enum class source : std::uint8_t { none, header, cookie, query, path, client, model, prompt };
 
     source m_source = source::none;
     std::string m_name;
@@ -37,12 +45,6 @@ struct route_candidate {
     std::uint64_t id = 0;  ///< the route_hash of the replica's id
     std::size_t in_flight = 0;
     bool is_full = false;
-};
-
-struct route_wish {
-    std::optional<std::uint64_t> key;
-    std::optional<std::uint64_t> avoided;  ///< the candidate that has just failed this request; taken only if there is no other
-    std::vector<std::uint64_t> prefixes;   ///< of its prompt
 };
 
 /// Keys use rendezvous hashing, so adding or removing a replica moves only that replica's keys. A prompt goes to the replica that

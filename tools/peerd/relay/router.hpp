@@ -19,7 +19,7 @@ public:
         ticket& operator=(const ticket&) = delete;
 
         /// Call it before `acquire`.
-        void set_prefixes(std::vector<std::uint64_t> prefixes) noexcept { m_wish.prefixes = std::move(prefixes); }
+        void set_wish(route_wish wish) noexcept { m_wish = std::move(wish); }
         /// Asks for a replica, and for another one if it has had one. If it must wait, the owner is woken afterwards.
         void acquire();
         /// Gives up the replica or the place in the queue.
