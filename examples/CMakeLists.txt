@@ -17,6 +17,10 @@ covey_optional_dependency(xgboost FOR "the train_xgboost example" LIBRARIES xgbo
 if(NOT TARGET covey_deps::xgboost)
   list(REMOVE_ITEM entries train_xgboost.cpp)
 endif()
+covey_optional_dependency(llama FOR "the embed_documents example, like search_service," LIBRARIES llama)
+if(NOT TARGET covey_deps::llama)
+  list(REMOVE_ITEM entries embed_documents.cpp search_service.cpp)
+endif()
 find_package(ZLIB QUIET)
 if(NOT TARGET ZLIB::ZLIB)
   message(STATUS "covey: the Fashion-MNIST examples are left out, because they need zlib (Debian: zlib1g-dev)")
@@ -67,7 +71,9 @@ foreach(entry IN LISTS entries)
     target_link_libraries(${name} PRIVATE covey_deps::xgboost)
     continue()
   endif()
-  if(NOT libraries MATCHES "covey::libtorch")  # slow to compile, so only .ci/full tests them
+  if(name MATCHES "^(embed_documents|search_service)$")  # they need a model, so only .ci/full tests them
+    target_link_libraries(${name} PRIVATE covey_deps::llama)
+  elseif(NOT libraries MATCHES "covey::libtorch")  # slow to compile, so only .ci/full tests them
     set_property(GLOBAL APPEND PROPERTY covey_programs ${name})
   endif()
 endforeach()
