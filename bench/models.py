@@ -88,7 +88,8 @@ def first_token_ms(routing: list[str], cache: list[str]) -> list[float]:
 
 def measure_routing() -> list[Row]:
     rows = []
-    for name, cache, goal in (("first token", ["--cache-ram", "0"], 0.5), ("first token, cache for all conversations", [], None)):
+    for name, mib, goal in (("first token", "0", 0.5), ("first token, cache for all conversations", "8192", None)):
+        cache = ["--cache-ram", mib]
         ours, baseline = first_token_ms(["--route-by", "prompt"], cache), first_token_ms([], cache)
         print(f"means: {statistics.mean(ours):.0f} and {statistics.mean(baseline):.0f} ms")
         rows.append(compare(name, "ms", ours, "least loaded", baseline, goal))

@@ -279,7 +279,7 @@ def tokens():
     request = urllib.request.Request(url + "/v1/completions", b"{}", {"Authorization": "Bearer 0123456789abcdef"})
     assert fetch(request).count("data:") == 3
     until(lambda: dashboard.get("/metrics"), lambda text: re.search(r'^covey_app_tokens_total{peer="\S+",app="chat"} 3$', text, re.MULTILINE))
-    [shown] = until(lambda: fetch(request) and dashboard.state()["mesh"]["language_models"], lambda apps: all(apps[0].values()))
+    [shown] = until(lambda: fetch(request) and dashboard.state()["language_models"], lambda apps: all(apps[0].values()))
     assert shown["name"] == "chat" and shown["first_token_ns"] > 5e7, shown
     if program := shutil.which("chromium"):
         page = Browser(program, os.path.abspath("profile"))

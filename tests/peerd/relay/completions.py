@@ -1,5 +1,6 @@
 """The responses of language models: their metrics, and retries before they have begun. completions.py CASE"""
 
+import itertools
 import json
 import random
 import select
@@ -44,7 +45,7 @@ def respond(relay, replicas, response, **where):
 
 def cut(chance, body):
     cuts = sorted({0, len(body), *chance.choices(range(len(body)), k=chance.choice([1, 300]))})
-    return STREAM + b"".join(chunk(body[begin:end]) for begin, end in zip(cuts, cuts[1:])) + END
+    return STREAM + b"".join(chunk(body[begin:end]) for begin, end in itertools.pairwise(cuts)) + END
 
 
 def tokens():
@@ -56,18 +57,19 @@ def tokens():
     for _ in range(80):
         texts = [text(chance, chance.choice([0, 1, 9])) for _ in range(chance.randrange(6))]
         count = sum(map(bool, texts))
-        usage = {"prompt_tokens": 99, "completion_tokens": count + chance.randrange(30), "completion_tokens_details": {"text": 5}}
+        reported = count + chance.randrange(30)
+        usage = {"prompt_tokens": 99, "completion_tokens": reported, "completion_tokens_details": {"text": 5}}
         if chance.random() < 0.3:
             whole = json.dumps({"choices": [{"text": "".join(texts)}], "usage": usage}, indent=chance.choice([None, 1])).encode()
             respond(relay, replicas, b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(whole), whole), target="/v1/completions?a=b")
-            expected += usage["completion_tokens"]
+            expected += reported
         else:
             forms = [lambda each: delta(content=each), lambda each: delta(content=None, reasoning_content=each),
                      lambda each: event({"choices": [{"text": each}]}), lambda each: delta(tool_calls=[{"function": {"arguments": each}}])]
             body = b': a "comment\n\n' + delta(role="assistant", content="") + b"".join(chance.choice(forms)(each) for each in texts)
             reports = chance.random() < 0.5
             respond(relay, replicas, cut(chance, body + event({"choices": [], "usage": usage}) * reports + b"data: [DONE]\n\n"))
-            expected += usage["completion_tokens"] if reports else count
+            expected += reported if reports else count
             streams += count > 0
         metrics = relay("metrics")
         assert (metrics["covey_app_tokens_total"][0], metrics["covey_app_first_token_seconds"][1]) == (expected, streams)
