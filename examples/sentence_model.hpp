@@ -82,7 +82,8 @@ private:
                 batch.token[at] = texts[text][position];
                 batch.pos[at] = static_cast<llama_pos>(position);
                 batch.seq_id[at][0] = static_cast<llama_seq_id>(text);
-                batch.n_seq_id[at] = batch.logits[at] = 1;
+                batch.n_seq_id[at] = 1;
+                batch.logits[at] = 1;
             }
         }
         const int status = llama_encode(m_context.get(), batch);

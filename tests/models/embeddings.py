@@ -39,7 +39,7 @@ def write_documents():
 
 
 def finished_parts():
-    return {file.name: file.stat().st_ino for file in Path().glob("**/*.parquet")}
+    return {file.name: file.stat().st_ino for file in Path().glob("**/*.parquet") if not file.name.startswith("_attempt")}
 
 
 def embed(model):

@@ -4,6 +4,8 @@
 #include <peerd/apps/app_records.hpp>
 #include <peerd/apps/app_reports.hpp>
 
+#include <covey/task/event.hpp>
+
 namespace peerd {
 
 /// Not thread-safe.
