@@ -63,7 +63,7 @@ def finetune():
     daemons = start_daemons(3, "--storage", os.path.abspath("storage"))
     peerd("secret", "set", "HF_TOKEN", stdin=TOKEN)
     run(PEERD, "submit", "-d", "--id", "tune", "--ranks", "2", *TRANSFORMERS, "--secret", "HF_TOKEN", "--env", "HF_ENDPOINT=" + hub,
-        "--threads", "1", "--files", "data.jsonl", "--volume", "run=checkpoints", "--volume", "tuned=tuned", "python", EXAMPLES / "finetune.py",
+        "--cpus", "1", "--files", "data.jsonl", "--volume", "run=checkpoints", "--volume", "tuned=tuned", "python", EXAMPLES / "finetune.py",
         "data.jsonl", "--model", "team/private", "--steps", "16", "--save-steps", "4", "--batch-size", "2")
     until(lambda: peerd("logs", "tune"), lambda log: "2 ranks start from team/private" in log, pause=1)
     until(lambda: peerd("volume", "list", "run"), lambda names: "trainer_state.json" in names, pause=1)
