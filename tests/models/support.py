@@ -49,6 +49,7 @@ def start_daemons(count, *options):
         daemon.address = daemon.wait_for("up")["address"]
         daemons[name] = daemon
     os.environ["COVEY_ADDRESS"] = daemons["a"].address
+    peerd("submit", "true")  # a lone daemon forms its store at the first request
     until(lambda: json.loads(peerd("state", "--json")), lambda found: [len(each["voters"]) for each in found] == [count] * count)
     return daemons
 
