@@ -21,6 +21,9 @@ parser.add_argument("--save-steps", type=int, default=50)
 parser.add_argument("--batch-size", type=int, default=4, help="of each rank")
 options = parser.parse_args()
 
+# Trainer resumes several CPU ranks on the device "cpu:0", which torch.load does not know.
+torch.serialization.register_package(11, lambda _: None, lambda storage, device: storage if device.startswith("cpu:") else None)
+
 tokenizer = AutoTokenizer.from_pretrained(options.model)
 tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token
 
