@@ -13,8 +13,7 @@ covey::task<void> embed_documents(covey::peer& self) {
     // [embed]
     const auto embedded =
         covey::data::read_documents(args[2]).map_batches<sentence_model>({.batch_size = 64, .cores = 1}, args[1], max_tokens);
-    // Small blocks make short partitions, which are the steps of the progress bar and of resuming.
-    co_await embedded.write_parquet(args[3], {.resume = true, .run = {.block_kib = 256, .show_progress = true}});
+    co_await embedded.write_parquet(args[3], {.resume = true, .run = {.show_progress = true}});
     // [/embed]
 }
 

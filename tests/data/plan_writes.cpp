@@ -92,6 +92,37 @@ TEST_CASE("a failed write leaves the old output, and a resumed one skips finishe
     CHECK(rows_seen == 0);
 }
 
+struct unreliable_model {
+    numbers operator()(std::span<const std::int64_t> rows) const {
+        numbers all;
+        for (const std::int64_t each : rows) all.push_back(unreliable(each));
+        return all;
+    }
+};
+
+TEST_CASE("a write through a pool keeps nearly all its work when it fails early", "[data]") {
+    constexpr std::int64_t count = 640;
+    group peers(1);
+    const temporary_directory folder;
+    for (std::int64_t n = 0; n < count; ++n) {
+        const std::string name = std::to_string(1000 + n) + ".parquet";
+        peers[0].run(data::from_rows(numbers{n}).write_parquet(folder.file("in/" + name)));
+    }
+    int outputs = 0;
+    for (const auto& source : {data::read<std::int64_t>(folder.file("in")), data::range(count), data::from_rows(first_numbers(count))}) {
+        const std::string out = folder.file("out" + std::to_string(++outputs));
+        CAPTURE(out);
+        const auto plan = source.map_batches<unreliable_model>({.batch_size = 4});
+        failing_row = count / 5;
+        CHECK_THROWS_WITH(peers[0].run(plan.write_parquet(out, {.resume = true})), Contains("the service is down"));
+        failing_row = -1;
+        data::run_statistics statistics;
+        peers[0].run(plan.write_parquet(out, {.resume = true, .run = {.statistics = &statistics}}));
+        CHECK(statistics.resumed_partitions >= 4);
+        CHECK((peers[0].run(data::read<std::int64_t>(out).collect()) == first_numbers(count)));
+    }
+}
+
 TEST_CASE("a write is not resumed with other values, options or aggregates", "[data]") {
     group peers(1);
     const temporary_directory folder;

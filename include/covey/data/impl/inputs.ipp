@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <map>
+#include <numeric>
 #include <set>
 #include <utility>
 
@@ -45,13 +46,20 @@ inline bool depends_on_engine(const physical_plan& what) {
     return what.stages.size() > 1;
 }
 
+inline bool uses_pool(const physical_plan& what) {
+    const auto has_pool = [](const branch& each) { return each.segments.size() > 1; };
+    return std::ranges::any_of(what.stages, [&has_pool](const stage_plan& each) { return std::ranges::any_of(each.branches, has_pool); });
+}
+
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
         fingerprint_list& hashes = run->fingerprints;
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
             hashes[i] = fnv1a(run->what.explanations[i]);
-            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], i + 1);
+            // The sixth engine differs from the fifth only in the partitions before a pool.
+            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], i == 5 ? i : i + 1);
+            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], i + 1);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -91,6 +99,12 @@ inline std::int64_t even_border(std::int64_t total, std::size_t index, std::size
 /// Returns the number of partitions for rows that can be cut anywhere.
 inline std::size_t even_partitions(const run_layout& layout, std::int64_t rows, std::int64_t blocks) noexcept {
     return static_cast<std::size_t>(std::max({std::min(rows, 4 * layout.workers), blocks, std::int64_t{1}}));
+}
+
+/// Returns the min number of partitions before a pool with this batch size, which is 0 if there is no pool. A model is slow for the size
+/// of its input, and partitions are the steps of progress, retries and resuming. Each still has a few full batches.
+inline std::int64_t pool_partitions(const run_layout& layout, std::int64_t rows, std::int64_t batch_size) noexcept {
+    return batch_size == 0 ? 1 : std::clamp<std::int64_t>(rows / batch_size / 4, 1, 32 * layout.workers);
 }
 
 // ---- files
@@ -210,6 +224,7 @@ struct scan_hints {
     std::vector<expression> early{};  ///< conditions from above a join that may be about this input
     const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
     bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
+    std::int64_t batch_size = 0;      ///< of the first pool that gets the rows, if there is one
 };
 
 inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* top) noexcept {
@@ -272,15 +287,20 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     for (const int index : shared.columns) fields.push_back(schema->field(index));
     bound_branch bound{.schema = save_schema(arrow::schema(fields)), .conditions = filter ? conjuncts_of(*filter).size() : 0};
     constexpr std::int64_t cost_of_opening = 4 << 10;
+    constexpr std::int64_t guessed_row_bytes = 256;
     std::vector<std::int64_t> sizes;
     sizes.reserve(splits.size());
+    std::int64_t rows = 0;
     for (const split& each : splits) {
+        rows += std::min<std::int64_t>(each.rows >= 0 ? each.rows : each.bytes / guessed_row_bytes, INT32_MAX);
         const std::int64_t wanted_bytes = each.bytes / std::max(schema->num_fields(), 1) * std::ssize(fields);
         bound.bytes += wanted_bytes;
         sizes.push_back((hints->prefers_few_tasks && all.format == file_format::parquet ? wanted_bytes : each.bytes) + cost_of_opening);
     }
+    const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run->layout, rows, hints->batch_size);
+    const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
-                                                             : plan_tasks(sizes, run->layout.workers, 4 * run->layout.sizes.block);
+                                                             : plan_tasks(sizes, run->layout.workers, size_max);
     bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
@@ -292,9 +312,10 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
 
 // ---- generated and stored rows
 
-inline bound_branch bind_range(const run_layout& layout, std::int64_t rows) {
+inline bound_branch bind_range(const run_layout& layout, std::int64_t rows, std::int64_t batch_size) {
     constexpr std::int64_t bytes_max = std::int64_t{1} << 50;  // so that sums do not overflow
-    const std::size_t count = even_partitions(layout, rows, divide_up(rows, layout.sizes.block / 8));
+    const std::size_t count =
+        even_partitions(layout, rows, std::max(divide_up(rows, layout.sizes.block / 8), pool_partitions(layout, rows, batch_size)));
     return {.partitions = count,
             .input_of =
                 [rows, count](std::size_t i) {

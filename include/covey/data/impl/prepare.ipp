@@ -185,19 +185,20 @@ private:
 
     task<bound_branch> bind_input(const branch* what, const sink* output) {
         const run_layout& layout = m_run->layout;
+        const std::int64_t batch_size = what->segments.size() > 1 ? what->segments[1].pool->options.batch_size : 0;
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
             const bool is_hashed = output->order.what == ordering::kind::hash;
-            scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what)};
+            scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what), batch_size};
             co_return co_await bind_scan(m_run.get(), scan, &hints);
         }
-        if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows);
+        if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows, batch_size);
         if (const auto* const stored = std::get_if<stored_node>(&what->input))
             co_return reading(bind_stored(stored->blocks, -1), *stored->blocks);
         if (const auto* const memory = std::get_if<memory_node>(&what->input)) {
             const set_ptr set = co_await on_workers(store_memory(memory, layout.sizes));
-            co_return reading(
-                bind_evenly(set, even_partitions(layout, total_rows(set->blocks()), total_bytes(set->blocks()) / layout.sizes.block)),
-                *set);
+            const std::int64_t rows = total_rows(set->blocks());
+            const std::int64_t count = std::max(total_bytes(set->blocks()) / layout.sizes.block, pool_partitions(layout, rows, batch_size));
+            co_return reading(bind_evenly(set, even_partitions(layout, rows, count)), *set);
         }
         const std::size_t number = std::get<exchange>(what->input).stages[0];
         bound_branches earlier = co_await bind_stage(number);
