@@ -68,6 +68,22 @@ TEST_CASE("libraries are shipped, except those that belong to the host") {
     CHECK_THROWS_WITH(peerd::collect_bundle(host.files.file("alone"), {}), Contains("libapps_answer.so: cannot open"));
 }
 
+TEST_CASE("the parts that a library loads with dlopen are shipped with it") {
+    bundle_host host;
+    std::string library = read_file(peerd::find_libraries(covey_test::program("apps_probe"), {}).at("libapps_answer.so"));
+    const std::string old_name = "libapps_answer.so";
+    const std::string name = "libmkl_rt.so.3";
+    library.replace(library.find(old_name), name.size() + 1, name.c_str(), name.size() + 1);
+    for (const std::string part : {"libmkl_avx2.so.3", "libiomp5.so", "libmkl_avx2.so.2", "libmkl_core.a", "libother.so.3"})
+        host.files.write("mkl/" + part, part);
+    fs::create_symlink("missing", host.files.file("mkl/libmkl_def.so.3"));
+    fs::create_symlink(host.files.write("mkl/" + name, library), host.files.file("libblas.so.3"));
+    peerd::bundle_options options;
+    options.libraries = {host.files.file("libblas.so.3")};
+    CHECK(host.run(options, R"(cd "${LD_LIBRARY_PATH%%:*}"; echo lib[bimo]*)") ==
+          "libblas.so.3 libiomp5.so libmkl_avx2.so.3 libmkl_rt.so.3\n");
+}
+
 TEST_CASE("each job gets its own copy of the shipped files") {
     bundle_host host;
     host.files.write("project/data/a.txt", "small");

@@ -91,6 +91,31 @@ void add_library_aliases(const std::string& file, std::map<std::string, std::str
     }
 }
 
+/// A library that loads parts of itself from its own folder with dlopen.
+struct library_family {
+    std::string_view main;       // the start of its name
+    std::string_view parts;      // the start of theirs, which have its version
+    std::string_view runtime{};  // another library that it loads
+};
+constexpr library_family library_families[] = {{"libmkl_rt.so", "libmkl_", "libiomp5.so"},
+                                               {"libmkl_core.so", "libmkl_"},
+                                               {"libcudnn.so", "libcudnn_"},
+                                               {"libnvrtc.so", "libnvrtc-builtins."}};
+
+std::string version_of_library(const std::string& name) { return name.substr(std::min(name.find(".so"), name.size())); }
+
+void add_library_parts(const std::string& file, std::map<std::string, std::string>& found) {
+    namespace fs = std::filesystem;
+    const std::string name = read_elf(file).soname;
+    const auto* const family = std::ranges::find_if(library_families, [&name](const auto& each) { return name.starts_with(each.main); });
+    if (family == std::end(library_families)) return;
+    for (const fs::directory_entry& each : fs::directory_iterator(fs::canonical(file).parent_path())) {
+        const std::string part = each.path().filename();
+        const bool is_part = part.starts_with(family->parts) && version_of_library(part).starts_with(version_of_library(name));
+        if ((is_part || part == family->runtime) && each.is_regular_file()) found.emplace(part, each.path());
+    }
+}
+
 }  // namespace
 
 elf_summary parse_elf(std::string_view bytes) {
@@ -158,6 +183,7 @@ std::map<std::string, std::string> find_libraries(const std::string& program, co
     const std::map<std::string, std::string> listed = found;
     add_library_aliases(program, found);
     for (const auto& [name, path] : listed) add_library_aliases(path, found);
+    for (const auto& [name, path] : listed) add_library_parts(path, found);
     return found;
 }
 

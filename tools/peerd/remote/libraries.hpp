@@ -32,6 +32,7 @@ library_source source_of_library(std::string_view name);
 bool host_has_library(const std::string& name);
 
 /// Returns the paths of the libraries that the loader finds for `program` and `plugins`, by each name that they are needed under.
+/// Adds the parts that well-known libraries load with dlopen.
 /// Runs the program's loader, but not the program. Throws std::runtime_error with the loader's message.
 std::map<std::string, std::string> find_libraries(const std::string& program, const std::vector<std::string>& plugins);
 
