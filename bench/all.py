@@ -25,6 +25,7 @@ ARGUMENTS = {
     "group_all_reduce": ["--links network"],  # its baseline uses TCP
     "mesh_real": ["--rounds 1"],
     "mesh_sim": ["--peers 100,1000 --seeds 2"],
+    "models": ["--run serving", "--run embedding"],
     "rl": ["--steps 4096"],
     "spread": ["", "", ""],  # it measures once
 }
@@ -53,6 +54,7 @@ SHORT_ARGUMENTS = {
     "map_sim": ["--peers 100"],
     "mesh_real": ["--rounds 1 --joins 2 --idle 10 --serf none"],
     "mesh_sim": ["--peers 100,1000 --seeds 1"],
+    "models": ["--run embedding --documents 1000 --repeat 1"],
     "object": ["--repeat 3"],
     "place": ["--rounds 1"],
     "place_sim": ["--peers 100 --seeds 2"],

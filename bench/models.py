@@ -133,6 +133,7 @@ def measure_embedding(count: int, repeat: int) -> list[Row]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--run", choices=["serving", "embedding"], help="default: both")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--documents", type=int, default=10000)
     parser.add_argument("--csv", type=Path, metavar="FILE", help="append the figures")
@@ -140,7 +141,9 @@ def main() -> None:
     if not all(file.exists() for file in (CHAT, SENTENCE, LLAMA, BIN / "embed_documents")):
         print("SKIPPED: this benchmark needs the models that `.ci/full models` downloads")
         sys.exit(77)
-    rows = measure_routing() + measure_generation(given.repeat) + measure_embedding(given.documents, given.repeat)
+    rows = [] if given.run == "embedding" else measure_routing() + measure_generation(given.repeat)
+    if given.run != "serving":
+        rows += measure_embedding(given.documents, given.repeat)
     if given.csv:
         append_rows(given.csv, rows)
 
