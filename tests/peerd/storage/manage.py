@@ -92,8 +92,20 @@ def round_trip(count, size):
     assert fetch(name + "2") == {"other": b"stays"}
 
 
+def check_other_build():
+    """A user's peerd need not be the daemons' build. This one differs in its GNU build id."""
+    image = bytearray(Path(PEERD).read_bytes())
+    image[image.index(b"\3\0\0\0GNU\0") + 8] ^= 1
+    write_tree(".", {"other-peerd": image, "text": b"same"})
+    os.chmod("other-peerd", 0o755)
+    peerd("volume", "put", "other", "text", program="./other-peerd")
+    assert peerd("volume", "get", "other", "text", "-", program="./other-peerd") == "same"
+    peerd("volume", "delete", "other", program="./other-peerd")
+
+
 def files():
     start("a")
+    check_other_build()
     assert listing("volume", "list") == listing("journal", "list") == listing("queue", "list") == []
     round_trip(300, (8 << 20) + 1)
     assert len(os.listdir("a/storage/volumes")) == 1

@@ -41,7 +41,7 @@ std::vector<storage_site> storage_client::sites() {
 }
 
 std::shared_ptr<remote_storage> storage_client::backend(const storage_site& site) {
-    if (!peer_of_daemon(self().members(), site.daemon)) {
+    if (!peer_of_daemon(self().mesh_members(), site.daemon)) {
         if (const covey::peer_id peer = peer_of_daemon(m_looking.view().members, site.daemon)) m_looking.wait_for(peer);
     }
     return std::make_shared<remote_storage>(self(), site.daemon, site.name);

@@ -74,7 +74,7 @@ covey::peer_id peer_of_daemon(const std::vector<covey::member>& members, daemon_
 remote_storage::reply remote_storage::ask(operation what, const std::string& key, covey::storage::bytes value) {
     // A daemon sends files only to the daemons that it trusts.
     const record_store* const records = m_self.services().get<service_slot<record_store>>()->service;
-    const covey::peer_id target = peer_of_daemon(records != nullptr ? records->daemons() : m_self.members(), m_daemon);
+    const covey::peer_id target = peer_of_daemon(records != nullptr ? records->daemons() : m_self.mesh_members(), m_daemon);
     std::string cause = "it is not running";
     try {
         if (target) return m_self.run(m_self.remote(covey::on(target, {.deadline = m_deadline}), use_storage, what, key, std::move(value)));
