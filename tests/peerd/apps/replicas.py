@@ -75,6 +75,9 @@ def draining():
     until(lambda: peerd("app", "logs", "web"), lambda log: log.count("stopped with requests in progress") >= 2)
     assert [each.getresponse().status for each in clients[:2]] == [502, 502]
 
+    Path("sick-loading").touch()
+    for key in ("model", "prompt"):
+        assert "got status 503" in deploy("loading", f"--min 1 --ready-limit 3 --route-by {key}", code=1)
     deploy("three", "--min 1 --health-timeout 4")  # a local app, which otherwise only has to listen
     [replica] = settled(1)
     os.kill(replica["pid"], signal.SIGSTOP)

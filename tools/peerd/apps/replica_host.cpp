@@ -97,7 +97,8 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.extras[ready_limit_extra] = std::to_string(build.ready_limit_s);
     spec.extras[health_timeout_extra] = std::to_string(options.health_timeout_s);
     if (app.is_local()) spec.extras[local_extra] = "1";
-    const bool need_only_listen = app.is_local() && !options.extras.contains(health_timeout_extra);
+    const bool has_engine = options.route_by == "model" || options.route_by == "prompt";  // it listens while it loads its model
+    const bool need_only_listen = app.is_local() && !has_engine && !options.extras.contains(health_timeout_extra);
     if (need_only_listen || !options.health.empty()) spec.extras[health_extra] = options.health == no_health_check ? "" : options.health;
     return spec;
 }
