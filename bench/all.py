@@ -25,7 +25,7 @@ ARGUMENTS = {
     "group_all_reduce": ["--links network"],  # its baseline uses TCP
     "mesh_real": ["--rounds 1"],
     "mesh_sim": ["--peers 100,1000 --seeds 2"],
-    "models": ["--run serving", "--run embedding"],
+    "models": ["--run serving", "--run embedding --repeat 1"],
     "rl": ["--steps 4096"],
     "spread": ["", "", ""],  # it measures once
 }

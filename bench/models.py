@@ -22,7 +22,9 @@ TOP = Path(__file__).resolve().parents[1]
 LLAMA = TOP / "build/tools/llama/bin"
 CHAT, SENTENCE = TOP / "build/models/chat.gguf", TOP / "build/models/sentence.gguf"
 WORDS = [word for word in (TOP / "LICENSE").read_text().split() if word.isalpha()]
-CONVERSATIONS, SLOTS, TURNS, PREFIX_WORDS, CLIENTS = 14, 8, 4, 400, 2
+CONVERSATIONS, SLOTS, TURNS, PREFIX_WORDS, CLIENTS = 10, 6, 4, 700, 2
+# Without AVX, llama.cpp's attention is five times slower per token in steps of fewer than 64.
+QUESTION_WORDS = 48
 Messages = list[dict[str, str]]
 
 
@@ -59,7 +61,10 @@ def stream(port: int, messages: Messages, tokens: int) -> tuple[str, float, floa
     began, first, answer = time.monotonic(), 0.0, ""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=600)
     connection.request("POST", "/v1/chat/completions", json.dumps(body))
-    for line in connection.getresponse():
+    response = connection.getresponse()
+    if response.status != 200:
+        raise RuntimeError(response.read().decode())
+    for line in response:
         if line.startswith(b"data: {"):
             answer += json.loads(line[6:])["choices"][0]["delta"].get("content") or ""
             first = first or (time.monotonic() - began if answer else 0)
@@ -73,13 +78,13 @@ def first_token_ms(routing: list[str], cache: list[str]) -> list[float]:
     """Each conversation is about a document of its own. In each round, all take one turn in a random order."""
     chance = random.Random(1)
     conversations = [[{"role": "system", "content": " ".join(chance.choices(WORDS, k=PREFIX_WORDS))}] for _ in range(CONVERSATIONS)]
-    engine = ["--threads", "1", "--parallel", str(SLOTS), "--ctx-size", str(SLOTS * 1024), *cache]
+    engine = ["--threads", "1", "--parallel", str(SLOTS), "--ctx-size", str(SLOTS * 1280), *cache]
     with cluster(1, tempfile.gettempdir()) as (mesh, _), ThreadPoolExecutor(CLIENTS) as clients:
         port, _ = deploy(mesh, 2, routing, engine)
 
         def take_turn(messages: Messages) -> float:
-            messages.append({"role": "user", "content": f"What does part {len(messages)} say?"})
-            answer, first, _ = stream(port, messages, 8)
+            messages.append({"role": "user", "content": f"What does part {len(messages)} say about this? {' '.join(WORDS[:QUESTION_WORDS])}"})
+            answer, first, _ = stream(port, messages, 2)
             messages.append({"role": "assistant", "content": answer})
             return 1000 * first
 
