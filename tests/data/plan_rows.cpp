@@ -214,6 +214,9 @@ TEST_CASE("bad input stops a run at its line, or is skipped and listed", "[data]
     CHECK(peers[0].run(data::read_text(file).limit(1).collect()) == std::vector<std::string>{"X;Y"});
     CHECK(peers[0].run(data::read_binary(file).collect()).at(0).path == file);
     CHECK(peers[0].run(data::read_documents(file).collect()).at(0).text.starts_with("X;Y\r\n1,5"));
+    for (const std::string name : {"_index.md", "_posts/a.md", "b.md", ".git/c.md"}) folder.write("site/" + name, name);
+    for (const char* path : {"site", "site/**/*.md"}) CHECK(peers[0].run(data::read_documents(folder.file(path)).count()) == 3);
+    CHECK(peers[0].run(data::read_text(folder.file("site")).count()) == 1);
 }
 
 }  // namespace covey_test_data_rows

@@ -17,7 +17,8 @@ inline constexpr std::string_view delta_log_name = "_delta_log";
 class file_finder {
 public:
     /// With `refuses_tables`, a folder that is a Delta table is an error: its files include rows that were deleted.
-    explicit file_finder(bool refuses_tables) : m_refuses_tables(refuses_tables) {}
+    /// With `keeps_underscores`, a name such as `_index.md` is not taken for a table's metadata.
+    file_finder(bool refuses_tables, bool keeps_underscores) : m_refuses_tables(refuses_tables), m_keeps_underscores(keeps_underscores) {}
 
     /// Adds a file, or the files below a folder.
     void add(const location& where, const arrow::fs::FileInfo& info) {
@@ -28,7 +29,7 @@ public:
             fail(where.path, "the folder is a Delta table, whose files include deleted rows; read it by itself, in the format `delta`");
         }
         for (const auto& [name, entry] : entries) {
-            if (!is_hidden(name)) add(where / name, entry);
+            if (!skips(name)) add(where / name, entry);
         }
     }
 
@@ -40,7 +41,7 @@ public:
         if (any_depth && glob.size() == 1) return add(folder, arrow::fs::FileInfo(folder.native(), arrow::fs::FileType::Directory));
         if (any_depth) add_matches(folder, glob.subspan(1));
         for (const auto& [name, entry] : entries) {
-            if (is_hidden(name) && name.front() != pattern.front()) continue;
+            if (skips(name) && name.front() != pattern.front()) continue;
             if (name != pattern && ::fnmatch(pattern.c_str(), name.c_str(), 0) != 0) continue;
             if (glob.size() == 1) {
                 add(folder / name, entry);
@@ -69,6 +70,10 @@ private:
         std::set<std::string> names;
         schema_ptr columns;
     };
+
+    bool skips(std::string_view name) const {
+        return m_keeps_underscores ? name.starts_with('.') || name.starts_with("_covey_") : is_hidden(name);
+    }
 
     static bool is_link_cycle(const location& folder) {
         std::error_code error;
@@ -130,6 +135,7 @@ private:
     }
 
     bool m_refuses_tables;
+    bool m_keeps_underscores;
     std::map<std::string, entry_map> m_folders;
     std::set<std::string> m_checked;
     std::map<std::string, committed_folder> m_committed;

@@ -23,7 +23,7 @@ inline void add_files(const source& from, const std::string& text, std::vector<i
     const std::size_t written = written_part(text, where);
     const std::size_t wildcard = where.path.find_first_of("*?[", written);
     const arrow::fs::FileInfo info = where.info();
-    file_finder finder(from.format == file_format::automatic || from.format == file_format::parquet);
+    file_finder finder(from.format == file_format::automatic || from.format == file_format::parquet, from.format == file_format::documents);
     if (info.IsFile() || info.IsDirectory()) {
         finder.add(where, info);
         if (finder.files().empty()) fail(where.path, "the folder has no files, apart from names that start with . or _; check the path");
