@@ -11,8 +11,8 @@ covey::task<void> embed_documents(covey::peer& self) {
     const int max_tokens = args.size() == 5 ? std::stoi(args[4]) : 256;
 
     // [embed]
-    const auto embedded =
-        covey::data::read_documents(args[2]).map_batches<sentence_model>({.batch_size = 64, .cores = 1}, args[1], max_tokens);
+    const auto documents = covey::data::read_documents(args[2], {.on_bad_input = covey::data::bad_input::skip});
+    const auto embedded = documents.map_batches<sentence_model>({.batch_size = 64, .cores = 1}, args[1], max_tokens);
     co_await embedded.write_parquet(args[3], {.resume = true, .run = {.show_progress = true}});
     // [/embed]
 }
