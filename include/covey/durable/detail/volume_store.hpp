@@ -12,7 +12,7 @@ namespace covey::durable::detail {
 
 inline constexpr std::string_view version_prefix = "versions/";
 inline constexpr std::string_view chunk_prefix = "chunks/";
-/// With a job's unique name appended: an empty blob, by which `peerd volume delete` knows that the job has mounted the volume.
+/// With a job's unique name appended: an empty blob, by which `peerd volume remove` knows that the job has mounted the volume.
 inline constexpr std::string_view user_prefix = "users/";
 /// An empty blob that exists while the volume is being deleted.
 inline constexpr std::string_view deleting_key = "deleting";

@@ -22,7 +22,7 @@ std::uint64_t cost_of_delta(bytes_view delta) { return std::max<std::uint64_t>(d
 task<void> volume_store::refresh() {
     const bool is_deleting = co_await m_store.exists(deleting_key);
     if (is_deleting)
-        throw storage::storage_error(m_store.location() + " is being deleted; if that was interrupted, run `peerd volume delete` again");
+        throw storage::storage_error(m_store.location() + " is being deleted; if that was interrupted, run `peerd volume remove` again");
     std::uint64_t present = m_version;
     for (std::uint64_t stride = 1; stride != 0;) {
         const bool exists = co_await m_store.exists(numbered_key(version_prefix, present + stride));
