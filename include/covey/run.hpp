@@ -11,7 +11,7 @@ namespace covey {
 namespace detail {
 
 /// `main_function`, if any, runs on the calling thread after `main_task`.
-int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults,
+int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, const peer_config& defaults,
                 unique_function<int(peer&)> main_function = {});
 
 }  // namespace detail

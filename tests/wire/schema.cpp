@@ -55,7 +55,7 @@ namespace {
 /// Two versions of one struct: their names differ as well, so only what is folded beside the name is compared.
 template <class T>
 std::uint64_t members_only() {
-    return covey::wire::detail::fold_schemas(0, {&typeid(T), nullptr}, covey::wire::member_types<T>{});
+    return covey::wire::detail::schema_of<void, covey::wire::member_types<T>>::hash(nullptr);
 }
 struct before {
     int a;

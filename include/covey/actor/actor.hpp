@@ -53,7 +53,8 @@ public:
         if constexpr (method::fits && method::signature::gives_stream) {
             return start_stream<M>(options, detail::with_own_elements(typename method::values(std::forward<Args>(args)...)));
         } else if constexpr (method::fits) {
-            return start<M, method>(options, std::forward<Args>(args)...);
+            return method::calls::call(m_handle, method::template describe<T, M>(), method::template server<T, M>(), options,
+                                       std::forward<Args>(args)...);
         } else if constexpr (method::has_futures) {
             auto send = [self = *this, options](auto&&... each) {
                 return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
@@ -73,7 +74,8 @@ public:
         using method = check<M, Args&&...>;
         static_assert(!method::signature::gives_stream, "covey: tell() cannot call a method that returns a stream: use call()");
         if constexpr (method::fits && !method::signature::gives_stream) {
-            return start_tell<M, method>(std::forward<Args>(args)...);
+            return method::calls::tell(m_handle, &method::template open<T, M>, method::template server<T, M>(),
+                                       std::forward<Args>(args)...);
         } else if constexpr (method::has_futures) {
             auto send = [self = *this](auto&&... each) { return self.template tell<M>(std::forward<decltype(each)>(each)...); };
             return detail::start_when_ready<void>(std::move(send), std::type_identity<typename method::values>(),
@@ -86,50 +88,46 @@ public:
 
     /// It does what it was told before, runs `on_stop`, and ends, whoever has handles; calls after that throw errc::actor_lost. Ends at once if it has ended.
     task<void> stop() const {
-        if (m_named != nullptr) return detail::end_named(m_named);
-        if (m_here != nullptr) return detail::stop_here(m_here);
-        return detail::stop_there(m_there);
+        if (m_handle.named != nullptr) return detail::end_named(m_handle.named);
+        if (m_handle.local != nullptr) return detail::stop_here(m_handle.local);
+        return detail::stop_there(m_handle.remote);
     }
 
     /// Waits for its end, and says how that came: `actor_end end = co_await a.terminated()`. Restarts of an actor with a name are none. The handle keeps it
     /// alive meanwhile, so an actor that nobody stops ends with its peer. Throws errc::shut_down when this peer closes.
     task<actor_end> terminated() const {
-        if (m_named != nullptr) return detail::terminated_named(m_named);
-        if (m_here != nullptr) return detail::terminated_here(m_here);
-        return detail::terminated_there(m_there);
+        if (m_handle.named != nullptr) return detail::terminated_named(m_handle.named);
+        if (m_handle.local != nullptr) return detail::terminated_here(m_handle.local);
+        return detail::terminated_there(m_handle.remote);
     }
 
     /// Where it lives; for one with a name: where it was when this peer last knew.
-    peer_id where() const noexcept {
-        if (m_here != nullptr) return m_here->home().self();
-        if (m_named != nullptr) return detail::holder_of(*m_named);
-        return m_there != nullptr ? detail::id_of(*m_there).owner : peer_id{};
-    }
+    peer_id where() const noexcept { return m_handle.where(); }
     /// From now on this handle refers to nothing.
     void release() noexcept { *this = {}; }
-    explicit operator bool() const noexcept { return m_here != nullptr || m_there != nullptr || m_named != nullptr; }
+    explicit operator bool() const noexcept { return static_cast<bool>(m_handle); }
     /// That others find it by; empty: it has none.
-    std::string_view name() const noexcept { return m_named != nullptr ? std::string_view(detail::name_of(*m_named)) : std::string_view(); }
+    std::string_view name() const noexcept {
+        return m_handle.named != nullptr ? std::string_view(detail::name_of(*m_handle.named)) : std::string_view();
+    }
 
     /// Whether both refer to the same actor.
     friend bool operator==(const actor& a, const actor& b) noexcept { return (a <=> b) == 0; }
     friend std::strong_ordering operator<=>(const actor& a, const actor& b) noexcept {
-        if (const auto here = std::compare_three_way{}(a.m_here.get(), b.m_here.get()); here != 0) return here;
+        if (const auto here = std::compare_three_way{}(a.m_handle.local.get(), b.m_handle.local.get()); here != 0) return here;
         if (const auto name = a.name() <=> b.name(); name != 0) return name;
         return a.there() <=> b.there();
     }
 
     /// For the library.
-    explicit actor(std::shared_ptr<detail::actor_state> here) noexcept : m_here(std::move(here)) {}
+    explicit actor(std::shared_ptr<detail::actor_state> here) noexcept : m_handle(std::move(here)) {}
     /// For the library. @{
-    explicit actor(std::shared_ptr<detail::object_state> object) {
-        if (object == nullptr) return;
-        m_here = detail::actor_state::from_object(*object);
-        if (m_here == nullptr) m_there = std::move(object);
-    }
-    explicit actor(std::shared_ptr<detail::named_handle> named) noexcept : m_named(std::move(named)) {}
-    const std::shared_ptr<detail::named_handle>& named() const noexcept { return m_named; }
-    std::shared_ptr<detail::object_state> as_object() const { return m_here != nullptr ? m_here->as_object() : m_there; }
+    explicit actor(std::shared_ptr<detail::object_state> object) : m_handle(std::move(object)) {}
+    explicit actor(detail::actor_handle any) noexcept : m_handle(std::move(any)) {}
+    const detail::actor_handle& handle() const noexcept { return m_handle; }
+    explicit actor(std::shared_ptr<detail::named_handle> named) noexcept : m_handle(std::move(named)) {}
+    const std::shared_ptr<detail::named_handle>& named() const noexcept { return m_handle.named; }
+    std::shared_ptr<detail::object_state> as_object() const { return m_handle.as_object(); }
     /// @}
 
 private:
@@ -147,109 +145,18 @@ private:
         static_assert(detail::are_not_braced<Args...>());
     };
 
-    template <auto M, class Method, class... Args>
-    task<typename Method::result> start(call_options options, Args&&... args) const {
-        using values = typename Method::values;
-        if (m_here != nullptr) {
-            auto running = Method::template call_here<T, M>(m_here, values(std::forward<Args>(args)...));
-            return options.deadline > duration::zero() ? timeout(std::move(running), options.deadline) : std::move(running);
-        }
-        if (m_named != nullptr)
-            return call_named<M, typename Method::result>(detail::named_call(m_named, options),
-                                                          detail::with_own_elements(values(std::forward<Args>(args)...)));
-        if (m_there == nullptr) return refers_to_nothing<typename Method::result>();
-        const task_context* const running = detail::running_context();
-        options.target = detail::id_of(*m_there).owner;
-        const detail::numbered_actor to{detail::id_of(*m_there).number, running != nullptr ? running->turn : nullptr};
-        return remote(options, serve<M>, to, std::forward<Args>(args)...);
-    }
-
     template <auto M>
     auto start_stream(const call_options& options, typename detail::method_of<decltype(M)>::values values) const {
         using method = detail::streaming_method<T, M>;
-        auto items = m_here != nullptr    ? method::read_local(m_here, std::move(values))
-                     : m_named != nullptr ? method::read_named(detail::named_call(m_named, options), std::move(values))
-                                          : method::read_remote(m_there, options, std::move(values));
+        auto items = m_handle.local != nullptr   ? method::read_local(m_handle.local, std::move(values))
+                     : m_handle.named != nullptr ? method::read_named(detail::named_call(m_handle.named, options), std::move(values))
+                                                 : method::read_remote(m_handle.remote, options, std::move(values));
         return options.deadline > duration::zero() ? detail::with_time_limit(std::move(items), options.deadline) : std::move(items);
     }
 
-    template <auto M, class Method, class... Args>
-    task<void> start_tell(Args&&... args) const {
-        using values = typename Method::values;
-        if (m_here != nullptr) return tell_here<M>(m_here, detail::with_own_elements(values(std::forward<Args>(args)...)));
-        if (m_named != nullptr)
-            return tell_named<M, typename Method::result>(m_named, detail::with_own_elements(values(std::forward<Args>(args)...)));
-        if (m_there == nullptr) return refers_to_nothing<void>();
-        return covey::tell(on(detail::id_of(*m_there).owner), serve<M>, detail::numbered_actor{detail::id_of(*m_there).number, nullptr},
-                           std::forward<Args>(args)...);
-    }
+    detail::object_id there() const noexcept { return m_handle.remote != nullptr ? detail::id_of(*m_handle.remote) : detail::object_id{}; }
 
-    detail::object_id there() const noexcept { return m_there != nullptr ? detail::id_of(*m_there) : detail::object_id{}; }
-
-    template <auto M>
-    static constexpr auto serve = fn<&detail::method_of<decltype(M)>::template serve_method<T, M>>;
-
-    /// Until it is answered.
-    template <auto M, class R>
-    static task<R> call_named(detail::named_call call, typename detail::method_of<decltype(M)>::values values) {
-        const task_context& context = co_await get_context();
-        const actor_turn* const turn = context.turn;
-        constexpr auto function = serve<M>;
-        for (;;) {
-            const call_options each = co_await call.next();
-            try {
-                auto some = detail::copied_or_moved(values, true);
-                const auto send = [&](auto&... all) {
-                    return detail::start_remote<detail::awaited_call, std::decay_t<decltype(function)>>(
-                        each, function, call.travelling(turn), std::move(all)...);
-                };
-                task<R> attempt = call.limit(std::apply(send, some), each.deadline);
-                if constexpr (std::is_void_v<R>) {
-                    co_await std::move(attempt);
-                    call.is_answered();
-                    co_return;
-                } else {
-                    R result = co_await std::move(attempt);
-                    call.is_answered();
-                    co_return result;
-                }
-            } catch (const detail::received_exception&) {
-                call.is_answered();
-                throw;
-            } catch (const remote_error&) {
-                call.is_answered();
-                throw;
-            } catch (const error& e) {
-                // An argument that cannot be copied has gone with the first attempt.
-                if constexpr (!wire::copyable<typename detail::method_of<decltype(M)>::values>) throw;
-                call.failed(e);
-            }
-        }
-    }
-    template <auto M, class R>
-    static task<void> tell_named(std::shared_ptr<detail::named_handle> to, typename detail::method_of<decltype(M)>::values values) {
-        wire::detail::unshare_each(values);
-        co_await detail::room_of(*to).acquire();
-        detail::named_call call(to, {});
-        call.begin();
-        detail::run_told(to, call_named<M, R>(std::move(call), std::move(values)));
-    }
-
-    template <class R>
-    static task<R> refers_to_nothing() {
-        throw error(errc::bad_argument, "empty actor handle: it was default-constructed, released or moved from");
-        co_await schedule();  // which makes it a coroutine: it throws where it is awaited
-    }
-    template <auto M>
-    static task<void> tell_here(std::shared_ptr<detail::actor_state> to, typename detail::method_of<decltype(M)>::values values) {
-        wire::detail::unshare_each(values);
-        if (!to->room().try_acquire()) co_await to->wait_for_room();
-        to->write(&detail::method_of<decltype(M)>::template open<T, M>, detail::for_letter(std::move(values)));
-    }
-
-    std::shared_ptr<detail::actor_state> m_here;  // one of these, or none
-    std::shared_ptr<detail::object_state> m_there;
-    std::shared_ptr<detail::named_handle> m_named;
+    detail::actor_handle m_handle;
 };
 
 }  // namespace covey
@@ -260,19 +167,10 @@ struct covey::wire::layout<covey::actor<T>> {
 
     template <class Out>
     static void save(Out& out, const covey::actor<T>& a) {
-        out(std::string(a.name()));
-        if (a.named() == nullptr) layout<covey::detail::any_object>::save(out, {a.as_object()});
+        covey::detail::save_actor(out, a.handle());
     }
     template <class In>
     static void load(In& in, covey::actor<T>& a) {
-        std::string name;
-        in(name);
-        if (!name.empty()) {
-            a = covey::actor<T>(covey::detail::read_named(name));
-            return;
-        }
-        covey::detail::any_object any;
-        layout<covey::detail::any_object>::load(in, any);
-        a = covey::actor<T>(std::move(any.state));
+        a = covey::actor<T>(covey::detail::load_actor(in));
     }
 };

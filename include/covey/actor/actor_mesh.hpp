@@ -3,6 +3,8 @@
 
 #include <covey/actor/actor.hpp>
 #include <covey/actor/actor_options.hpp>
+#include <covey/actor/detail/mesh_call.hpp>
+#include <covey/actor/detail/mesh_factory.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
@@ -38,111 +40,6 @@ class actor_mesh;
 
 namespace detail {
 
-// ---- what travels
-
-/// Why a member has no value.
-struct member_failure {
-    std::uint16_t code = 0;  ///< of a covey::error; 0: the method has thrown
-    std::string type;        ///< what it has thrown
-    std::string text;
-    peer_id peer;
-};
-template <class R>
-using member_answer = std::variant<member_failure, value_or_monostate<R>>;
-
-/// The members that live at one peer, by their numbers there.
-struct mesh_stop {
-    peer_id peer;
-    std::vector<std::uint64_t> actors;
-};
-/// What a peer is asked to do: to call those that it has, and to pass the call on.
-struct mesh_route {
-    std::vector<std::uint64_t> here;
-    std::vector<mesh_stop> beyond;
-    std::vector<turn_mark> before;  ///< see actor_turn
-    covey::priority priority = covey::priority::normal;
-};
-
-/// What one peer is to make of a mesh.
-struct mesh_share {
-    peer_id peer;
-    std::uint32_t mailbox = 0;
-    std::uint32_t of = 0;               ///< so many has the mesh
-    std::vector<std::uint32_t> places;  ///< of these in it
-};
-
-// ---- what does not depend on types
-
-/// In a handler: of what is handled, at this peer.
-member_failure caught_member_failure(peer_id self);
-/// Of a handle that refers to nothing, or an actor that is not there any more.
-member_failure no_such_member();
-/// Of those that a peer should have called, for which `why` is known: they may have run, too.
-member_failure lost_behind(const member_failure& why, peer_id lost);
-bool has_surely_not_run(const member_failure& why) noexcept;
-std::exception_ptr exception_of(const member_failure& why);
-
-/// What holds for all calls that one call of a mesh consists of.
-struct mesh_terms {
-    call_options options;
-    std::vector<turn_mark> before;
-};
-/// Of a caller; what else the options say is for calls of one peer.
-mesh_terms mesh_terms_of(const call_options& options, const task_context& caller);
-/// Of a peer that was called. Its calls have a little less time than it has, so that it can still say who was in time.
-mesh_terms mesh_terms_of(const mesh_route& route, const task_context& served);
-
-/// Where the members are. Those without an id are called by their handles.
-struct mesh_plan {
-    std::vector<std::size_t> order;  ///< the places of the members: first those without an id, then as they come in `stops`
-    std::size_t by_handle = 0;       ///< how many those are
-    std::vector<mesh_stop> stops;
-};
-mesh_plan plan_mesh_call(const std::vector<object_id>& members);
-
-/// So many peers each peer calls itself.
-inline constexpr std::size_t mesh_branches_max = 8;
-/// Peers that are reached over the first of them, and where the answers of their members go.
-struct mesh_branch {
-    std::span<const mesh_stop> stops;
-    std::size_t first = 0;
-    std::size_t actors = 0;
-};
-std::vector<mesh_branch> mesh_branches_of(std::span<const mesh_stop> stops);
-std::size_t actors_at(std::span<const mesh_stop> stops) noexcept;
-mesh_route route_over_first(std::span<const mesh_stop> stops, const mesh_terms& terms);
-
-/// Null for those that are not there, or of another type.
-std::vector<std::shared_ptr<actor_state>> find_members_here(call_service& calls, const std::vector<std::uint64_t>& numbers,
-                                                            const std::type_info& type);
-
-/// Throws errc::bad_argument for options that cannot be meant for many.
-std::vector<mesh_share> spread_mesh(call_service& calls, const actor_options& options, std::uint64_t n);
-/// In a handler: throws the same again, with the place of the one that could not be made.
-[[noreturn]] void rethrow_for_member_made(std::uint32_t place, std::uint32_t of);
-
-// ---- a call
-
-/// As an argument travels that several peers are sent: large numbers as a view, so that nobody copies them for each.
-template <class Parameter>
-struct mesh_argument {
-    using type = Parameter;
-};
-template <class Parameter>
-    requires wire::is_numbers<Parameter>
-struct mesh_argument<Parameter> {
-    using type = std::span<const typename Parameter::value_type>;
-};
-/// As the method takes it.
-template <class Parameter, class Arg>
-decltype(auto) member_argument(const Arg& arg) {
-    if constexpr (std::is_convertible_v<const Arg&, wire::kept_t<Parameter>>) {
-        return static_cast<const Arg&>(arg);
-    } else {
-        return Parameter(arg.begin(), arg.end());
-    }
-}
-
 /// The calls of one method, or what it is told. `Ps`: its parameters.
 template <class T, auto M, bool Tells, class Parameters = typename method_of<decltype(M)>::signature::parameters>
 struct mesh_method;
@@ -150,10 +47,7 @@ struct mesh_method;
 template <class T, auto M, bool Tells, class... Ps>
 struct mesh_method<T, M, Tells, std::tuple<Ps...>> {
     using method = method_of<decltype(M)>;
-    using value = std::conditional_t<Tells, void, typename method::result>;
-    using answer = member_answer<value>;
-    template <class... Args>
-    using arguments = std::tuple<const Args&...>;  // which lie in the frame of who began all this
+    using calls = mesh_calls<typename method::calls, Tells, std::decay_t<Ps>...>;
 
     template <class... Args>
     static constexpr bool check() {
@@ -168,226 +62,29 @@ struct mesh_method<T, M, Tells, std::tuple<Ps...>> {
     }
 
     /// Gives the outcomes in the order of the members.
-    static task<std::vector<member_result<value>>> run(std::vector<actor<T>> members, call_options options,
-                                                       typename method::values values) {
-        const task_context& around = co_await get_context();
-        const mesh_terms terms = mesh_terms_of(options, around);
-        const mesh_plan plan = plan_mesh_call(ids_of(members, calls_of(around).self()));
-        std::vector<actor<T>> by_handle;
-        for (std::size_t i = 0; i < plan.by_handle; ++i) by_handle.push_back(members[plan.order[i]]);
-        const auto refer = [](auto&... each) {
-            return std::tuple<const std::remove_reference_t<decltype(given(each))>&...>(given(each)...);
-        };
-        const auto args = std::apply(refer, values);
-        std::vector<answer> answers = co_await call_all(std::move(by_handle), plan.stops, terms, args);
-        std::vector<member_result<value>> results(members.size());
-        for (std::size_t i = 0; i < answers.size(); ++i) {
-            member_result<value>& out = results[plan.order[i]];
-            if (answers[i].index() == 1) {
-                out = member_result<value>(std::get<1>(std::move(answers[i])));
-            } else {
-                out = member_result<value>(exception_of(std::get<0>(answers[i])));
-            }
-        }
-        co_return results;
+    static auto run(const std::vector<actor<T>>& members, const call_options& options, typename method::values&& values) {
+        return calls::run(describe(), handles_of(members), options, std::move(values));
     }
 
 private:
-    static std::vector<object_id> ids_of(const std::vector<actor<T>>& members, peer_id self) {
-        std::vector<object_id> ids(members.size());
-        for (std::size_t i = 0; i < members.size(); ++i) {
-            // One with a name may be elsewhere when it is called: its handle knows how to follow it.
-            if (members[i] && members[i].named() == nullptr && members[i].where() != self) ids[i] = id_of(*members[i].as_object());
-        }
-        return ids;
+    /// What a peer does for another one. Builds match it by name.
+    static task<typename calls::answers> serve(mesh_route route, const typename mesh_argument<std::decay_t<Ps>>::type&... args) {
+        return calls::serve(describe(), std::move(route), std::addressof(args)...);
     }
 
-    /// What a peer does for another one. Answers for those here, and then for those beyond.
-    static task<std::vector<answer>> serve(mesh_route route, const typename mesh_argument<std::decay_t<Ps>>::type&... args) {
-        const task_context& around = co_await get_context();
-        const mesh_terms terms = mesh_terms_of(route, around);
-        std::vector<actor<T>> here;
-        for (auto& each : find_members_here(calls_of(around), route.here, typeid(T))) here.emplace_back(std::move(each));
-        const actor_turn before{.outer = nullptr, .actor = nullptr, .number = 0, .before = &route.before};
-        task_context inner = around;
-        inner.turn = &before;
-        const std::tuple<const typename mesh_argument<std::decay_t<Ps>>::type&...> all(args...);
-        task<std::vector<answer>> running = call_all(std::move(here), route.beyond, terms, all);
-        co_return co_await with_context(running, inner);
-    }
-
-    template <class... Args>
-    static task<std::vector<answer>> call_all(std::vector<actor<T>> here, std::span<const mesh_stop> beyond, const mesh_terms& terms,
-                                              const std::tuple<const Args&...>& args) {
-        std::vector<answer> answers(here.size() + actors_at(beyond));
-        const std::span<answer> out(answers);
-        std::vector<task<void>> all;
-        if (!beyond.empty()) all.push_back(pass_on(beyond, terms, args, out.subspan(here.size())));
-        for (std::size_t i = 0; i < here.size(); ++i) {
-            if (here[i]) {
-                all.push_back(call_one(here[i], terms, args, out[i]));
-            } else {
-                out[i].template emplace<0>(no_such_member());
-            }
-        }
-        co_await when_all(std::move(all));
-        co_return answers;
-    }
-
-    template <class... Args>
-    static task<void> call_one(const actor<T>& member, const mesh_terms& terms, const std::tuple<const Args&...>& args, answer& out) {
-        const task_context& around = co_await get_context();
-        try {
-            const auto begin = [&](const auto&... each) {
-                return begin_one(member, terms.options, member_argument<std::decay_t<Ps>>(each)...);
-            };
-            task<value> running = std::apply(begin, args);
-            if constexpr (std::is_void_v<value>) {
-                co_await std::move(running);
-                out.template emplace<1>();
-            } else {
-                out.template emplace<1>(co_await std::move(running));
-            }
-        } catch (...) {
-            out.template emplace<0>(caught_member_failure(member.where()));
-        }
-        // Asked to stop are all of them, so this is no outcome of that one's.
-        if (around.stop.stop_requested()) throw stopped{};
-    }
-    template <class... Args>
-    static task<value> begin_one(const actor<T>& member, const call_options& options, Args&&... args) {
-        if constexpr (Tells) {
-            task<void> told = member.template tell<M>(std::forward<Args>(args)...);
-            return options.deadline > duration::zero() ? timeout(std::move(told), options.deadline) : std::move(told);
-        } else {
-            return member.template call_with<M>(options, std::forward<Args>(args)...);
-        }
-    }
-
-    template <class... Args>
-    static task<void> pass_on(std::span<const mesh_stop> stops, const mesh_terms& terms, const std::tuple<const Args&...>& args,
-                              std::span<answer> out) {
-        std::vector<task<void>> all;
-        for (const mesh_branch& b : mesh_branches_of(stops))
-            all.push_back(call_branch(b.stops, terms, args, out.subspan(b.first, b.actors)));
-        co_await when_all(std::move(all));
-    }
-
-    /// Calls the first of these peers, which passes it on to the others. If that surely has done nothing they are called from here.
-    template <class... Args>
-    static task<void> call_branch(std::span<const mesh_stop> stops, const mesh_terms& terms, const std::tuple<const Args&...>& args,
-                                  std::span<answer> out) {
-        const task_context& around = co_await get_context();
-        const mesh_stop& first = stops.front();
-        member_failure why;
-        try {
-            const call_options options = on(first.peer, terms.options);
-            const mesh_route way = route_over_first(stops, terms);
-            const auto begin = [&](const auto&... each) { return remote(options, fn<&serve>, way, each...); };
-            task<std::vector<answer>> running = std::apply(begin, args);
-            std::vector<answer> answers = co_await std::move(running);
-            if (answers.size() != out.size())
-                throw error(errc::bad_message, "a peer replied for the wrong members of an actor mesh", first.peer);
-            std::move(answers.begin(), answers.end(), out.begin());
-            co_return;
-        } catch (...) {
-            why = caught_member_failure(first.peer);
-        }
-        if (around.stop.stop_requested()) throw stopped{};
-        std::fill_n(out.begin(), first.actors.size(), answer(std::in_place_index<0>, why));
-        const std::span<answer> behind = out.subspan(first.actors.size());
-        if (!has_surely_not_run(why)) {
-            std::fill(behind.begin(), behind.end(), answer(std::in_place_index<0>, lost_behind(why, first.peer)));
-        } else if (!behind.empty()) {
-            co_await pass_on(stops.subspan(1), terms, args, behind);
-        }
+    static typename calls::method describe() noexcept {
+        letter::function opener = nullptr;
+        if constexpr (Tells) opener = &method::template open<T, M>;
+        return {&method::template describe<T, M>(), opener, method::template server<T, M>(), call_target<fn_t<&serve>>::erase({})};
     }
 };
 
-// ---- to make one
-
-template <class T, class... Args>
-task<actor<T>> make_member(std::uint32_t mailbox, std::uint32_t place, std::uint32_t of, std::tuple<Args...> args) {
-    try {
-        co_return co_await make_actor_here<T>(mailbox, std::move(args));
-    } catch (...) {
-        rethrow_for_member_made(place, of);
-    }
-}
-
-/// Those of one peer.
-template <class T, class... Args>
-task<std::vector<actor<T>>> make_members(mesh_share share, const Args&... args) {
-    std::vector<task<actor<T>>> all;
-    for (const std::uint32_t place : share.places)
-        all.push_back(make_member<T>(share.mailbox, place, share.of, std::tuple<Args...>(args...)));
-    co_return co_await when_all(std::move(all));
-}
-
-/// One of the coroutines that share the peers: takes the next one until there is none, or one has failed.
-template <class T, class... Args>
-task<void> make_shares(const std::vector<mesh_share>& shares, actor_options options, const std::tuple<Args...>& args,
-                       std::vector<actor<T>>& made, std::vector<std::exception_ptr>& failures, std::atomic<std::size_t>& next) {
-    const task_context& around = co_await get_context();
-    const bool outlives_peer = options.restarts != 0 || options.replicas != 0;
-    for (;;) {
-        const std::size_t i = next.fetch_add(1, std::memory_order_relaxed);
-        if (i >= shares.size()) co_return;
-        const mesh_share& share = shares[i];
-        try {
-            if (outlives_peer) {
-                options.target = share.peer;
-                made[share.places.front()] = co_await spawn_any<T>(options, args);
-            } else {
-                const auto begin = [&](const auto&... each) {
-                    return remote(on(share.peer), fn<make_members<T, Args...>>, share, each...);
-                };
-                task<std::vector<actor<T>>> running = std::apply(begin, args);
-                std::vector<actor<T>> some = co_await std::move(running);
-                for (std::size_t k = 0; k < std::min(some.size(), share.places.size()); ++k) made[share.places[k]] = std::move(some[k]);
-            }
-        } catch (const std::exception& e) {
-            // Those that a peer makes together it names itself.
-            const bool needs_name = outlives_peer || as_remote_error(e) == nullptr;
-            failures[i] = needs_name ? caught([&] { rethrow_for_member_made(share.places.front(), share.of); }) : std::current_exception();
-        } catch (...) {
-            failures[i] = caught([&] { rethrow_for_member_made(share.places.front(), share.of); });
-        }
-        if (around.stop.stop_requested()) throw stopped{};
-        if (failures[i] != nullptr) next.store(shares.size(), std::memory_order_relaxed);
-    }
-}
-
-/// One that may begin anew would be there for a while after its last handle.
-template <class T>
-task<void> end_member(actor<T> member) {
-    try {
-        if (member && member.named() != nullptr) co_await member.stop();
-    } catch (const std::exception&) {
-        // It ends without that, too.
-    }
-}
-
-/// None is asked to stop when another one fails: a handle that nobody reads any more would keep its actor for a while.
 template <class T, class... Args>
 task<actor_mesh<T>> make_mesh(actor_options options, std::uint64_t n, std::tuple<Args...> args) {
-    constexpr std::size_t lanes_max = 64;
-    call_service& calls = calls_of(co_await get_context());
-    if (!options.target) co_await calls.wait_for_member(nullptr);
-    const std::vector<mesh_share> shares = spread_mesh(calls, options, n);
-    std::vector<actor<T>> made(n);
-    std::vector<std::exception_ptr> failures(shares.size());
-    std::atomic<std::size_t> next{0};
-    std::vector<task<void>> lanes;
-    for (std::size_t i = 0; i < std::min(lanes_max, shares.size()); ++i)
-        lanes.push_back(make_shares<T>(shares, options, args, made, failures, next));
-    co_await when_all(std::move(lanes));
-    const auto failed = std::find_if(failures.begin(), failures.end(), [](const std::exception_ptr& why) { return why != nullptr; });
-    if (failed == failures.end()) co_return actor_mesh<T>(std::move(made));
-    std::vector<task<void>> ends;
-    for (actor<T>& each : made) ends.push_back(end_member(std::move(each)));
-    co_await when_all(std::move(ends));
-    std::rethrow_exception(*failed);
+    const typed_mesh_factory<T, Args...> factory(args);
+    std::vector<actor_handle> made;
+    co_await factory.make_all(&options, n, &made);
+    co_return actor_mesh<T>(actors_from<T>(made));
 }
 
 [[noreturn]] void throw_no_such_slice(std::size_t first, std::size_t n, std::size_t size);
@@ -512,4 +209,6 @@ struct covey::wire::layout<covey::actor_mesh<T>> {
 
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/actor_mesh.ipp>
+#include <covey/actor/impl/mesh_call.ipp>
+#include <covey/actor/impl/mesh_factory.ipp>
 #endif

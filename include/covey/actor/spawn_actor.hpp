@@ -46,18 +46,23 @@ inline call_options place_of(const actor_options& options) noexcept {
 }
 
 template <class T, class... Args>
-task<actor<T>> make_actor_here(std::uint32_t mailbox, std::tuple<Args...> args, std::shared_ptr<resource_place> resources = {}) {
-    call_service& calls = calls_of(co_await get_context());
-    const auto made = std::make_shared<actor_cell<T>>(actors_of(calls), typeid(T), mailbox);
+std::shared_ptr<actor_state> construct_actor(call_service& calls, std::uint32_t mailbox, std::tuple<Args...>& args,
+                                             std::shared_ptr<resource_place> resources) {
+    auto made = std::make_shared<actor_cell<T>>(actors_of(calls), typeid(T), mailbox);
     made->keep(std::move(resources));
     std::apply([&](auto&... each) { made->construct(std::move(each)...); }, args);
-    if constexpr (has_on_start<T>) {
-        static_cast<void>(made->enter());  // nobody else knows it yet
-        const held_turn turn(*made);
-        const auto use = [](T& instance, context& about) { return run_on_start(instance, about, 0); };
-        co_await use_in_turn<task<void>>(*made, *static_cast<T*>(made->instance()), nullptr, calls.self(), false, true, use);
-    }
-    co_return actor<T>(std::shared_ptr<actor_state>(made));
+    return made;
+}
+
+/// Runs `on_start` of a new actor without a name.
+task<void> start_actor(actor_state* made, actor_maker::start_function on_start);
+
+template <class T, class... Args>
+task<actor<T>> make_actor_here(std::uint32_t mailbox, std::tuple<Args...> args, std::shared_ptr<resource_place> resources = {}) {
+    call_service& calls = calls_of(co_await get_context());
+    actor<T> made(construct_actor<T>(calls, mailbox, args, std::move(resources)));
+    if constexpr (has_on_start<T>) co_await start_actor(made.handle().local.get(), &maker_of<T, Args...>::start);
+    co_return made;
 }
 
 template <class T, class... Args>
@@ -92,17 +97,19 @@ actor_plan plan_of(const actor_options& options, std::string_view name, const ac
 /// Makes an actor with a name at `target`; empty: one is made up. Throws as spawn_actor.
 task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target);
 
+/// The same from the options. Calls `encode` for the constructor's arguments before it returns.
+task<std::shared_ptr<named_handle>> hold_named(const actor_options& options, const std::string& name, const actor_maker& how,
+                                               function_ref<void(byte_buffer&)> encode);
+
+template <class T, class... Args>
+task<std::shared_ptr<named_handle>> start_named(const actor_options& options, const std::string& name, const std::tuple<Args...>& args) {
+    const auto encode = [&](byte_buffer& out) { std::apply([&](const auto&... each) { wire::encode(out, each...); }, args); };
+    return hold_named(options, name, maker_of<T, Args...>::entry, encode);
+}
+
 template <class T, class... Args>
 task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<Args...> args) {
-    actor_plan plan;
-    {
-        byte_buffer arguments;
-        const writing_handles inner;
-        std::apply([&](const auto&... each) { wire::encode(arguments, each...); }, args);
-        plan = plan_of(options, name, maker_of<T, Args...>::entry, arguments);
-        add_objects(plan.objects, inner.written());
-    }
-    std::shared_ptr<named_handle> made = co_await hold_named(std::move(name), std::move(plan), options.target);
+    std::shared_ptr<named_handle> made = co_await start_named<T>(options, name, args);
     co_return actor<T>(std::move(made));
 }
 

@@ -4,6 +4,7 @@
 #include <covey/call/context.hpp>
 #include <covey/call/detail/argument_stream.hpp>
 #include <covey/call/detail/boxed.hpp>
+#include <covey/call/detail/closure.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/member_function.hpp>
 #include <covey/call/detail/served.hpp>
@@ -74,6 +75,13 @@ View& given(wire::held_view<View>& kept) noexcept {
 /// What a call of a function consists of: the parameters that travel, and the result.
 template <bool TakesContext, class R, class... Ps>
 struct basic_signature {
+    /// The same type for all functions and lambdas with this signature.
+    using canonical = basic_signature;
+    using returned = R;
+    /// The value type of the task that it returns; void if it is no coroutine.
+    using awaited = std::conditional_t<is_task<R>, typename unwrap_task<R>::type, void>;
+    /// How `invoke` passes the arguments.
+    using by_reference = std::conditional_t<TakesContext, R(context&, Ps&&...), R(Ps&&...)>;
     static constexpr bool takes_context = TakesContext;
     static constexpr bool is_coroutine = is_task<R>;
     static constexpr std::size_t arity = sizeof...(Ps);
@@ -210,6 +218,30 @@ task<void> serve_stream(served_call& call, boxed<F> f, bytes_view arguments) {
     call.reply(nullptr);
 }
 
+/// Serves a call of any function of this type.
+template <class Signature, class Pointer>
+COVEY_NOINLINE task<void> serve_function(served_call& call, Pointer f) {
+    if constexpr (Signature::gives_stream) {
+        call.begin_stream();
+        return serve_stream<Signature, Pointer>(call, f, call.arguments());
+    } else {
+        return serve_run(call, std::unique_ptr<function_run>(new run_of<Signature, Pointer>(f)), call.arguments());
+    }
+}
+
+/// Serves a call of any lambda that is kept as a Closure.
+template <class Signature, class Closure>
+task<void> serve_closure(served_call& call) {
+    if constexpr (Signature::gives_stream) call.begin_stream();
+    bytes_view arguments = call.arguments();
+    const Closure f = Closure::decode(call.function(), arguments);
+    if constexpr (Signature::gives_stream) {
+        return serve_stream<Signature, Closure>(call, f, arguments);
+    } else {
+        return serve_run(call, std::unique_ptr<function_run>(new run_of<Signature, Closure>(f)), arguments);
+    }
+}
+
 }  // namespace detail
 
 /// `template struct covey::expose<f>;` at namespace scope lets other peers call f, also peers of another build, as long as
@@ -225,15 +257,7 @@ struct expose {
     static_assert(signature::check());
 
     /// Runs f for a call that has come, and sends the answer.
-    static task<void> serve(served_call& call) {
-        if constexpr (signature::gives_stream) {
-            call.begin_stream();
-            return detail::serve_stream<signature, decltype(F)>(call, F, call.arguments());
-        } else {
-            using run = detail::run_of<signature, std::remove_cv_t<decltype(F)>>;
-            return detail::serve_run(call, std::unique_ptr<detail::function_run>(new run(F)), call.arguments());
-        }
-    }
+    static task<void> serve(served_call& call) { return detail::serve_function<signature>(call, F); }
 
     /// The name in the function table, as the compiler writes it.
     static const char* type_name() noexcept { return typeid(expose).name(); }  // nvcc does not take it for complete below
@@ -270,30 +294,18 @@ struct control_registration {
 /// A lambda with the argument types it is called with. Captures travel as their bytes.
 template <class L, class... Args>
 struct lambda_entry {
-    using signature = lambda_signature<L, Args...>;
+    using signature = typename lambda_signature<L, Args...>::canonical;
+    using kept = closure_for<signature, L>;
     static_assert(signature::check());
     static constexpr std::uint32_t closure_bytes = std::is_empty_v<L> ? 0 : sizeof(L);
 
-    static task<void> serve(served_call& call) {
-        if constexpr (signature::gives_stream) call.begin_stream();
-        bytes_view in = call.arguments();
-        // A lambda with captures cannot be default-constructed: it is rebuilt from its bytes.
-        std::array<std::byte, sizeof(L)> bytes{};
-        if constexpr (closure_bytes != 0) {
-            byte_reader reader(in);
-            std::memcpy(bytes.data(), reader.raw(closure_bytes).data(), closure_bytes);
-            in = in.subspan(closure_bytes);
-        }
-        if constexpr (signature::gives_stream) {
-            return serve_stream<signature, L>(call, std::bit_cast<L>(bytes), in);
-        } else {
-            return serve_run(call, std::unique_ptr<function_run>(new run_of<signature, L>(std::bit_cast<L>(bytes))), in);
-        }
-    }
-
     static const char* type_name() noexcept { return typeid(lambda_entry).name(); }
 
-    static inline const function_entry entry{type_name(), signature::schema(), closure_bytes, false, nullptr, &serve};
+    static inline const function_entry entry{.name = type_name(),
+                                             .schema = signature::schema(),
+                                             .closure_bytes = closure_bytes,
+                                             .serve = &serve_closure<signature, kept>,
+                                             .thunk = reinterpret_cast<void (*)()>(&kept::template thunk<L>)};
     static inline const function_registration registration{entry};
 };
 

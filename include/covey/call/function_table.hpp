@@ -42,6 +42,8 @@ struct function_entry {
     mutable std::atomic<std::uint64_t> general_name{0};
     /// It runs as control work (see control_fn); set by freeze().
     mutable std::atomic<bool> is_control{false};
+    /// Calls a lambda, given its captures and arguments; null for functions.
+    void (*thunk)() = nullptr;
 
     /// For messages: "count_words(std::string)".
     std::string readable_name() const;

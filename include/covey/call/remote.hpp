@@ -86,13 +86,18 @@ task<typename Signature::result> argument_stream_call(call_options options, requ
     co_return there.get_result();
 }
 
+/// Clears the options that may refer to the caller's memory, which may be gone when the call begins.
+inline call_options without_lists(call_options options) noexcept {
+    options.any_of = {};
+    options.resources = options.where = {};
+    return options;
+}
+
 template <template <class> class Way, class F, class... Args>
-auto start_fitting(call_options options, request_ptr what, const F& f, Args&&... args) {
+auto start_fitting(const call_options& options, request_ptr what, const F& f, Args&&... args) {
     using target = call_target<F, Args...>;
     using signature = typename target::signature;
     using values = typename signature::values;
-    options.any_of = {};  // what these show may be gone when the call begins
-    options.resources = options.where = {};
     const auto kept = [&]() -> values {
         // Who reads a stream may let go of it while the call is on its way.
         if constexpr (signature::gives_stream || Way<signature>::outlives_arguments) {
@@ -105,10 +110,12 @@ auto start_fitting(call_options options, request_ptr what, const F& f, Args&&...
         static_assert(Way<signature>::gives_result, "covey: tell() cannot call a function that takes a stream: use remote()");
     }
     if constexpr (signature::reads_stream && !signature::gives_stream) {
-        return argument_stream_call<signature, typename target::kept>(options, std::move(what), target::entry(f), target::keep(f), kept());
+        return argument_stream_call<signature, typename target::kept>(without_lists(options), std::move(what), target::entry(f),
+                                                                      target::keep(f), kept());
     } else if constexpr (signature::gives_stream) {
         static_assert(Way<signature>::gives_result, "covey: tell() cannot call a function that returns a stream: use remote()");
-        return remote_stream_call<signature, typename target::kept>(options, std::move(what), target::entry(f), target::keep(f), kept());
+        return remote_stream_call<signature, typename target::kept>(without_lists(options), std::move(what), target::entry(f),
+                                                                    target::keep(f), kept());
     } else {
         return remote_call<Way<signature>, typename target::kept, values>(options, std::move(what), target::entry(f), target::keep(f),
                                                                           kept());
@@ -116,12 +123,18 @@ auto start_fitting(call_options options, request_ptr what, const F& f, Args&&...
 }
 
 template <template <class> class Way, class F, class... Args>
-auto start_remote(call_options options, const F& f, Args&&... args) {
-    using signature = typename call_target<F, Args...>::signature;
+auto start_erased(const call_options& options, const F& f, Args&&... args) {
+    return start_fitting<Way, F>(options, request_of(options), f, std::forward<Args>(args)...);
+}
+
+template <template <class> class Way, class F, class... Args>
+auto start_remote(const call_options& options, const F& f, Args&&... args) {
+    using target = call_target<F, Args...>;
+    using signature = typename target::signature;
     static_assert(signature::arity == sizeof...(Args), "covey: remote() is called with the wrong number of arguments for this function");
     constexpr bool has_stored_input = (is_stored_input<std::decay_t<Args>> || ...);
     if constexpr (signature::template accepts<Args&&...>) {
-        return start_fitting<Way, F>(options, request_of(options), f, std::forward<Args>(args)...);
+        return start_erased<Way>(options, target::erase(f), std::forward<Args>(args)...);
     } else if constexpr (signature::arity == sizeof...(Args) && has_stored_input && (signature::gives_stream || signature::reads_stream)) {
         refuse_stored_inputs<Args...>();
         return std::conditional_t<signature::gives_stream, typename signature::result, task<typename signature::result>>();

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/throw_error.hpp>
 #include <covey/core/error.hpp>
 
 #include <bit>
@@ -99,7 +100,7 @@ public:
     }
 
 private:
-    void make_room(std::size_t n) {
+    COVEY_NOINLINE void make_room(std::size_t n) {
         const std::size_t used = size();
         if (m_observer != nullptr) m_observer->on_growth(used + n);
         // Sliding down is linear in what is kept, so do it only when that is at most half of the buffer.
@@ -195,12 +196,12 @@ public:
                 return value;
             }
         }
-        throw error(errc::bad_message, "unterminated variable-length integer");
+        detail::throw_error(errc::bad_message, "unterminated variable-length integer");
     }
     /// The next n bytes, where they lie.
     bytes_view raw(std::size_t n) {
         if (n > m_in.size()) {
-            throw error(errc::bad_message, detail::concat({"truncated: ", n, " bytes expected, ", m_in.size(), " left"}));
+            detail::throw_error(errc::bad_message, "truncated: ", n, " bytes expected, ", m_in.size(), " left");
         }
         const bytes_view taken = m_in.first(n);
         m_in = m_in.subspan(n);
@@ -210,7 +211,7 @@ public:
     std::string_view text(std::size_t limit) {
         const std::uint64_t n = varint();
         if (n > limit) {
-            throw error(errc::bad_message, detail::concat({"a string of ", n, " bytes exceeds the limit of ", limit, " bytes"}));
+            detail::throw_error(errc::bad_message, "a string of ", n, " bytes exceeds the limit of ", limit, " bytes");
         }
         return as_text(raw(static_cast<std::size_t>(n)));
     }

@@ -329,7 +329,7 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
     co_return co_await with_context(body, context);
 }
 
-COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, peer_config defaults,
+COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, const peer_config& defaults,
                              unique_function<int(peer&)> main_function) {
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
@@ -343,7 +343,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     gpu_shares shares;
     scaling_settings scaling;
     try {
-        peer_config config = parse_program_arguments(argc, argv, std::move(defaults));
+        peer_config config = parse_program_arguments(argc, argv, defaults);
         if (parent) describe_gpu_process(config, *parent);
         shares = share_gpus(config);
         serves = config.role == member_role::serve;

@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/core/error.hpp>
+#include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/task.hpp>
 
 #include <atomic>
@@ -72,6 +73,8 @@ private:
     }
 }
 
+task<void> run_with_timeout(untyped_task inner, duration limit);
+
 }  // namespace detail
 
 /// `co_await timeout(f(), 50ms)`: the value of f, or `error{errc::timed_out}` when that much time has passed. f is then
@@ -79,29 +82,14 @@ private:
 /// remote calls carry along, is set to the limit. A value that f gives in spite of the request is returned.
 template <class T>
 task<T> timeout(task<T> inner, duration limit) {
-    const task_context& outer = co_await get_context();
-    if (outer.scheduler == nullptr)
-        throw error(errc::no_peer, "timeout() needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
-    stop_source source(outer.stop);
-    detail::stop_timer watchdog(*outer.scheduler, source);
-    task_context context = outer;
-    context.stop = source.get_token();
-    const time_point end = after(outer.scheduler->now(), limit);
-    context.deadline = std::min(outer.deadline, end);
-    watchdog.arm(end);
-    detail::outcome<T> ended;
-    try {
-        if constexpr (std::is_void_v<T>) {
-            co_await detail::with_context(inner, context);
-        } else {
-            ended.set(co_await detail::with_context(inner, context));
-        }
-    } catch (...) {
-        ended.failure = std::current_exception();
-    }
-    co_await watchdog.join();
-    if (ended.failure) detail::rethrow_as_timeout(ended.failure, watchdog.has_fired() && !outer.stop.stop_requested(), limit);
-    co_return take(ended);
+    detail::slot<T> value;
+    task<void> limited = detail::run_with_timeout(detail::untyped_task(std::move(inner), value), limit);
+    co_await std::move(limited);
+    co_return value.value();
 }
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/timeout.ipp>
+#endif

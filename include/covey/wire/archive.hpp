@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/throw_error.hpp>
 #include <covey/wire/aggregate.hpp>
 #include <covey/wire/apart.hpp>
 #include <covey/wire/detail/cannot_send.hpp>
@@ -31,6 +32,14 @@ inline constexpr std::size_t apart_count = (apart_min + sizeof(T) - 1) / sizeof(
 
 template <class T>
 inline constexpr bool is_base_wrapper = is_a<T, cereal::base_class> || is_a<T, cereal::virtual_base_class>;
+
+class native_output;
+class native_input;
+
+/// Marks an aggregate of the library whose members are encoded by code that is compiled once: the overloads
+/// `save_members(native_output&, const T&)` and `load_members(native_input&, T&)` in its namespace.
+template <class T>
+inline constexpr bool has_compiled_members = false;
 
 /// What both writers share: everything but cereal.
 template <class Self>
@@ -82,8 +91,8 @@ public:
         const std::size_t before = written();
         for (const auto& element : range) one(element);
         if (written() - before < n) {
-            throw error(errc::bad_argument,
-                        "cannot serialize a container whose elements write no bytes: write at least one byte per element");
+            covey::detail::throw_error(errc::bad_argument,
+                                       "cannot serialize a container whose elements write no bytes: write at least one byte per element");
         }
     }
     template <class T>
@@ -98,9 +107,8 @@ public:
     /// Throws errc::bad_argument when a reader of what was written would refuse it for the memory it asks for.
     void check() const {
         if (m_claimed <= bounds::memory_base + bounds::memory_factor * written()) return;
-        throw error(errc::bad_argument,
-                    covey::detail::concat({"would take ", m_claimed, " bytes of memory for ", written(),
-                                           " bytes sent, more than a peer accepts: it holds many large values that are empty"}));
+        covey::detail::throw_error(errc::bad_argument, "would take ", m_claimed, " bytes of memory for ", written(),
+                                   " bytes sent, more than a peer accepts: it holds many large values that are empty");
     }
 
 private:
@@ -138,6 +146,8 @@ private:
             } else if constexpr (!mentions_cereal<T> && plain_aggregate<T>) {
                 if constexpr (member_count<T> == 0) {
                     nothing();
+                } else if constexpr (has_compiled_members<T> && std::is_same_v<Self, native_output>) {
+                    save_members(self(), value);
                 } else {
                     with_members(value, [this](const auto&... members) { (this->one(members), ...); });
                 }
@@ -191,7 +201,7 @@ public:
         if (n != 0) std::memcpy(to, bytes.data(), n);
     }
     void nothing() {
-        if (m_in.template number<std::uint8_t>() != 0) throw error(errc::bad_message, "a value where none is expected");
+        if (m_in.template number<std::uint8_t>() != 0) covey::detail::throw_error(errc::bad_message, "a value where none is expected");
     }
     /// The size of a container. Each element takes at least one byte of what is left.
     std::size_t count() { return count_of(1, 1, "elements"); }
@@ -216,9 +226,8 @@ public:
     /// To be called before memory is allocated on the word of the sender. Throws errc::bad_message over the bounds.
     void claim(std::size_t count, std::size_t bytes_each) {
         if (bytes_each != 0 && count > m_budget / bytes_each) {
-            throw error(errc::bad_message, covey::detail::concat({count, " values of ", bytes_each,
-                                                                  " bytes in memory are more than a message of this size may ask for (",
-                                                                  m_budget, " bytes remain)"}));
+            covey::detail::throw_error(errc::bad_message, count, " values of ", bytes_each,
+                                       " bytes in memory are more than a message of this size may ask for (", m_budget, " bytes remain)");
         }
         m_budget -= count * bytes_each;
     }
@@ -239,10 +248,10 @@ private:
     }
     std::size_t checked_count(std::uint64_t n, std::size_t per_byte, std::size_t bytes_each, const char* unit) {
         if (n > left() * per_byte / bytes_each) {
-            throw error(errc::bad_message,
-                        covey::detail::concat({"a size of ", n, " ", unit,
-                                               (bytes_each == 1 ? "" : covey::detail::concat({" of ", bytes_each, " bytes"})), " where ",
-                                               left(), " bytes are left"}));
+            if (bytes_each == 1)
+                covey::detail::throw_error(errc::bad_message, "a size of ", n, " ", unit, " where ", left(), " bytes are left");
+            covey::detail::throw_error(errc::bad_message, "a size of ", n, " ", unit, " of ", bytes_each, " bytes where ", left(),
+                                       " bytes are left");
         }
         return static_cast<std::size_t>(n);
     }
@@ -254,7 +263,7 @@ private:
             raw(&value, sizeof value);
         } else if constexpr (number<T>) {
             const auto byte = m_in.template number<std::uint8_t>();
-            if (byte > 1) throw error(errc::bad_message, covey::detail::concat({"a bool of value ", byte}));
+            if (byte > 1) covey::detail::throw_error(errc::bad_message, "a bool of value ", byte);
             value = static_cast<T>(byte != 0);
         } else if constexpr (std::is_array_v<T>) {
             const level guard(m_depth, errc::bad_message);
@@ -284,6 +293,8 @@ private:
             } else if constexpr (!mentions_cereal<T> && plain_aggregate<T>) {
                 if constexpr (member_count<T> == 0) {
                     nothing();
+                } else if constexpr (has_compiled_members<T> && std::is_same_v<Self, native_input>) {
+                    load_members(self(), value);
                 } else {
                     with_members(value, [this](auto&... members) { (this->one(members), ...); });
                 }

@@ -5,6 +5,7 @@
 #include <covey/wire/serializable.hpp>
 
 #include <cstdint>
+#include <initializer_list>
 #include <type_traits>
 #include <typeinfo>
 
@@ -18,36 +19,49 @@ struct schema_scope {
     const schema_scope* outer;
 };
 
-template <class T>
-std::uint64_t schema_of(const schema_scope* outer);
+using schema_function = std::uint64_t (*)(const schema_scope* outer);
 
-template <class... Ts>
-std::uint64_t fold_schemas(std::uint64_t hash, const schema_scope& scope, type_list<Ts...>) {
-    ((hash = hash_combine(hash, schema_of<Ts>(&scope))), ...);
-    return hash_combine(hash, sizeof...(Ts));
-}
-
-template <class T>
-std::uint64_t schema_of(const schema_scope* outer) {
+/// Hashes a type's name and the schemas of its parts.
+COVEY_NOINLINE inline std::uint64_t hash_schema(const std::type_info& type, const schema_scope* outer,
+                                                std::initializer_list<schema_function> parts) {
     // A type inside itself (a tree) is told by how far out it stands.
     std::uint64_t distance = 1;
     for (const schema_scope* s = outer; s != nullptr; s = s->outer, ++distance) {
-        if (*s->type == typeid(T)) return mix64(distance);
+        if (*s->type == type) return mix64(distance);
     }
-    const schema_scope scope{&typeid(T), outer};
-    const std::uint64_t name = fnv1a(typeid(T).name());
+    const schema_scope scope{&type, outer};
+    std::uint64_t hash = fnv1a(type.name());
+    for (const schema_function part : parts) hash = hash_combine(hash, part(&scope));
+    return hash_combine(hash, parts.size());
+}
+
+COVEY_NOINLINE inline std::uint64_t hash_signature(schema_function result, std::initializer_list<schema_function> parameters) {
+    std::uint64_t hash = result(nullptr);
+    for (const schema_function parameter : parameters) hash = hash_combine(hash, parameter(nullptr));
+    return hash_combine(hash, parameters.size());
+}
+
+template <class T>
+auto schema_parts() {
     if constexpr (std::is_enum_v<T>) {
-        return fold_schemas(name, scope, type_list<std::underlying_type_t<T>>{});
+        return type_list<std::underlying_type_t<T>>{};
     } else if constexpr (std::is_array_v<T>) {
-        return fold_schemas(name, scope, type_list<std::remove_extent_t<T>>{});
+        return type_list<std::remove_extent_t<T>>{};
     } else if constexpr (has_layout<T>) {
-        return fold_schemas(name, scope, typename layout<T>::parts{});
+        return typename layout<T>::parts{};
     } else if constexpr (std::is_class_v<T> && !mentions_cereal<T> && plain_aggregate<T>) {
-        return fold_schemas(name, scope, member_types<T>{});
+        return member_types<T>{};
     } else {
-        return fold_schemas(name, scope, type_list<>{});
+        return type_list<>{};
     }
 }
+
+template <class T, class Parts = decltype(schema_parts<T>())>
+struct schema_of;
+template <class T, class... Parts>
+struct schema_of<T, type_list<Parts...>> {
+    static std::uint64_t hash(const schema_scope* outer) { return hash_schema(typeid(T), outer, {&schema_of<Parts>::hash...}); }
+};
 
 }  // namespace detail
 
@@ -56,18 +70,15 @@ std::uint64_t schema_of(const schema_scope* outer) {
 /// cereal functions is told by its name alone: use cereal's class versions there. Computed once.
 template <class T>
 std::uint64_t type_schema() {
-    static const std::uint64_t schema = detail::schema_of<std::decay_t<T>>(nullptr);
+    static const std::uint64_t schema = detail::schema_of<std::decay_t<T>>::hash(nullptr);
     return schema;
 }
 
 /// 64 bits that tell a function's result and parameter types, without references and const. Computed once.
 template <class R, class... Args>
 std::uint64_t signature_schema() {
-    static const std::uint64_t schema = [] {
-        std::uint64_t hash = type_schema<R>();
-        ((hash = hash_combine(hash, type_schema<Args>())), ...);
-        return hash_combine(hash, sizeof...(Args));
-    }();
+    static const std::uint64_t schema =
+        detail::hash_signature(&detail::schema_of<std::decay_t<R>>::hash, {&detail::schema_of<std::decay_t<Args>>::hash...});
     return schema;
 }
 

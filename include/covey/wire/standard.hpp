@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/detail/throw_error.hpp>
 #include <covey/core/time.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/placeholder.hpp>
@@ -125,7 +126,7 @@ struct associative_layout {
             } else {
                 c.emplace_hint(c.end(), std::move(k));
             }
-            if (Unique && c.size() != i + 1) throw error(errc::bad_message, "duplicate key in a map or set");
+            if (Unique && c.size() != i + 1) covey::detail::throw_error(errc::bad_message, "duplicate key in a map or set");
         }
     }
 };
@@ -273,7 +274,7 @@ struct layout<std::vector<bool, A>> {
         v.assign(n, false);
         for (std::size_t i = 0; i < n; ++i) v[i] = ((static_cast<unsigned>(bytes[i / 8]) >> (i % 8)) & 1) != 0;
         if (n % 8 != 0 && (static_cast<unsigned>(bytes.back()) >> (n % 8)) != 0) {
-            throw error(errc::bad_message, "bits set beyond the end of a vector<bool>");
+            covey::detail::throw_error(errc::bad_message, "bits set beyond the end of a vector<bool>");
         }
     }
 };
@@ -396,9 +397,13 @@ struct layout<std::variant<Ts...>> {
 
     template <class Out>
     static void save(Out& out, const variant& v) {
-        if (v.valueless_by_exception()) throw error(errc::bad_argument, "a variant that lost its value to an exception cannot be sent");
+        if (v.valueless_by_exception())
+            covey::detail::throw_error(errc::bad_argument, "a variant that lost its value to an exception cannot be sent");
         out.size(v.index());
-        std::visit([&out](const auto& alternative) { out(alternative); }, v);
+        // std::visit is slow to compile.
+        [&]<std::size_t... I>(std::index_sequence<I...>) {
+            static_cast<void>(((v.index() == I && (out(*std::get_if<I>(&v)), true)) || ...));
+        }(std::index_sequence_for<Ts...>());
     }
     template <class In>
     static void load(In& in, variant& v) {
@@ -407,7 +412,7 @@ struct layout<std::variant<Ts...>> {
             return ((index == I && (in(emplace<I, Ts>(v)), true)) || ...);
         }(std::index_sequence_for<Ts...>());
         if (!known) {
-            throw error(errc::bad_message, covey::detail::concat({"alternative ", index, " of a variant that has ", sizeof...(Ts)}));
+            covey::detail::throw_error(errc::bad_message, "alternative ", index, " of a variant that has ", sizeof...(Ts));
         }
     }
 

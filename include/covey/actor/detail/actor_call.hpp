@@ -5,6 +5,7 @@
 #include <covey/actor/detail/delivery.hpp>
 #include <covey/actor/detail/named_method.hpp>
 #include <covey/task/task.hpp>
+#include <covey/wire/archive.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/standard.hpp>
 
@@ -85,7 +86,14 @@ private:
     bool m_has_own_turn = true;
 };
 
+// See wire::detail::has_compiled_members.
+void save_members(wire::detail::native_output& out, const call_extra& value);
+void load_members(wire::detail::native_input& in, call_extra& value);
+
 }  // namespace covey::detail
+
+template <>
+inline constexpr bool covey::wire::detail::has_compiled_members<covey::detail::call_extra> = true;
 
 template <>
 struct covey::wire::layout<covey::detail::actor_call> {

@@ -231,9 +231,6 @@ public:
 private:
     actor_state& m_of;
 };
-struct no_company {
-    no_company(actor_state&, held_turn&) noexcept {}
-};
 
 /// Ends an actor without a name, when it has done what it was told.
 task<void> stop_here(std::shared_ptr<actor_state> a);

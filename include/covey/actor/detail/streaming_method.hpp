@@ -108,7 +108,7 @@ private:
     }
 
     task<void> advance(void* instance, context* about) override {
-        if (!m_body) m_body.emplace(method::template invoke<M>(*static_cast<Actor*>(instance), *about, m_arguments));
+        if (!m_body) m_body.emplace(method::calls::invoke(method::template describe<Actor, M>(), instance, *about, m_arguments));
         stream<item> running = std::move(*m_body);  // a peer that is destroyed without draining must not destroy it
         m_item = co_await running.next();
         m_body = std::move(running);

@@ -106,4 +106,7 @@ COVEY_INLINE actor_state& actor_call::begin(const std::type_info& type) {
     return *m_actor;
 }
 
+COVEY_INLINE void save_members(wire::detail::native_output& out, const call_extra& value) { wire::with_members(value, out); }
+COVEY_INLINE void load_members(wire::detail::native_input& in, call_extra& value) { wire::with_members(value, in); }
+
 }  // namespace covey::detail

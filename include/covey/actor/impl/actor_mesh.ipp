@@ -218,4 +218,11 @@ COVEY_INLINE void throw_no_such_slice(std::size_t first, std::size_t n, std::siz
     throw error(errc::bad_argument, concat({"out of range for a mesh of ", size, " actors: count ", n, " at index ", first, ""}));
 }
 
+COVEY_INLINE void save_members(wire::detail::native_output& out, const member_failure& value) { wire::with_members(value, out); }
+COVEY_INLINE void load_members(wire::detail::native_input& in, member_failure& value) { wire::with_members(value, in); }
+COVEY_INLINE void save_members(wire::detail::native_output& out, const mesh_route& value) { wire::with_members(value, out); }
+COVEY_INLINE void load_members(wire::detail::native_input& in, mesh_route& value) { wire::with_members(value, in); }
+COVEY_INLINE void save_members(wire::detail::native_output& out, const mesh_share& value) { wire::with_members(value, out); }
+COVEY_INLINE void load_members(wire::detail::native_input& in, mesh_share& value) { wire::with_members(value, in); }
+
 }  // namespace covey::detail

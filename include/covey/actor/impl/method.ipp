@@ -6,19 +6,19 @@
 
 namespace covey::detail {
 
-COVEY_INLINE void rethrow_from_method(peer_id self, bool is_here) {
+COVEY_INLINE void rethrow_from_method(peer_id self, bool is_local) {
     try {
         throw;
     } catch (const stopped&) {
         throw;
     } catch (const refusal& e) {  // of an actor that this one has called
-        if (is_here) throw remote_error("covey::error", e.what(), self);
+        if (is_local) throw remote_error("covey::error", e.what(), self);
         throw error(e);
     } catch (const carried_exception& e) {
-        if (!is_here) throw;
+        if (!is_local) throw;
         throw_remote(e.type(), e.record(), self);
     } catch (...) {
-        if (!is_here) throw;
+        if (!is_local) throw;
         throw_remote(current_exception_type(), current_exception_record(), self);
     }
 }

@@ -80,4 +80,24 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
     co_return all->handle_of(name, where.target);
 }
 
+COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(const actor_options& options, const std::string& name, const actor_maker& how,
+                                                            function_ref<void(byte_buffer&)> encode) {
+    byte_buffer arguments;
+    const writing_handles inner;
+    encode(arguments);
+    actor_plan plan = plan_of(options, name, how, arguments);
+    add_objects(plan.objects, inner.written());
+    return hold_named(name, std::move(plan), options.target);
+}
+
+COVEY_INLINE task<void> start_actor(actor_state* made, actor_maker::start_function on_start) {
+    using hook = actor_maker::start_function;
+    static_cast<void>(made->enter());  // nobody else knows it yet
+    const held_turn turn(*made);
+    const method_traits traits{.actor_type = &made->type(), .is_const = false, .is_concurrent = false};
+    const auto call = [](void* instance, context& about, const hook& start) { return start(instance, about, 0); };
+    typed_method_run<signature<task<void>>, const hook&> run(traits, call, on_start);
+    co_await run_in_turn(made, made->instance(), &run, nullptr, made->home().self(), false);
+}
+
 }  // namespace covey::detail

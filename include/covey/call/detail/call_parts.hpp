@@ -27,18 +27,23 @@ auto travelling(T& argument) noexcept {
     }
 }
 template <class Values>
-auto travelling_of(Values& arguments) noexcept {
-    return std::apply([](auto&... each) { return std::tuple_cat(travelling(each)...); }, arguments);
+inline constexpr bool contains_stream = false;
+template <class... Ts>
+inline constexpr bool contains_stream<std::tuple<Ts...>> = (is_stream<Ts> || ...);
+template <class Values>
+decltype(auto) travelling_of(Values& arguments) noexcept {
+    if constexpr (contains_stream<std::remove_const_t<Values>>) {
+        return std::apply([](auto&... each) { return std::tuple_cat(travelling(each)...); }, arguments);
+    } else {
+        return arguments;  // tuple_cat is slow to compile
+    }
 }
 
 /// What follows a call's header: closure and arguments, but for large ones if `apart` is there to name them.
 template <class F, class Values>
 void encode_call(byte_buffer& out, const function_entry& entry, const F& f, const Values& arguments, wire::apart_output* apart = nullptr) {
-    if (entry.closure_bytes != 0) out.append(&f, sizeof f);
-    const auto encode = [&out, apart](const auto&... each) {
-        if (apart != nullptr) return wire::encode_apart(out, *apart, each...);
-        wire::encode(out, each...);
-    };
+    if constexpr (std::is_class_v<F>) out.append(f.captures(), entry.closure_bytes);
+    const auto encode = [&out, apart](const auto&... each) { wire::detail::encode(out, apart, each...); };
     std::apply(encode, travelling_of(arguments));
 }
 

@@ -50,7 +50,7 @@ consteval bool shows_pointer() {
 template <class L, class... Args>
 constexpr bool check_lambda() {
     static_assert(
-        std::is_empty_v<L> || (std::is_trivially_copyable_v<L> && std::is_standard_layout_v<L>),
+        std::is_trivially_copyable_v<L> && (std::is_empty_v<L> || std::is_standard_layout_v<L>),
         "covey: this lambda has a capture that cannot be sent as bytes (a reference, a string, a container): pass it as an argument");
     static_assert(!shows_pointer<L>(),
                   "covey: this function object has a pointer, which is invalid on another peer: pass what it points to as an argument");
@@ -59,16 +59,36 @@ constexpr bool check_lambda() {
     return true;
 }
 
-/// How to call F with Args: entry, signature, and what is kept in the frame.
+/// Any `fn<f>` or lambda of one signature. `Kept` is a function pointer or a closure.
+template <class Signature, class Kept>
+struct erased_callee {
+    const function_entry* entry;
+    Kept function;
+};
+
+/// How to call F with Args: entry, signature, and what is kept in the frame. `erase` returns an equivalent of F whose type depends only
+/// on the signature; pass that to large templates.
 template <class F, class... Args>
 struct call_target;
 
+template <class Signature, class Kept, class... Args>
+struct call_target<erased_callee<Signature, Kept>, Args...> {
+    using signature = Signature;
+    using kept = Kept;
+    static const function_entry& entry(const erased_callee<Signature, Kept>& f) { return registered(*f.entry); }
+    static const kept& keep(const erased_callee<Signature, Kept>& f) noexcept { return f.function; }
+    static erased_callee<Signature, Kept> erase(const erased_callee<Signature, Kept>& f) noexcept { return f; }
+};
 template <auto G, class... Args>
 struct call_target<fn_t<G>, Args...> {
     using signature = signature_of<decltype(G)>;
     using kept = decltype(G);
     static const function_entry& entry(fn_t<G> f) { return entry_of(f); }
     static kept keep(fn_t<G>) noexcept { return G; }
+    static erased_callee<signature, std::remove_cv_t<kept>> erase(fn_t<G>) noexcept {
+        static_cast<void>(&expose<G>::registration);
+        return {&expose<G>::entry, G};
+    }
 };
 template <class R, class... Ps, class... Args>
 struct call_target<R (*)(Ps...), Args...> {
@@ -77,6 +97,7 @@ struct call_target<R (*)(Ps...), Args...> {
     static_assert(signature::check());
     static const function_entry& entry(kept f) { return entry_of(f); }
     static kept keep(kept f) noexcept { return f; }
+    static kept erase(kept f) noexcept { return f; }
 };
 template <class R, class... Ps, class... Args>
 struct call_target<R (*)(Ps...) noexcept, Args...> : call_target<R (*)(Ps...), Args...> {};
@@ -90,18 +111,21 @@ struct call_target<Pointer, Args...> {
         if (found == nullptr) throw_not_exposed(typeid(Pointer).name());
         return found;
     }
+    static Pointer erase(Pointer member) noexcept { return member; }
 };
 template <class L, class... Args>
     requires std::is_class_v<L>
 struct call_target<L, Args...> {
     static_assert(check_lambda<L, std::decay_t<Args>...>());
-    using signature = lambda_signature<L, std::decay_t<Args>...>;
-    using kept = L;
-    static const function_entry& entry(const L&) {
-        static_cast<void>(&lambda_entry<L, std::decay_t<Args>...>::registration);
-        return registered(lambda_entry<L, std::decay_t<Args>...>::entry);
+    using signature = typename lambda_signature<L, std::decay_t<Args>...>::canonical;
+    using kept = closure_for<signature, L>;
+    static const function_entry& entry(const L& f) { return registered(*erase(f).entry); }
+    static kept keep(const L& f) noexcept { return erase(f).function; }
+    static erased_callee<signature, kept> erase(const L& f) noexcept {
+        using lambda = lambda_entry<L, std::decay_t<Args>...>;
+        static_cast<void>(&lambda::registration);
+        return {&lambda::entry, {&kept::template thunk<L>, &f, lambda::closure_bytes}};
     }
-    static const L& keep(const L& f) noexcept { return f; }
 };
 
 }  // namespace covey::detail

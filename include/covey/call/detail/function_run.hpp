@@ -8,6 +8,7 @@
 #include <covey/call/detail/served.hpp>
 #include <covey/core/bytes.hpp>
 #include <covey/task/detail/outcome.hpp>
+#include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
@@ -25,7 +26,7 @@ namespace covey::detail {
 /// For who runs it and need not know its types: what is the same for all functions is compiled once, and not for each that is called.
 class function_run : public recycled_frame {
 public:
-    function_run() noexcept = default;
+    function_run(bool coroutine, bool large_result) noexcept : m_is_coroutine(coroutine), m_has_large_result(large_result) {}
     function_run(const function_run&) = delete;
     function_run& operator=(const function_run&) = delete;
     virtual ~function_run() = default;
@@ -36,16 +37,30 @@ public:
     /// At the caller's own peer: gets them from where the caller keeps them.
     virtual void get_arguments() = 0;
     /// The same for a run that may outlive its caller: views get elements of their own.
-    virtual void own_arguments() = 0;
+    void own_arguments() {
+        m_outlives = true;
+        get_arguments();
+    }
 
     /// Which of the two runs it.
-    virtual bool is_coroutine() const noexcept = 0;
-    virtual void run(context& about) = 0;
-    virtual task<void> run_coroutine(context& about) = 0;
+    bool is_coroutine() const noexcept { return m_is_coroutine; }
+    void run(context& about) { static_cast<void>(start(about)); }
+    task<void> run_coroutine(context& about);
 
-    virtual bool has_large_result() const noexcept = 0;
+    bool has_large_result() const noexcept { return m_has_large_result; }
     /// Appends what it has given, but for what is large if `apart` is there to name it.
     virtual void write(byte_buffer& out, wire::apart_output* apart) const = 0;
+
+protected:
+    bool m_outlives = false;  ///< it may outlive what the views among its arguments refer to
+
+private:
+    /// Calls the function. If it is a coroutine, the caller awaits the returned task and then calls `finish`.
+    virtual untyped_task start(context& about) = 0;
+    virtual void finish() = 0;
+
+    const bool m_is_coroutine;
+    const bool m_has_large_result;
 };
 
 /// Serves a call of another peer: every outcome but an exception becomes an answer.
@@ -89,52 +104,50 @@ void decode_arguments(served_call& call, bytes_view arguments, typename Signatur
 template <class Signature>
 std::shared_ptr<incoming_parts> decode_parted(served_call& call, bytes_view arguments) {
     if constexpr (Signature::large_arguments) {
-        auto parts = std::make_shared<incoming_values<typename Signature::values>>(call.bytes_apart());
+        auto* const parts = new incoming_values<typename Signature::values>(call.bytes_apart());
+        std::shared_ptr<incoming_parts> owner = adopt_parts(parts);
         const auto decode = [&](auto&... each) { wire::decode_apart(arguments, parts->input(), each...); };
         std::apply(decode, travelling_of(parts->values));
-        call.take_parts(parts);
+        call.take_parts(owner);
         begin_argument_stream<Signature>(call, parts->values);
-        return parts;
+        return owner;
     } else {
         throw_takes_no_parts();
     }
 }
 
-/// What does not depend on whether the function is a coroutine.
+/// `F` is a function pointer or an erased_closure.
 template <class Signature, class F>
-class typed_run : public function_run {
+class run_of final : public function_run {
 public:
     using values = typename Signature::values;
     using result = typename Signature::result;
 
     /// For another peer.
-    explicit typed_run(const F& f) : m_f(f) { wire::detail::emplace_placeholder(m_arguments); }
+    explicit run_of(const F& f) : function_run(Signature::is_coroutine, Signature::large_result), m_f(f) {
+        wire::detail::emplace_placeholder(m_arguments);
+    }
     /// For the caller's own. `again`: he needs them once more. `outlives`: them, and what views among them show.
-    typed_run(const F& f, const values& arguments, bool again, bool outlives) noexcept
-        : m_f(f), m_from(&arguments), m_again(again), m_outlives(outlives) {}
+    run_of(const F& f, const values& arguments, bool again, bool outlives) noexcept
+        : function_run(Signature::is_coroutine, Signature::large_result), m_f(f), m_from(&arguments), m_again(again) {
+        m_outlives = outlives;
+    }
+    COVEY_NOINLINE ~run_of() override = default;
 
-    std::shared_ptr<incoming_parts> read(served_call& call, bytes_view arguments) final {
+    std::shared_ptr<incoming_parts> read(served_call& call, bytes_view arguments) override {
         if (call.bytes_apart() != 0) return decode_parted<Signature>(call, arguments);
         decode_arguments<Signature>(call, arguments, *m_arguments);
         return nullptr;
     }
-    void take([[maybe_unused]] incoming_parts& all) final {
+    void take([[maybe_unused]] incoming_parts& all) override {
         if constexpr (Signature::large_arguments) *m_arguments = std::move(static_cast<incoming_values<values>&>(all).values);
     }
-    void get_arguments() final {
-        if (m_outlives) return own_arguments();
+    void get_arguments() override {
         if (!m_arguments) wire::detail::unshare_each(m_arguments.emplace(copied_or_moved(*m_from, m_again)));
+        if (m_outlives) std::apply([](auto&... each) { (wire::own_elements(each), ...); }, *m_arguments);
     }
-    void own_arguments() final {
-        if (!m_arguments) wire::detail::unshare_each(m_arguments.emplace(copied_or_moved(*m_from, m_again)));
-        std::apply([](auto&... each) { (wire::own_elements(each), ...); }, *m_arguments);
-    }
-    bool has_large_result() const noexcept final { return Signature::large_result; }
-    void write([[maybe_unused]] byte_buffer& out, [[maybe_unused]] wire::apart_output* apart) const final {
-        if constexpr (Signature::large_result) {
-            if (apart != nullptr) return wire::encode_apart(out, *apart, *m_result);
-        }
-        if constexpr (!std::is_void_v<result>) wire::encode(out, *m_result);
+    void write([[maybe_unused]] byte_buffer& out, [[maybe_unused]] wire::apart_output* apart) const override {
+        if constexpr (!std::is_void_v<result>) wire::detail::encode(out, Signature::large_result ? apart : nullptr, *m_result);
     }
     /// Once, when it has run.
     value_or_monostate<result> get_result() {
@@ -142,48 +155,29 @@ public:
         return std::move(*m_result);
     }
 
-protected:
+private:
+    untyped_task start(context& about) override {
+        if constexpr (Signature::is_coroutine) {
+            return {Signature::invoke(m_f, about, *m_arguments), m_returned};
+        } else if constexpr (std::is_void_v<result>) {
+            Signature::invoke(m_f, about, *m_arguments);
+            m_result.emplace();
+            return {};
+        } else {
+            m_result.emplace(Signature::invoke(m_f, about, *m_arguments));
+            return {};
+        }
+    }
+    void finish() override {
+        if constexpr (Signature::is_coroutine) m_result.emplace(value_of(m_returned));
+    }
+
     F m_f;
     std::optional<values> m_arguments;
     std::optional<value_or_monostate<result>> m_result;
-
-private:
+    slot<typename Signature::awaited> m_returned;
     const values* const m_from = nullptr;
     const bool m_again = false;
-    const bool m_outlives = false;
-};
-
-template <class Signature, class F, bool IsCoroutine = Signature::is_coroutine>
-class run_of final : public typed_run<Signature, F> {
-public:
-    using typed_run<Signature, F>::typed_run;
-
-    bool is_coroutine() const noexcept override { return false; }
-    void run(context& about) override {
-        if constexpr (std::is_void_v<typename Signature::result>) {
-            Signature::invoke(this->m_f, about, *this->m_arguments);
-            this->m_result.emplace();
-        } else {
-            this->m_result.emplace(Signature::invoke(this->m_f, about, *this->m_arguments));
-        }
-    }
-    task<void> run_coroutine(context&) override { return {}; }
-};
-template <class Signature, class F>
-class run_of<Signature, F, true> final : public typed_run<Signature, F> {
-public:
-    using typed_run<Signature, F>::typed_run;
-
-    bool is_coroutine() const noexcept override { return true; }
-    void run(context&) override {}
-    task<void> run_coroutine(context& about) override {
-        if constexpr (std::is_void_v<typename Signature::result>) {
-            co_await Signature::invoke(this->m_f, about, *this->m_arguments);
-            this->m_result.emplace();
-        } else {
-            this->m_result.emplace(co_await Signature::invoke(this->m_f, about, *this->m_arguments));
-        }
-    }
 };
 
 }  // namespace covey::detail

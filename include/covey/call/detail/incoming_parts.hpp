@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <exception>
+#include <memory>
 
 namespace covey::detail {
 
@@ -15,7 +16,7 @@ public:
     explicit incoming_parts(std::uint64_t bytes) noexcept : m_input(bytes) {}
     incoming_parts(const incoming_parts&) = delete;
     incoming_parts& operator=(const incoming_parts&) = delete;
-    virtual ~incoming_parts() = default;
+    COVEY_NOINLINE virtual ~incoming_parts() = default;
 
     /// For the reading thread, until it is complete.
     wire::apart_input& input() noexcept { return m_input; }
@@ -35,6 +36,9 @@ private:
     std::exception_ptr m_failure;
     event m_ended;
 };
+
+/// Takes ownership. std::make_shared would instantiate a control block for each type of values.
+COVEY_NOINLINE inline std::shared_ptr<incoming_parts> adopt_parts(incoming_parts* parts) { return std::shared_ptr<incoming_parts>(parts); }
 
 /// Values that are read from `body`, but for what is large.
 template <class Values>

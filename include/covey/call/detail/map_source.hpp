@@ -4,9 +4,6 @@
 #include <covey/call/detail/call_target.hpp>
 #include <covey/call/detail/function_run.hpp>
 
-#include <array>
-#include <bit>
-#include <cstring>
 #include <exception>
 #include <optional>
 #include <string>
@@ -35,16 +32,11 @@ struct call_decoder {
 /// `Kept` is a function pointer or a closure.
 template <class Signature, class Kept>
 struct call_decoder_of {
-    static Kept function_of([[maybe_unused]] const function_entry& entry, [[maybe_unused]] bytes_view& call) {
+    static Kept function_of(const function_entry& entry, [[maybe_unused]] bytes_view& call) {
         if constexpr (std::is_pointer_v<Kept>) {
             return reinterpret_cast<Kept>(entry.address);
         } else {
-            std::array<std::byte, sizeof(Kept)> bytes{};
-            if constexpr (!std::is_empty_v<Kept>) {
-                std::memcpy(bytes.data(), byte_reader(call).raw(sizeof(Kept)).data(), sizeof(Kept));
-                call = call.subspan(sizeof(Kept));
-            }
-            return std::bit_cast<Kept>(bytes);
+            return Kept::decode(entry, call);
         }
     }
     static std::unique_ptr<function_run> decode(const function_entry& entry, bytes_view call) {

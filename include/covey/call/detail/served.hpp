@@ -47,6 +47,7 @@ public:
     served_call& operator=(const served_call&) = delete;
     ~served_call();
 
+    const function_entry& function() const noexcept { return m_function; }
     /// Closure and arguments, undecoded. Valid until `begin` is awaited.
     bytes_view arguments() const noexcept { return m_arguments; }
     /// Of large arguments, which follow in parts; 0: none does.

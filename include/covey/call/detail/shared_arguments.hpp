@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/core/function.hpp>
 
 #include <cstdint>
 #include <memory>
@@ -180,52 +181,70 @@ struct unshared_function {
     F f;
 };
 
-template <class F, class Target, class Parameters = typename Target::signature::parameters>
-class shared_function;
-template <class F, class Target, class Input, class... Parameters>
-class shared_function<F, Target, std::tuple<Input, Parameters...>> {
-    using signature = typename Target::signature;
-    using portable = decltype(portable_function<Target>(std::declval<const F&>()));
-    static constexpr bool is_generic = std::is_same_v<typename Target::kept, F> && std::is_class_v<F> && !plain_callable<F>;
-    using call = sharing_call<portable, signature, is_generic, Input, Parameters...>;
-
+template <class F>
+class shared_function {
 public:
-    using callable = sharing_runner<portable, call, Input, signature::takes_context>;
+    using callable = F;
 
-    template <class... Args>
-    shared_function(const F& f, Args&&... args) : m_f(f) {
-        static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
-                      "covey: a shared argument of a map does not convert to the parameter type of the function");
-        auto values =
-            std::make_shared<typename call::values>(std::in_place, owned_argument<std::decay_t<Parameters>>(std::forward<Args>(args))...);
-        values->unshare();
-        m_values = std::move(values);
-    }
+    shared_function(unique_function<F(shared_key)> make, std::shared_ptr<shared_values> values) noexcept
+        : m_make(std::move(make)), m_values(std::move(values)) {}
 
     /// The values are offered until this is destroyed.
-    callable open(call_service& calls) {
+    F open(call_service& calls) {
         m_offer = std::make_unique<shared_offer>(calls, m_values);
-        return callable(portable_function<Target>(m_f), m_offer->key());
+        return m_make(m_offer->key());
     }
 
 private:
-    F m_f;
+    unique_function<F(shared_key)> m_make;
     std::shared_ptr<shared_values> m_values;
     std::unique_ptr<shared_offer> m_offer;
 };
 /// @}
 
+/// Returns `f` in a type that depends only on its signature. Calls with stored inputs wrap the function, and need its own type.
+template <class Input, class F>
+auto map_callee(const F& f) {
+    if constexpr (is_stored_input<Input> || is_future<Input>) {
+        return f;
+    } else {
+        return call_target<F, Input>::erase(f);
+    }
+}
+
+template <class F>
+inline constexpr bool is_generic_lambda = std::is_class_v<F> && !plain_callable<F>;
+template <auto G>
+inline constexpr bool is_generic_lambda<fn_t<G>> = false;
+
+/// `Element` is the type of the map's inputs, and `Input` that of the function's first parameter.
+template <class Element, class Target, class F, class Input, class... Parameters, class... Args>
+auto share_arguments(std::type_identity<std::tuple<Input, Parameters...>>, const F& f, Args&&... args) {
+    static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
+                  "covey: a shared argument of a map does not convert to the parameter type of the function");
+    using signature = typename Target::signature;
+    using portable = decltype(portable_function<Target>(f));
+    using call = sharing_call<portable, signature, is_generic_lambda<F>, Input, Parameters...>;
+    using runner = sharing_runner<portable, call, Input, signature::takes_context>;
+    auto values =
+        std::make_shared<typename call::values>(std::in_place, owned_argument<std::decay_t<Parameters>>(std::forward<Args>(args))...);
+    values->unshare();
+    const auto make = [f](shared_key key) { return map_callee<Element>(runner(portable_function<Target>(f), key)); };
+    return shared_function<decltype(make(shared_key()))>(make, std::move(values));
+}
+
 template <class Input, class F, class... Shared>
 auto map_function(const F& f, Shared&&... shared) {
     if constexpr (sizeof...(Shared) == 0) {
-        return unshared_function<F>{f};
+        return unshared_function<decltype(map_callee<Input>(f))>{map_callee<Input>(f)};
     } else {
         using target = call_target<F, Input, typename unmoved<std::decay_t<Shared>>::type...>;
         static_assert(are_not_braced<Shared...>());
         static_assert(target::signature::arity == 1 + sizeof...(Shared),
                       "covey: the function of a map takes one input and then the shared arguments, which follow any map_options");
         static_assert(!target::signature::reads_stream, "covey: a map with shared arguments cannot pass a stream to its function");
-        return shared_function<F, target>(f, std::forward<Shared>(shared)...);
+        return share_arguments<Input, target>(std::type_identity<typename target::signature::parameters>(), f,
+                                              std::forward<Shared>(shared)...);
     }
 }
 

@@ -86,7 +86,10 @@ public:
             wire::decode_into(body, wire::detail::emplace_placeholder(m_result));
         }
     }
-    outgoing_call::parts_maker makes_parts() const noexcept override { return Signature::large_result ? &make_parts : nullptr; }
+    outgoing_call::parts_maker makes_parts() const noexcept override {
+        if constexpr (Signature::large_result) return &make_parts;
+        return nullptr;
+    }
     void deliver_parts([[maybe_unused]] incoming_parts& parts) override {
         if constexpr (Signature::large_result) m_result.emplace(std::move(static_cast<given&>(parts).values));
     }
@@ -101,9 +104,10 @@ private:
     using given = incoming_values<value_or_monostate<result>>;
 
     static std::shared_ptr<incoming_parts> make_parts(bytes_view body, std::uint64_t bytes_apart) {
-        auto parts = std::make_shared<given>(bytes_apart);
-        if constexpr (Signature::large_result) wire::decode_apart(body, parts->input(), parts->values);
-        return parts;
+        auto* const parts = new given(bytes_apart);
+        std::shared_ptr<incoming_parts> owner = adopt_parts(parts);
+        wire::decode_apart(body, parts->input(), parts->values);
+        return owner;
     }
 
     const F& m_f;

@@ -98,6 +98,11 @@ inline std::string matching_name(const char* name) {
     return text;
 }
 
+/// Lambdas of one signature share `serve`, but not their thunks.
+inline std::uintptr_t code_address(const function_entry& entry) noexcept {
+    return entry.thunk != nullptr ? reinterpret_cast<std::uintptr_t>(entry.thunk) : reinterpret_cast<std::uintptr_t>(entry.serve);
+}
+
 inline bool is_before_in_name(const function_entry* a, const function_entry* b) noexcept {
     return a->general_name.load(std::memory_order_relaxed) < b->general_name.load(std::memory_order_relaxed);
 }
@@ -112,7 +117,7 @@ COVEY_INLINE void function_table::freeze() {
     // Equal names are told apart by the place of their code: the same order in every process of one build.
     std::sort(s.entries.begin(), s.entries.end(), [](const function_entry* a, const function_entry* b) {
         const int order = std::strcmp(a->name, b->name);
-        return order != 0 ? order < 0 : reinterpret_cast<std::uintptr_t>(a->serve) < reinterpret_cast<std::uintptr_t>(b->serve);
+        return order != 0 ? order < 0 : detail::code_address(*a) < detail::code_address(*b);
     });
     std::uint64_t digest = mix64(s.entries.size());
     for (std::size_t i = 0; i < s.entries.size(); ++i) {

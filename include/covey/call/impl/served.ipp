@@ -69,6 +69,12 @@ inline serving serve_call(call_channel&, const wire::frame_header&, bytes_view, 
     }
 }
 
+COVEY_INLINE task<void> function_run::run_coroutine(context& about) {
+    untyped_task running = start(about);
+    co_await std::move(running);
+    finish();
+}
+
 COVEY_INLINE task<void> serve_run(served_call& call, std::unique_ptr<function_run> run, bytes_view arguments) {
     if (const std::shared_ptr<incoming_parts> parts = run->read(call, arguments)) {
         co_await parts->wait();

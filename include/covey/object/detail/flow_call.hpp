@@ -138,8 +138,8 @@ public:
     task<flow_reply> send(const call_options& how, request_ptr what, std::vector<flow_value> values, start_gate* gate) const override {
         using target = call_target<Runner, std::vector<flow_value>>;
         using sent = typename target::signature::values;
-        return remote_call<awaited_call<typename target::signature>, Runner, sent>(how, std::move(what), target::entry(m_runner), m_runner,
-                                                                                   sent(std::move(values)), gate);
+        return remote_call<awaited_call<typename target::signature>, typename target::kept, sent>(
+            how, std::move(what), target::entry(m_runner), target::keep(m_runner), sent(std::move(values)), gate);
     }
 
 private:

@@ -1,0 +1,85 @@
+#pragma once
+
+#include <covey/actor/detail/actor_handle.hpp>
+#include <covey/call/detail/exception_table.hpp>
+
+#include <memory>
+#include <utility>
+
+namespace covey::detail {
+
+COVEY_INLINE actor_handle::actor_handle(std::shared_ptr<object_state> object) {
+    if (object == nullptr) return;
+    local = actor_state::from_object(*object);
+    if (local == nullptr) remote = std::move(object);
+}
+COVEY_INLINE actor_handle::actor_handle(const actor_handle& other) noexcept = default;
+COVEY_INLINE actor_handle& actor_handle::operator=(const actor_handle& other) noexcept = default;
+COVEY_INLINE actor_handle& actor_handle::operator=(actor_handle&& other) noexcept = default;
+COVEY_INLINE actor_handle::~actor_handle() = default;
+
+COVEY_INLINE peer_id actor_handle::where() const noexcept {
+    if (local != nullptr) return local->home().self();
+    if (named != nullptr) return holder_of(*named);
+    return remote != nullptr ? id_of(*remote).owner : peer_id{};
+}
+
+COVEY_INLINE std::shared_ptr<object_state> actor_handle::as_object() const { return local != nullptr ? local->as_object() : remote; }
+
+template <class Result>
+task<Result> refuse_empty_handle() {
+    static_cast<void>(co_await get_context());  // it throws where it is awaited
+    throw error(errc::bad_argument, "empty actor handle: it was default-constructed, released or moved from");
+}
+
+inline task<void> run_named_attempt(untyped_task attempt, std::shared_ptr<attempt_result> result) {
+    const std::shared_ptr<attempt_result> alive = std::move(result);
+    co_await std::move(attempt);
+}
+
+inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, std::unique_ptr<named_request> request) {
+    const task_context& caller = co_await get_context();
+    const actor_turn* const turn = caller.turn;
+    for (;;) {
+        const call_options options = co_await call.next();
+        try {
+            std::unique_ptr<attempt_result> allocated;
+            untyped_task attempt = request->attempt(options, call.travelling(turn), allocated);
+            const std::shared_ptr<attempt_result> result = std::move(allocated);
+            task<void> running = call.limit(run_named_attempt(std::move(attempt), result), options.deadline);
+            co_await std::move(running);
+            call.is_answered();
+            co_return result;
+        } catch (const received_exception&) {
+            call.is_answered();
+            throw;
+        } catch (const remote_error&) {
+            call.is_answered();
+            throw;
+        } catch (const error& e) {
+            if (!request->can_repeat()) throw;
+            call.failed(e);
+        }
+    }
+}
+
+inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique_ptr<named_request> request) {
+    request->unshare();
+    co_await room_of(*to).acquire();
+    named_call call(to, {});
+    call.begin();
+    run_told(to, repeat_named_call(std::move(call), std::move(request)));
+}
+
+COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
+                                                              std::unique_ptr<named_request> request) {
+    if (to.named == nullptr) return refuse_empty_handle<std::shared_ptr<attempt_result>>();
+    return repeat_named_call(named_call(to.named, options), std::move(request));
+}
+
+COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request) {
+    if (to.named == nullptr) return refuse_empty_handle<void>();
+    return queue_named_call(to.named, std::move(request));
+}
+
+}  // namespace covey::detail

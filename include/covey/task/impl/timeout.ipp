@@ -1,0 +1,30 @@
+#pragma once
+
+#include <covey/task/timeout.hpp>
+
+#include <exception>
+
+namespace covey::detail {
+
+COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit) {
+    const task_context& outer = co_await get_context();
+    if (outer.scheduler == nullptr)
+        throw error(errc::no_peer, "timeout() needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
+    stop_source source(outer.stop);
+    stop_timer watchdog(*outer.scheduler, source);
+    task_context context = outer;
+    context.stop = source.get_token();
+    const time_point end = after(outer.scheduler->now(), limit);
+    context.deadline = std::min(outer.deadline, end);
+    watchdog.arm(end);
+    std::exception_ptr failure;
+    try {
+        co_await inner.under(context);
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    co_await watchdog.join();
+    if (failure) rethrow_as_timeout(failure, watchdog.has_fired() && !outer.stop.stop_requested(), limit);
+}
+
+}  // namespace covey::detail
