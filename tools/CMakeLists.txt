@@ -53,8 +53,8 @@ foreach(folder launch common remote records jobs relay apps autoscale storage ob
     # GCC takes what a file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(peerd_${folder} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
   endif()
-  # Parsing these is a third of the front end's work. Clang's builds show that each file includes what it uses.
-  if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND COVEY_SANITIZE STREQUAL "none" AND NOT folder MATCHES "^(launch|records|relay)$")
+  # Parsing these is a third of the front end's work. The sanitizer builds show that each file includes what it uses.
+  if(COVEY_SANITIZE STREQUAL "none" AND NOT folder MATCHES "^(launch|records|relay)$")
     if(folder STREQUAL "common")
       covey_precompile_headers(peerd_common PRIVATE <covey/call/expose.hpp> <covey/call/remote.hpp> <covey/peer.hpp> <nlohmann/json.hpp>)
     else()

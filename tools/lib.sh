@@ -184,10 +184,27 @@ install_missing() {
     missing=()
 }
 
+# choose_compiler PRESET: sets CXX to Clang 19 if the default compiler miscompiles coroutines. A compiler that the user, the preset or an
+# existing build directory has chosen is kept.
+choose_compiler() {
+    [[ $1 == release || $1 == dev ]] && [[ ! ${CXX:-} && ! -e build/$1/CMakeCache.txt ]] || return 0
+    if tools/compiler-check --quiet c++; then return; fi
+    if have apt-get; then
+        need clang-19 "the default compiler miscompiles coroutines; CXX=c++ uses it anyway" have clang++-19
+        (install_missing) || say "continuing with the default compiler"
+        missing=()
+    fi
+    have clang++-19 || return 0
+    say "using clang++-19, because c++ fails tools/compiler-check"
+    CXX=clang++-19
+}
+
 # configure PRESET [CMAKE ARGUMENTS]: quiet unless it fails.
 configure() {
     local preset=$1 log
+    local -x CXX=${CXX:-}
     shift
+    choose_compiler "$preset"
     mkdir -p "build/$preset"
     log=build/$preset/configure.log
     step "Configuring build/$preset"

@@ -51,7 +51,7 @@ set(compilers ${CMAKE_CXX_COMPILER} ${COVEY_OTHER_COMPILER})
 
 function(covey_compile_test name)
   add_test(NAME ${name} COMMAND ${ARGN})
-  set_tests_properties(${name} PROPERTIES LABELS "compile;full" TIMEOUT 600 SKIP_RETURN_CODE 77)
+  set_tests_properties(${name} PROPERTIES LABELS "compile;full;test_compile" TIMEOUT 600 SKIP_RETURN_CODE 77)
 endfunction()
 
 if(COVEY_OTHER_COMPILER)
@@ -70,7 +70,7 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/include/covey/covey.hpp)
   covey_compile_test(compile.umbrella_is_light
     ${CMAKE_COMMAND} -DCOMPILER=${CMAKE_CXX_COMPILER} -DFLAGS=${work}/flags.txt -DHEADER=${PROJECT_SOURCE_DIR}/include/covey/covey.hpp
     -P ${CMAKE_CURRENT_SOURCE_DIR}/light.cmake)
-  set_tests_properties(compile.umbrella_is_light PROPERTIES LABELS compile)
+  set_tests_properties(compile.umbrella_is_light PROPERTIES LABELS "compile;test_compile")
 endif()
 
 # What must fail reads covey precompiled: two dozen files, each with two compilers.
@@ -84,7 +84,7 @@ foreach(compiler IN LISTS compilers)
     cmake_path(GET compiler FILENAME id)
   endif()
   covey_compile_test(compile.link_guard.${id} bash ${CMAKE_CURRENT_SOURCE_DIR}/link_guard.sh ${PROJECT_SOURCE_DIR}/include ${compiler})
-  set_tests_properties(compile.link_guard.${id} PROPERTIES LABELS compile)
+  set_tests_properties(compile.link_guard.${id} PROPERTIES LABELS "compile;test_compile")
   # Both find it beside the header that they are told to include.
   set(output ${work}/${id}/covey.hpp.gch)
   file(CONFIGURE OUTPUT ${work}/${id}/covey.hpp CONTENT "#include <covey/covey.hpp>\n")
@@ -104,3 +104,5 @@ foreach(compiler IN LISTS compilers)
 endforeach()
 add_custom_target(covey_precompiled_for_failures ALL DEPENDS ${precompiled})
 add_dependencies(covey_full_tests covey_precompiled_for_failures)
+add_custom_target(test_compile)
+add_dependencies(test_compile covey_precompiled_for_failures)

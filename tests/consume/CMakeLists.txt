@@ -5,8 +5,16 @@ set(compilers ${CMAKE_CXX_COMPILER} ${other})
 if(NOT other)
   add_test(NAME consume.other_compiler
     COMMAND sh -c "echo 'SKIPPED: no compiler of the other family (g++ 12 or clang++ 16, or later) is installed'; exit 77")
-  set_tests_properties(consume.other_compiler PROPERTIES LABELS "consume;full" SKIP_RETURN_CODE 77)
+  set_tests_properties(consume.other_compiler PROPERTIES LABELS "consume;full;test_consume" SKIP_RETURN_CODE 77)
 endif()
+
+# What the packages contain.
+add_custom_target(test_consume)
+foreach(target covey_compiled peerd covey-operator)
+  if(TARGET ${target})
+    add_dependencies(test_consume ${target})
+  endif()
+endforeach()
 
 # ccache, where this build uses it.
 set(launcher)
@@ -29,7 +37,7 @@ foreach(compiler IN LISTS compilers)
     add_test(NAME ${name} COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/consume.sh
       ${way} ${compiler} ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${CMAKE_CURRENT_BINARY_DIR}/${name})
     set_tests_properties(${name} PROPERTIES
-      LABELS "consume;full" COST 200 TIMEOUT 1200 RUN_SERIAL ON SKIP_RETURN_CODE 77
+      LABELS "consume;full;test_consume" COST 200 TIMEOUT 1200 RUN_SERIAL ON SKIP_RETURN_CODE 77
       ENVIRONMENT "CMAKE_COMMAND=${CMAKE_COMMAND};LAUNCHER=${launcher};ARROW_ROOT=${covey_arrow_prefix}")
   endforeach()
 endforeach()
