@@ -3,6 +3,9 @@
 # shellcheck source=tools/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../tools/lib.sh"
 export COVEY_WERROR=ON
+if [[ -d ../shared/data ]]; then export COVEY_TEST_DATA=${COVEY_TEST_DATA:-$top/../shared/data}; fi
+# shellcheck disable=SC2034  # for .ci/run and the suites
+tidy_base=$(tail -n 1 .ci/tidy-base)
 
 passed=0
 failed=0
@@ -37,14 +40,22 @@ tests() {
     rm -f "$counts"
     ("$@") || status=$?
     if [[ -s $counts ]]; then read -r ok not_ok skipped < "$counts"; fi
-    if ((status != 0 && not_ok == 0)); then not_ok=1; fi # the build failed, or ctest was interrupted
+    if (((status != 0 || ok == 0) && not_ok == 0)); then not_ok=1; fi # the build failed, ctest was interrupted, or all were skipped
     record "$name" "$start" "$ok" "$not_ok" "$skipped"
 }
 
-# Prints every step's time, then the totals. Fails if any step did.
-summarize() {
-    printf '\n'
-    printf '%s\n' "${report[@]}"
-    printf '%d s in all\n%d passed, %d failed\n' "$SECONDS" "$passed" "$failed"
-    ((failed == 0))
+# sanitized PRESET MODULES: their tests, without the exhaustive models, which the long suites run.
+sanitized() { tests "${suite:-$1}" "build/$1" tools/test --only "$2" "$1" -LE '^model$'; }
+
+build_targets() {
+    need_to_build
+    need_to_test
+    install_missing
+    configure release && build release "$@"
+}
+
+# For tests that a suite exists for: CTest also succeeds if they are skipped.
+ctest_without_skips() {
+    ctest --preset release "$@" | tee build/ctest.log || return
+    if grep -F '(Skipped)' build/ctest.log; then die "these tests were skipped; build/release/Testing/Temporary/LastTest.log says why"; fi
 }

@@ -6,8 +6,6 @@ add_custom_target(covey_tests)
 add_custom_target(covey_full_tests)
 add_dependencies(covey_full_tests covey_tests)
 
-option(COVEY_OPTIMIZE_TESTS "Optimize all test files of a release build, not only those that compute a lot" OFF)
-
 add_library(covey_test_support OBJECT support/main.cpp support/skip.cpp support/bin_dir.cpp)
 # Catch itself is compiled here, four times faster without optimization.
 target_compile_options(covey_test_support PRIVATE -O0 -g0)
@@ -24,19 +22,16 @@ if(NOT COVEY_SANITIZE STREQUAL "none")
   set(covey_time_factor 3)
 endif()
 
-# Parsing covey.hpp is a quarter of the work for a test file, so unoptimized ones share a precompiled copy. Only with GCC: Clang's
-# cannot be cached across checkouts, and its builds show that each file includes what it uses.
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND COVEY_SANITIZE STREQUAL "none" AND NOT COVEY_OPTIMIZE_TESTS)
-  foreach(kind programs cases)
-    covey_share_precompiled(test_${kind} "$<$<CONFIG:Release>:-O0;-g0>")
-  endforeach()
+# Parsing covey.hpp is a quarter of the work for a test file, so unoptimized ones share a precompiled copy. The sanitizer builds have
+# none, and so show that each file includes what it uses.
+if(COVEY_SANITIZE STREQUAL "none" AND NOT COVEY_OPTIMIZE_TESTS)
+  covey_share_precompiled(test_cases "$<$<CONFIG:Release>:-O0;-g0>")
   target_include_directories(covey_test_cases PRIVATE $<TARGET_PROPERTY:covey_test_support,INTERFACE_INCLUDE_DIRECTORIES>)
   target_precompile_headers(covey_test_cases PRIVATE <support/pch.hpp>)
 endif()
 
 # covey_test_code(name [OPTIMIZED] [PRECOMPILED programs|cases|none]): sets the options of test code. Compiling it takes longer than
-# running it, so it is unoptimized, except for the local runtime (mostly templates) and the simulations and models. The library keeps the
-# build's optimization.
+# running it, so it is unoptimized, except where it counts allocations or computes a lot. The library keeps the build's optimization.
 function(covey_test_code name)
   cmake_parse_arguments(PARSE_ARGV 1 arg OPTIMIZED PRECOMPILED "")
   if(NOT arg_PRECOMPILED)
@@ -44,11 +39,11 @@ function(covey_test_code name)
   endif()
   if(NOT COVEY_SANITIZE STREQUAL "none")
     set(options -O0)
-  elseif(COVEY_OPTIMIZE_TESTS OR arg_OPTIMIZED OR name MATCHES "^(test_(task|sched|sim|place|mesh)|.*_allocations)$")
+  elseif(COVEY_OPTIMIZE_TESTS OR arg_OPTIMIZED OR name MATCHES "^(test_place|.*_allocations)$")
     set(options "$<$<CONFIG:Release>:-O1;-g0>")
   else()
     set(options "$<$<CONFIG:Release>:-O0;-g0>")
-    if(TARGET covey_test_${arg_PRECOMPILED})
+    if(TARGET covey_test_cases AND NOT arg_PRECOMPILED STREQUAL "none")
       covey_precompile_headers(${name} REUSE_FROM covey_test_${arg_PRECOMPILED})
     endif()
   endif()
@@ -264,6 +259,14 @@ file(CONFIGURE OUTPUT versioned/main.cpp
 add_test(NAME sources.asio_namespace COMMAND ${CMAKE_CXX_COMPILER} -fsyntax-only -DASIO_ENABLE_VERSION_NAMESPACE
   -I${PROJECT_SOURCE_DIR}/include -Iversioned versioned/main.cpp)
 set_tests_properties(sources.asio_namespace PROPERTIES LABELS unit TIMEOUT 60)
+
+find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
+if(Python3_FOUND)
+  foreach(name suites compiler_choice)
+    add_test(NAME ci.${name} COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/ci/test_${name}.py)
+    set_tests_properties(ci.${name} PROPERTIES LABELS unit TIMEOUT 600)
+  endforeach()
+endif()
 
 add_test(NAME deploy.launchers COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/deploy/launchers.sh)
 set_tests_properties(deploy.launchers PROPERTIES LABELS unit TIMEOUT 60)

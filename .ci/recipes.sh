@@ -1,0 +1,125 @@
+# shellcheck shell=bash
+# The longer commands of the long suites in suites.ini.
+: "${top:?source steps.sh first}"
+
+# with_toolchain NAME COMMAND...: runs the command in a copy of the sources, with the compiler that toolchain_NAME selects.
+with_toolchain() {
+    local copy=$top/build/matrix/$1
+    need rsync "copies the sources" have rsync
+    need_to_build
+    install_missing
+    mkdir -p "$copy"
+    rsync -a --delete --exclude=/build --exclude=/.git ./ "$copy" && "toolchain_$1" && cd "$copy" && "${@:2}"
+}
+
+# use_conda_gcc NAME VERSION: sets CXX to a GCC from conda-forge that uses this system's C library and packages.
+use_conda_gcc() {
+    local prefix=$top/build/tools/$1 machine platform=64
+    machine=$(uname -m)
+    if [[ $machine != x86_64 ]]; then platform=$machine; fi
+    conda_install "$1" "gxx_impl_linux-$platform=$2"
+    export CXX=$prefix/g++
+    [[ ! -x $CXX ]] || return 0
+    cat > "$CXX" << END
+#!/bin/sh
+exec "$prefix/bin/$machine-conda-linux-gnu-g++" --sysroot=/ -B/usr/lib/$machine-linux-gnu -idirafter /usr/include/$machine-linux-gnu \\
+    -Wl,-rpath,"$prefix/lib" -Wl,-rpath-link,/usr/lib/$machine-linux-gnu "\$@"
+END
+    chmod +x "$CXX"
+}
+
+toolchain_default() { export CXX=c++; }
+toolchain_gcc14() { use_conda_gcc gcc14 14; }
+toolchain_gcc_latest() {
+    use_conda_gcc gcc_latest '*'
+    export COVEY_WERROR=OFF # the version is not pinned, and each release brings new warnings
+}
+toolchain_clang() {
+    need clang-19 "the compiler of this suite" have clang++-19
+    install_missing
+    export CXX=clang++-19
+}
+toolchain_libcxx() {
+    need libc++-19-dev,libc++abi-19-dev "the standard library of this suite" test -d /usr/lib/llvm-19/include/c++/v1
+    toolchain_clang
+    conda_install httplib --no-deps cpp-httplib # Debian's is compiled for libstdc++
+    export CXXFLAGS=-stdlib=libc++
+}
+
+optimized_tests() {
+    need_to_test
+    install_missing
+    configure release -DCOVEY_OPTIMIZE_TESTS=ON && tools/test
+}
+
+examples_and_demo() { configure release "$@" && build release examples/all && tools/demo; }
+
+build_benchmarks() {
+    need_to_build
+    need libbenchmark-dev "some benchmarks use it" have_header benchmark/benchmark.h
+    need libtbb-dev "the baseline of the local benchmarks" have_header tbb/task_group.h
+    need libopenmpi-dev "the baseline of the collectives" pkg-config --exists ompi-c
+    install_missing
+    configure release && build release bench/all
+}
+
+tests_beside_busy_loop() {
+    tools/test --build || return
+    local core status=0
+    core=$(taskset -cp $$ | grep -o '[0-9]*$')
+    timeout --foreground 1h taskset -c "$core" sh -c 'while :; do :; done' &
+    tools/test || status=$?
+    kill $!
+    return "$status"
+}
+
+long_simulations() {
+    export COVEY_SIM_SEEDS=${COVEY_SIM_SEEDS:-500} COVEY_TEST_TIME_FACTOR=30
+    tools/test --only sim,place
+}
+
+mixed_releases() {
+    local release=b5e6f32
+    local copy=$top/build/releases/$release
+    local old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
+    need_to_build
+    need_to_test
+    need git "has the sources of the last release" have git
+    install_missing
+    if [[ ! -x $old ]]; then
+        mkdir -p "$copy" && git archive "$release" | tar -x -C "$copy" || return
+        (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd) || return
+    fi
+    configure release && build release peerd &&
+        PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old"
+}
+
+soak() {
+    need_to_test
+    install_missing
+    configure release && build release test_hosts && build/release/bin/test_hosts soak
+}
+
+fuzz() {
+    need_to_build
+    need clang-19,libclang-rt-19-dev "libFuzzer" have_sanitizers
+    install_missing
+    configure fuzz -DCOVEY_FUZZ_SECONDS="${COVEY_FUZZ_SECONDS:-60}" && build fuzz tests/fuzz/all &&
+        ctest --preset fuzz -j "$(parallel_jobs)"
+}
+
+http_clients() {
+    conda_install http-clients python=3.12 tritonclient geventhttpclient jsonschema pyyaml openapi-spec-validator
+    tools/test --build || return
+    local client
+    for client in triton schemas; do
+        build/tools/http-clients/bin/python tests/http/clients.py "$client" build/release/bin/docs_http || return
+    done
+}
+
+# Installing the package would start a registry that listens on every address.
+unpack_registry() {
+    local folder=$top/build/tools/registry
+    if have docker-registry || [[ -x $folder/usr/bin/docker-registry ]]; then return; fi
+    mkdir -p "$folder" && (cd "$folder" && apt-get download docker-registry && dpkg-deb --extract docker-registry_*.deb .)
+}

@@ -1,0 +1,123 @@
+#!/usr/bin/env python3
+"""Answers questions about the suites of suites.ini, and keeps the record of those that have passed."""
+
+import argparse
+import configparser
+import fcntl
+import re
+import sys
+from pathlib import Path
+
+from inputs import TableError, Tree
+
+TOP = Path(__file__).resolve().parent.parent
+TABLE = TOP / ".ci/suites.ini"
+RECORD = ".ci/passed"
+HEADER = "# The hash of the inputs with which each suite last passed. Written by .ci/run and .ci/full.\n"
+# What builds and runs every suite. Headers of tests/support count where they are included.
+COMMON = ("CMakeLists.txt", "CMakePresets.json", ".ci/steps.sh", "tools/test", "tools/lib.sh", "tests/support/main.cpp")
+TEST_SETTINGS = ("tests/support/*.cmake", "tests/support/*.supp", "tests/support/pch.hpp", "tests/support/catch3")
+
+
+class Suites:
+    def __init__(self) -> None:
+        self.table = configparser.ConfigParser()
+        self.table.read_string(TABLE.read_text("utf-8"), TABLE.name)
+        self.tree = Tree(TOP, ignored=RECORD)
+        for name in self.table.sections():
+            row = self.table[name]
+            if not {"about", "run"} <= row.keys() <= {"about", "run", "modules", "paths", "minutes"}:
+                raise TableError(f"{name} needs the keys about and run, and may have modules, paths and minutes")
+            if not re.fullmatch(r"[1-9][0-9]*", row.get("minutes", "1")):
+                raise TableError(f"the minutes of {name} must be a positive whole number")
+
+    def select(self, names: list[str]) -> list[str]:
+        for name in names:
+            if not self.table.has_section(name):
+                raise TableError(f'unknown suite "{name}"; see .ci/full --help')
+        return names or self.table.sections()
+
+    def inputs(self, name: str) -> set[str]:
+        row = self.table[name]
+        patterns = [*COMMON, *TEST_SETTINGS, *row.get("paths", "").split()]
+        if "tools/deps" in row["run"]:
+            patterns.append("tools/deps")
+        if "minutes" not in row:
+            patterns.append(".ci/recipes.sh")
+        try:
+            return self.tree.inputs(row.get("modules", "").replace(",", " ").split(), patterns)
+        except TableError as error:
+            raise TableError(f"the inputs of {name} in {TABLE.name}: {error}") from None
+
+    def digest(self, name: str) -> str:
+        return self.tree.digest(self.inputs(name), self.table[name]["run"])
+
+    def is_stale(self, name: str) -> bool:
+        return (name, self.digest(name)) not in read_record()
+
+    def update(self, name: str, digest: str, has_passed: bool) -> None:
+        if has_passed and digest != self.digest(name):
+            print(f"    {name} is not recorded, because its inputs changed while it ran")
+            return
+        with TABLE.open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            rows = {row for row in read_record() if self.table.has_section(row[0])} - {(name, digest)}
+            if has_passed:
+                rows = {row for row in rows if row[0] != name} | {(name, digest)}
+            (TOP / RECORD).write_text(HEADER + "".join(f"{suite} {passed}\n" for suite, passed in sorted(rows)), "utf-8")
+
+
+def read_record() -> set[tuple[str, str]]:
+    """Ignores other lines, such as those of a merge conflict: a suite without a matching line is merely unchecked."""
+    text = (TOP / RECORD).read_text("utf-8", "replace") if (TOP / RECORD).exists() else ""
+    return set(re.findall(r"^(\w+) ([0-9a-f]+)$", text, re.MULTILINE))
+
+
+def answer(suites: Suites, question: str, name: str) -> str:
+    row = suites.table[name]
+    if question == "list":
+        length = f"{row['minutes']} min" if "minutes" in row else "long"
+        return f"  {name:16} {length:>6}  {'unchecked' if suites.is_stale(name) else 'passed':9}  {row['about']}"
+    if question == "stale":
+        return name if suites.is_stale(name) else ""
+    if question == "due":
+        return f"{name}:{row['minutes']}" if "minutes" in row and suites.is_stale(name) else ""
+    if question == "inputs":
+        return "\n".join(sorted(suites.inputs(name)))
+    if question == "digest":
+        return suites.digest(name)
+    return row["run"] if question == "commands" else name
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    actions = parser.add_subparsers(dest="action", required=True)
+    questions = {
+        "list": "each suite's length, state and purpose",
+        "names": "the names alone",
+        "stale": "the suites that have not passed with today's inputs",
+        "due": "the short ones among those, as NAME:MINUTES",
+        "inputs": "the files that a suite depends on",
+        "digest": "the hash of its inputs",
+        "commands": "what it runs",
+    }
+    for action, text in questions.items():
+        actions.add_parser(action, help=text).add_argument("suites", nargs="*")
+    for action, outcome in (("record", "passed"), ("forget", "failed")):
+        update = actions.add_parser(action, help=f"for runner.sh: a suite has {outcome} with these inputs")
+        update.add_argument("suites", nargs=1)
+        update.add_argument("digest")
+    options = parser.parse_args()
+    try:
+        suites = Suites()
+        for name in suites.select(options.suites):
+            if options.action not in questions:
+                suites.update(name, options.digest, has_passed=options.action == "record")
+            elif text := answer(suites, options.action, name):
+                print(text)
+    except (TableError, configparser.Error) as error:
+        sys.exit(f"error: {error}")
+
+
+if __name__ == "__main__":
+    main()

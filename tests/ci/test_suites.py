@@ -1,0 +1,149 @@
+"""Runs .ci/run and .ci/full in a copy of the sources. The tools that they call only log their arguments."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+TOP = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(TOP / ".ci"))
+from inputs import list_files, read_modules
+
+# Where its command line contains $ON, it runs $THEN last.
+TOOL = """#!/bin/bash
+line="${0##*/} $*"
+echo "${line% }" >> build/calls
+for preset in release asan tsan gcc12; do echo 3 0 0 > build/$preset/test-counts; done
+if [[ $ON && $line == *"$ON"* ]]; then eval "$THEN"; fi
+"""
+LOCAL_TSAN = "test --only core,util,task,sched tsan -LE ^model$"
+
+
+class Selection(unittest.TestCase):
+    root: Path
+    record: str
+
+    @classmethod
+    def setUpClass(cls):
+        cls.root = Path(tempfile.mkdtemp())
+        cls.addClassCleanup(shutil.rmtree, cls.root)
+        for file in list_files(TOP):
+            (cls.root / file).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(TOP / file, cls.root / file)
+        for folder in ("release", "asan", "tsan", "gcc12", "bin"):
+            (cls.root / "build" / folder).mkdir(parents=True)
+        for tool in ("tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest"):
+            (cls.root / tool).write_text(TOOL)
+            (cls.root / tool).chmod(0o755)
+        with (cls.root / "tools/lib.sh").open("a") as library:
+            library.write("need() { :; }\nconfigure() { :; }\nbuild() { :; }\n")
+        cls.record = "".join(f"{name} {digest}\n" for name, digest in zip(cls.ask("names"), cls.ask("digest"), strict=True))
+
+    @classmethod
+    def ask(cls, *arguments):
+        return subprocess.check_output([sys.executable, "-B", cls.root / ".ci/suites.py", *arguments], text=True).splitlines()
+
+    def setUp(self):
+        (self.root / ".ci/passed").write_text(self.record)
+
+    def change(self, name, edit=lambda text: text + "\n"):
+        path = self.root / name
+        text = path.read_text("utf-8")
+        self.addCleanup(path.write_text, text, "utf-8")
+        path.write_text(edit(text), "utf-8")
+
+    def ci(self, script, *arguments, status=0, **variables):
+        """Returns the tools' calls, and the suites that the summary names as unchecked."""
+        (self.root / "build/calls").write_text("")
+        variables["PATH"] = f"{self.root}/build/bin:{Path(sys.executable).parent}:{os.environ['PATH']}"
+        done = subprocess.run([self.root / ".ci" / script, *arguments], env=variables, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, status, done.stdout + done.stderr)
+        unchecked = done.stdout.partition("\nunchecked: ")[2].partition("\n")[0].split()
+        return (self.root / "build/calls").read_text().splitlines(), unchecked
+
+    def test_sched_runs_sanitizers_first(self):
+        self.change("include/covey/sched/use_task.hpp")
+        calls, unchecked = self.ci("run")
+        suites = [call for call in calls if call.startswith("test --only")]
+        self.assertEqual(suites[0], LOCAL_TSAN)
+        is_sanitized = ["san " in call for call in suites]
+        self.assertEqual(is_sanitized, sorted(is_sanitized, reverse=True))
+        self.assertIn("guest", unchecked)
+        self.assertEqual(self.ask("due"), [])
+
+    def test_libtorch_builds_libtorch_without_sanitizers(self):
+        self.change("include/covey/libtorch/impl/state.ipp")
+        calls, _ = self.ci("run")
+        self.assertLess(calls.index("deps torch"), calls.index("test --only libtorch,rl_libtorch"))
+        self.assertEqual([call for call in calls if "san " in call or "gcc12" in call], [])
+
+    def test_the_manual_runs_only_lint_and_the_readme_command(self):
+        self.change("docs/actors.md")
+        self.change("include/covey/sched/README.md")
+        calls, unchecked = self.ci("run")
+        self.assertEqual([call for call in calls if not call.startswith("lint")], ["docs-check", "test --build", "test"])
+        self.assertEqual({call.split()[2] for call in calls if call.startswith("lint")}, {"format", "shell", "python", "tidy"})
+        self.assertEqual(unchecked, ["docs"])
+
+    def test_a_failing_suite_fails_the_run_and_stays_unchecked(self):
+        self.change("tests/core/config.cpp")
+        _, unchecked = self.ci("run", status=1, ON="tsan", THEN="exit 1")
+        self.assertIn("tsan_local", unchecked)
+        self.assertNotIn("asan_local", unchecked)
+        calls, unchecked = self.ci("full", "--stale", "asan_local", "tsan_local")
+        self.assertEqual(calls, [LOCAL_TSAN])
+        self.assertNotIn("tsan_local", unchecked)
+
+    def test_no_suite_starts_that_would_pass_the_limit(self):
+        self.change("tests/core/config.cpp")
+        calls, unchecked = self.ci("run", SECONDS=str(64 * 60))  # Bash counts on from this
+        self.assertIn("test", calls)
+        self.assertNotIn(LOCAL_TSAN, calls)
+        self.assertIn("tsan_local", unchecked)
+
+    def test_failures_and_skips_remove_a_record(self):
+        self.assertIn("libtorch", self.ci("full", "libtorch", status=1, ON="deps", THEN="exit 1")[1])
+        self.assertIn("gcc12", self.ci("full", "gcc12", status=1, ON="test", THEN="echo 0 0 5 > build/gcc12/test-counts")[1])
+        self.assertIn("guest", self.ci("full", "guest", status=1, ON="ctest", THEN="echo '1 - guest.rdma (Skipped)'")[1])
+
+    def test_a_run_of_something_else_is_not_recorded(self):
+        self.change("tests/core/config.cpp")
+        self.ci("full", "tsan_local", COVEY_SIM_SEEDS="1")
+        self.ci("full", "tsan_local", ON="test", THEN="echo >> tests/core/config.cpp")
+        self.assertEqual((self.root / ".ci/passed").read_text(), self.record)
+
+    def test_new_files_commands_and_table_rows_are_inputs(self):
+        added = self.root / "include/covey/storage/added.hpp"
+        added.touch()
+        self.addCleanup(added.unlink)
+        self.change(".ci/suites.ini", lambda text: text.replace("sanitized asan %(modules)s", "sanitized asan core", 1))
+        self.assertEqual(self.ask("stale", "tsan_local", "asan_local", "libtorch"), ["asan_local", "libtorch"])
+        self.assertNotIn("cmake/tune.cmake", self.ask("inputs", "sim"))
+        self.change("cmake/modules.cmake", lambda text: text.replace("(sim      component", "(sim component NEEDS tune"))
+        self.assertIn("cmake/tune.cmake", self.ask("inputs", "sim"))
+
+    def test_mistakes_are_refused_before_anything_runs(self):
+        self.assertEqual(self.ci("full", "tsan_local", "tsna", status=1)[0], [])
+        self.change(".ci/suites.ini", lambda text: text.replace("tests/consume", "tests/renamed"))
+        self.assertEqual(self.ci("full", "--stale", status=1)[0], [])
+
+    def test_every_runtime_module_has_a_short_suite_for_each_sanitizer(self):
+        commands = self.ask("commands")
+        subprocess.run(["bash", "-n"], input="\n".join(commands), text=True, check=True)
+        for preset in ("asan", "tsan"):
+            covered = {module for line in commands if line.startswith(f"sanitized {preset} ") for module in line.split()[2].split(",")}
+            self.assertLessEqual(read_modules(TOP)["peer"] | {"peer"}, covered)
+
+    def test_inputs_contain_what_the_compiler_reads(self):
+        for suite, source in (("tsan_calls", "tests/call/tell.cpp"), ("asan_primitives", "tests/actor/call_kinds.cpp")):
+            rule = subprocess.check_output(["c++", "-std=c++20", "-MM", "-MG", "-Iinclude", "-Itests", source], cwd=self.root, text=True)
+            read = {os.path.normpath(word) for word in rule.split() if word.startswith(("include/", "tests/"))}
+            self.assertGreater(len(read), 100)
+            self.assertEqual(read - set(self.ask("inputs", suite)), set())
+
+
+if __name__ == "__main__":
+    unittest.main()
