@@ -22,16 +22,18 @@ def commands(*path):
     yield name
     text = peerd(*path, "--help")
     for heading, body in re.findall(r"^([A-Z]\w+):\n((?:  .*\n)+)", text, re.MULTILINE):
-        for line, help_follows in re.findall(r"^  (\S.*)\n(   )?", body, re.MULTILINE):
-            syntax = line if help_follows else line[:28]
-            first = syntax.split()[0]
-            if heading not in ("Options", "Positionals"):
-                yield from commands(*path, first)
-                continue
-            for each in first.split(","):
-                yield f"{name} {each}"
-            for detail in re.findall(r"=[a-z0-9][\w.:]*|=UTC|Env:\w+|REQUIRED", syntax):
-                yield f"{name} {first.split(',')[-1]} {detail}"
+        for first, entry in re.findall(r"^  (\S+)(.*\n(?:   .*\n)*)", body, re.MULTILINE):
+            names = first.split(",") + re.findall(r"\[alias: (\S+)\]", entry)
+            # The samples have the notation of that release's --help.
+            details = [f"={value}" for value in re.findall(r"\[default: ([^] ]+)", entry)]
+            details += [f"Env:{variable}" for variable in re.findall(r"\[variable: (\w+)\]", entry)]
+            details += ["REQUIRED"] if "[required]" in entry else []
+            for each in names:
+                if heading in ("Options", "Arguments"):
+                    yield f"{name} {each}"
+                    yield from (f"{name} {each} {detail}" for detail in details)
+                else:
+                    yield from commands(*path, each)
 
 
 def functions():

@@ -1,5 +1,6 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/help.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>
@@ -89,7 +90,7 @@ void add_group(peerd::command_line& line, const char* heading, std::initializer_
 
 int run(int argc, char** argv) {
     peerd::command_line line;
-    line.app.footer(footer);
+    peerd::use_plain_help(line.app);
     line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
     line.app.require_subcommand(1);
     line.app.failure_message(say_misuse);
@@ -101,6 +102,7 @@ int run(int argc, char** argv) {
     add_group(line, "Monitoring", {add_top, add_calls, add_stack, add_names, add_dashboard, add_trace});
     add_group(line, "Security", {add_keys, add_certs});
     add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
+    line.app.footer(footer);  // after the commands, which would inherit it
 
     if (argc > 2 && argv[1] == std::string_view("__complete")) {  // a shell asks
         print_words(line.app, {argv + 2, argv + argc});
