@@ -231,7 +231,7 @@ void check_journal_name(const std::string& name) {
 void add_journals(command_line& line) {
     const auto add = [&line](CLI::App& group, std::string_view verb, const char* help,
                              void (*run)(storage_client&, const storage_options&)) {
-        const auto added = add_storage_command(line, group, std::string(verb).c_str(), help, run, verb != "delete");
+        const auto added = add_storage_command(line, group, std::string(verb).c_str(), help, run, verb != "remove");
         added.syntax.add_option("JOB", added.options.name, "The job's id, or the name of its journal")
             ->required(verb != "list")
             ->check(check_by(check_journal_name));
@@ -241,12 +241,12 @@ void add_journals(command_line& line) {
     add(journals, "list", "List the journals of jobs", run_journal_list);
     const auto get = add(journals, "get", "Print a job's durable steps, or the results of one", run_journal_get);
     get.syntax.add_option("STEP", get.options.item, "The step's name");
-    add(journals, "delete", "Delete the steps, states, dictionaries and queues of an ended job", run_journal_delete);
+    add(journals, "remove", "Delete the steps, states, dictionaries and queues of an ended job", run_journal_delete);
 
     CLI::App& queues = *line.app.add_subcommand("queue", "List, read and delete the durable queues of jobs")->require_subcommand(1);
     add(queues, "list", "List the queues and their lengths", run_queue_list);
     for (const auto& each : {add(queues, "get", "Print a queue's items without taking them", run_queue_get),
-                             add(queues, "delete", "Delete a queue of an ended job", run_queue_delete)})
+                             add(queues, "remove", "Delete a queue of an ended job", run_queue_delete)})
         each.syntax.add_option("NAME", each.options.item, "The queue")->required()->check(check_by(queue_folder));
 }
 

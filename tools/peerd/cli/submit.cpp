@@ -166,8 +166,9 @@ void add_submit_options(CLI::App& command, submit_options& options) {
                     "While work waits in the job, add workers on further daemons, up to so many processes")
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
-    const CLI::Option* const restarts = add_count(
-        "--restarts", spec.max_restarts, "Restarts after the main process or a rank has failed; with --ranks, 3 by default", 0, 1000000);
+    const CLI::Option* const restarts =
+        add_count("--max-restarts,--restarts", spec.max_restarts,
+                  "Restarts after the main process or a rank has failed; with --ranks, 3 by default", 0, 1000000);
     add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
     const auto set_ranks = [&spec, restarts](const std::string& range) {
         spec.extras[ranks_extra] = range;
@@ -212,7 +213,7 @@ void add_submit(command_line& line) {
     const auto run = [&line](const submit_command& options) { return run_submit(options, *line.app.get_subcommand("submit")); };
     auto [submit, job] = line.add<submit_command>("submit", "Run a program as a job that the daemons own (peerd up --state-dir)", run);
     submit.footer(
-        "The program and its arguments follow the options: peerd submit --id nightly --restarts 3 ./app --its options\n"
+        "The program and its arguments follow the options: peerd submit --id nightly --max-restarts 3 ./app --its options\n"
         "It prints the job's output and returns its exit code. Ctrl-C leaves the job running; `peerd stop ID` ends it.");
     submit.add_option("--id", job.job.spec.id, "The job's id; if that job exists, attach to it (default: a random one)")
         ->type_name("ID")

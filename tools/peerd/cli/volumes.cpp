@@ -296,7 +296,7 @@ void add_volumes(command_line& line) {
     get.syntax.add_flag("--force", get.options.overwrites, "Replace local files");
 
     const auto erase =
-        add_storage_command(line, group, "delete", "Delete a volume that nothing uses, or files in it", run_volume_delete, false);
+        add_storage_command(line, group, "remove", "Delete a volume that nothing uses, or files in it", run_volume_delete, false);
     add_name(erase)->required();
     // An unset variable of a script must not select the whole volume.
     CLI::Option* const part = add_path(erase, "Only this file or folder")->check([](const std::string& text) {

@@ -173,7 +173,7 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
             if (peer_of_daemon(records.daemons(), site.daemon)) co_return site;
             throw covey::error(covey::errc::unreachable,
                                "the volume " + name + " is in the default storage of daemon " + site.name +
-                                   ", which is not running; if it is lost for good, use `peerd volume delete --forget`");
+                                   ", which is not running; if it is lost for good, use `peerd volume remove --forget`");
         }
         const std::vector<storage_site> sites = co_await ask_all_sites(name);
         site = choose_site(sites, name, creates);

@@ -43,8 +43,11 @@ void set_option(job_options& job, const run_option& option, const std::string& n
 
 int print_help() {
     std::puts("Start a program as several processes of one mesh on this host\nUsage: peerd-run [OPTIONS] PROGRAM [ARGUMENTS]\n\nOptions:");
-    for (const run_option& each : run_options)
-        std::printf("  %-20s%s\n", std::string(each.names).append(" ").append(each.value_name).c_str(), each.help);
+    for (const run_option& each : run_options) {
+        std::string name(each.names.substr(0, each.names.find(',', each.names.find("--"))));  // without aliases
+        name.append(" ").append(each.value_name == "S" ? "DURATION" : each.value_name);
+        std::printf("  %-24s%s\n", name.c_str(), each.help);
+    }
     std::printf("\n%s\nFor other hosts, use `peerd run --address`.\n", peerd::run_help);
     return 0;
 }
