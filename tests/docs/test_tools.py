@@ -1,4 +1,4 @@
-"""Tests tools/docs-check and the page generation of bench/all.py on temporary trees."""
+"""Tests tools/docs-check, tools/readme-check and the page generation of bench/all.py on temporary trees."""
 
 import shutil
 import subprocess
@@ -78,6 +78,39 @@ class DocsCheck(InTemporaryTree):
         self.check(0, "--fix")
         self.assertIn("```cpp\ng();\n```", self.read("README.md"))
         self.check(0)
+
+
+class ReadmeCheck(InTemporaryTree):
+    def check(self, status, *blocks):
+        pages = [self.write(f"{i}.md", f"```console\n{block}\n```") for i, block in enumerate(blocks)]
+        done = subprocess.run([TOP / "tools/readme-check", "--scratch", *pages], capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, status, done.stdout + done.stderr)
+
+    def test_a_page_continues_the_one_before(self):
+        self.check(0, "$ export WORD=one\n$ echo two > file", "$ echo $WORD $(cat file)\none two")
+        self.check(1, "$ true", "$ false")
+
+    def test_a_command_must_exit_as_stated(self):
+        self.check(0, "$ echo no; exit 3  # exits with 3\nno")
+        self.check(1, "$ echo yes; exit 3  # exits with 3\nno")
+        self.check(1, "$ true  # exits with 3")
+
+    def test_waits_for_a_named_background_command(self):
+        killed = "$ sleep 60 & NAP=$!\n$ kill -KILL $NAP\n$ wait $NAP"
+        self.check(0, killed + "  # exits with 137")
+        self.check(1, killed)
+        self.check(0, "$ sh -c 'echo; sleep 1; touch file' & LATE=$!\n$ wait $LATE\n$ ls file")
+
+    def test_only_three_dots_match_any_text(self):
+        self.check(0, "$ echo '[a] b c 12 *'\n[a] ... 7 *")
+        for line in ("a.c", "a[b]c", "ab*c", "ab", "a...d"):
+            self.check(1, f"$ echo abc\n{line}")
+
+    def test_a_command_is_repeated_only_on_request(self):
+        grow = "$ printf x >> file; cat file"
+        self.check(0, f"{grow}  # repeat until there are two\nxx")
+        self.check(1, f"{grow}\nxx")
+        self.check(1, f"$ false\n{grow}  # repeat until there are two\nxx")
 
 
 class BenchmarkPage(InTemporaryTree):
