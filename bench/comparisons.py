@@ -91,21 +91,27 @@ DIFFERENCES = [
 ]
 
 HEADLINES = [
-    Headline("Call round trip, busy polling", "call", "polling x1 p50", in_readme=True),
-    Headline("Same-host round trip, busy polling", "call", "by memory, polling x1 p50", in_readme=True),
-    Headline("Pipelined calls, busy polling", "call", "polling x256 rate", in_readme=True),
+    Headline("Call round trip", "call", "default x1 p50", in_readme=True),
+    Headline("Same-host round trip", "call", "by memory, default x1 p50"),
+    Headline("Pipelined calls", "call", "default x256 rate", in_readme=True),
+    Headline("8 B all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 B", in_readme=True),
+    Headline("8 MiB all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 MiB", in_readme=True),
+    Headline("8 B all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 B", in_readme=True),
+    Headline("8 MiB all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 MiB"),
     Headline("Efficiency of `map`, 1 ms sleeps on 8 processes, TCP", "efficiency", "8x2 network: map at 1 ms"),
     Headline("Recursive fib(34)", "fork_join", "fib(34) on a peer, oneTBB one branch inline"),
     Headline("Parallel reduction", "parallel", "reduce, 33554432"),
-    Headline("Local actor call", "actor", "ask"),
+    Headline("Local actor call", "actor", "ask", in_readme=True),
     Headline("`get` of 1 GiB", "object", "get 1024 MiB over TCP"),
     Headline("HTTP echo", "http", "echo, local instance", in_readme=True),
-    Headline("Aggregate", "data", "scan, filter and group by"),
-    Headline("Sort into Parquet", "data", "sort into Parquet", in_readme=True),
+    Headline("App gateway", "relay", "relayed requests"),
+    Headline("Token generation", "models", "generation"),
+    Headline("Nine TPC-H queries, geometric mean", "data", "nine TPC-H queries, geometric mean", in_readme=True),
+    Headline("Sort into Parquet", "data", "sort into Parquet"),
     Headline("Training step", "train", "step with two hidden layers of 2048", in_readme=True),
-    Headline("Minimum found by TPE", "tune", "Hartmann-6, best value"),
+    Headline("Minimum found by TPE", "tune", "Hartmann-6, best value", in_readme=True),
     Headline("Trial rate", "tune", "trials in one process"),
-    Headline("PPO", "rl", "PPO, 8 environments, as in the example"),
+    Headline("PPO", "rl", "PPO, 8 environments, as in the example", in_readme=True),
 ]
 
 

@@ -211,21 +211,14 @@ def headlines(rows: list[Row]) -> Iterator[tuple[comparisons.Headline, list[Row]
             yield headline, samples, joined(setup(samples[0])[0], *differences(samples[0]), few_runs(samples))
 
 
-def summary(rows: list[Row]) -> str:
+def summary(rows: list[Row], for_readme: bool = False) -> str:
     lines = []
     for headline, samples, conditions in headlines(rows):
+        if for_readme and not (headline.in_readme and has_baseline(samples[0])):
+            continue
         rival = [f"{setup(samples[0])[1]}: {figure(samples, 'peer')}", outcome(samples)] if has_baseline(samples[0]) else ["none", " "]
         lines.append([headline.label, figure(samples, "covey"), *rival, conditions or " "])
     return markdown(["Benchmark", "covey", "Best rival measured", "Ratio", "Setup"], lines)
-
-
-def readme_figures(rows: list[Row]) -> str:
-    lines = []
-    for headline, samples, conditions in headlines(rows):
-        if headline.in_readme and has_baseline(samples[0]):
-            rival = f"{setup(samples[0])[1]}: {figure(samples, 'peer')}"
-            lines.append(f"- {headline.label}: {figure(samples, 'covey')}. {rival} ({conditions}).")
-    return "\n".join(lines)
 
 
 def generated(rows: list[Row]) -> dict[Path, str]:
@@ -241,5 +234,5 @@ def generated(rows: list[Row]) -> dict[Path, str]:
     block = re.compile(r"(?<=<!-- figures -->\n).*?(?=<!-- /figures -->)", re.DOTALL)
     return {
         BENCH.parent / "docs/benchmarks.md": placeholder.sub(lambda match: section(rows, match[1], match[2].split()), template),
-        readme: block.sub(lambda _: f"\n{readme_figures(rows)}\n", readme.read_text("utf-8")),
+        readme: block.sub(lambda _: f"\n{summary(rows, for_readme=True)}\n\n", readme.read_text("utf-8")),
     }

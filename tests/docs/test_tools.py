@@ -144,7 +144,7 @@ class BenchmarkPage(InTemporaryTree):
         page = self.read("docs/benchmarks.md")
         self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", page)
         self.assertIn("|width 2048; 1 run|**30 ms**|20 ms|1.50x|", page)
-        self.assertIn("- Training step: 30 ms. PyTorch DDP: 20 ms (2 processes each, TCP; 1 run).", self.read("README.md"))
+        self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", self.read("README.md"))
 
     def test_a_negative_baseline_and_one_without_a_goal_are_shown(self):
         self.update("tune", ['"Hartmann-6, best value",1,,-3.1,0,-3.3,0,Optuna,,', "trials in one process,1,trials/s,5,5,10,10,Optuna,,"])
