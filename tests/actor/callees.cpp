@@ -78,6 +78,9 @@ private:
     std::string m_label = std::string(40, 'c');
 };
 
+// Argument-dependent lookup must not find this from the library.
+void handles_of(const std::vector<covey::actor<calculator>>&) = delete;
+
 TEST_CASE("methods of one signature reach their own class and base", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];

@@ -63,7 +63,7 @@ struct mesh_method<T, M, Tells, std::tuple<Ps...>> {
 
     /// Gives the outcomes in the order of the members.
     static auto run(const std::vector<actor<T>>& members, const call_options& options, typename method::values&& values) {
-        return calls::run(describe(), handles_of(members), options, std::move(values));
+        return calls::run(describe(), detail::handles_of(members), options, std::move(values));
     }
 
 private:
@@ -84,7 +84,7 @@ task<actor_mesh<T>> make_mesh(actor_options options, std::uint64_t n, std::tuple
     const typed_mesh_factory<T, Args...> factory(args);
     std::vector<actor_handle> made;
     co_await factory.make_all(&options, n, &made);
-    co_return actor_mesh<T>(actors_from<T>(made));
+    co_return actor_mesh<T>(detail::actors_from<T>(made));
 }
 
 [[noreturn]] void throw_no_such_slice(std::size_t first, std::size_t n, std::size_t size);

@@ -60,7 +60,7 @@ task<void> start_actor(actor_state* made, actor_maker::start_function on_start);
 template <class T, class... Args>
 task<actor<T>> make_actor_here(std::uint32_t mailbox, std::tuple<Args...> args, std::shared_ptr<resource_place> resources = {}) {
     call_service& calls = calls_of(co_await get_context());
-    actor<T> made(construct_actor<T>(calls, mailbox, args, std::move(resources)));
+    actor<T> made(detail::construct_actor<T>(calls, mailbox, args, std::move(resources)));
     if constexpr (has_on_start<T>) co_await start_actor(made.handle().local.get(), &maker_of<T, Args...>::start);
     co_return made;
 }
@@ -109,7 +109,7 @@ task<std::shared_ptr<named_handle>> start_named(const actor_options& options, co
 
 template <class T, class... Args>
 task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<Args...> args) {
-    std::shared_ptr<named_handle> made = co_await start_named<T>(options, name, args);
+    std::shared_ptr<named_handle> made = co_await detail::start_named<T>(options, name, args);
     co_return actor<T>(std::move(made));
 }
 

@@ -41,7 +41,7 @@ template <class T, class... Args>
 task<std::vector<actor<T>>> make_members(mesh_share share, const Args&... args) {
     const auto construct = [&](call_service& calls) {
         std::tuple<Args...> copy(args...);
-        return construct_actor<T>(calls, share.mailbox, copy, nullptr);
+        return detail::construct_actor<T>(calls, share.mailbox, copy, nullptr);
     };
     std::vector<actor_handle> made;
     co_await construct_share(&share, construct, maker_of<T, Args...>::start_or_null(), &made);
@@ -84,10 +84,10 @@ private:
         const auto start = [&](const Args&... each) { return remote(on(share->peer), fn<make_members<T, Args...>>, *share, each...); };
         task<std::vector<actor<T>>> running = std::apply(start, *m_arguments);
         const std::vector<actor<T>> members = co_await std::move(running);
-        handles_of(members).swap(*made);
+        detail::handles_of(members).swap(*made);
     }
     task<std::shared_ptr<named_handle>> make_named(const actor_options& options) const override {
-        return start_named<T>(options, {}, *m_arguments);
+        return detail::start_named<T>(options, {}, *m_arguments);
     }
 
     const std::tuple<Args...>* m_arguments;

@@ -98,8 +98,12 @@ private:
         } else if constexpr (std::is_void_v<result>) {
             std::apply(call, m_arguments);
             return {};
+        } else if constexpr (wire::detail::may_share<result>) {
+            result value = std::apply(call, m_arguments);
+            wire::detail::unshare(m_result.emplace(std::move(value)));  // before the next method can change it
+            return {};
         } else {
-            wire::detail::unshare(m_result.emplace(std::apply(call, m_arguments)));  // before the next method can change it
+            m_result.emplace(std::apply(call, m_arguments));
             return {};
         }
     }
