@@ -51,7 +51,7 @@ public:
                 if (const float score = dot(query, paragraph.embedding); score > best.score) best = {each.path, paragraph.text, score};
             }
         }
-        std::ranges::stable_sort(hits, std::greater(), &hit::score);
+        std::ranges::sort(hits, [](const hit& a, const hit& b) { return a.score != b.score ? a.score > b.score : a.path < b.path; });
         return hits;
     }
 

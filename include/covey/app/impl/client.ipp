@@ -90,9 +90,14 @@ public:
 private:
     std::vector<std::string> addresses() const {
         std::vector<std::string> all = m_options.addresses.empty() ? listed_addresses(m_app) : words_of(std::string(m_options.addresses));
-        for (std::string& each : all) each = host_and_port(each);
-        std::stable_partition(all.begin(), all.end(), [](const std::string& each) { return !recent_failures().contains(each); });
-        return all;
+        // Not std::stable_partition, whose code in libstdc++ 12 makes Clang 19 warn.
+        std::vector<std::string> ordered, failed;
+        for (const std::string& each : all) {
+            const std::string address = host_and_port(each);
+            (recent_failures().contains(address) ? failed : ordered).push_back(address);
+        }
+        ordered.insert(ordered.end(), failed.begin(), failed.end());
+        return ordered;
     }
 
     task<std::string> send_with_retries() {

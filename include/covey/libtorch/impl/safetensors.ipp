@@ -129,7 +129,9 @@ inline safetensors_header header_of(const safetensors& contents) {
         order.push_back(&each);
     }
     // Larger elements come first, which aligns every tensor for readers that map the file.
-    std::stable_sort(order.begin(), order.end(), [](const auto* a, const auto* b) { return a->second.itemsize() > b->second.itemsize(); });
+    std::sort(order.begin(), order.end(), [](const auto* a, const auto* b) {
+        return a->second.itemsize() != b->second.itemsize() ? a->second.itemsize() > b->second.itemsize() : a->first < b->first;
+    });
     safetensors_header header{{}, contents.metadata};
     header.metadata.emplace("format", "pt");
     std::int64_t end = 0;
