@@ -10,19 +10,22 @@ install_missing
 
 suites() { python3 -B .ci/suites.py "$@"; }
 
-declare -A started=()
+declare -A has_failed=() # of the suites that have run
 
 # run_suite NAME: records the suite if all its steps pass, with the inputs that it began with.
 run_suite() {
     local suite=$1 passed_before=$passed failed_before=$failed digest commands status=0 overrides
-    [[ ! ${started[$suite]:-} ]] || return 0
-    started[$suite]=yes
+    if [[ ${has_failed[$suite]:-} ]]; then # another suite contains it
+        record "$suite (earlier)" "$SECONDS" 0 "${has_failed[$suite]}" 0
+        return
+    fi
     digest=$(suites digest "$suite") || exit
     commands=$(suites commands "$suite") || exit
     eval "$commands" || status=$?
     missing=()
     if ((failed == failed_before && (status != 0 || passed == passed_before))); then record "$suite" "$SECONDS" 0 1 0; fi
-    overrides=$(compgen -e | grep -E '^COVEY_(SIM_.*|.*_SEEDS?|.*_SECONDS|TEST_TIME_FACTOR|OLD_PEERD)$' | xargs)
+    has_failed[$suite]=$((failed != failed_before))
+    overrides=$(compgen -e | grep -E '^COVEY_(SIM_.*|.*_SEEDS?|.*_SECONDS|TEST_(TIME_FACTOR|TRIES|WAY|BYTES|DATA_ROWS|DOCUMENTS)|OLD_PEERD)$' | xargs)
     if ((failed != failed_before)); then
         suites forget "$suite" "$digest" || exit
     elif [[ $overrides ]]; then

@@ -42,6 +42,8 @@ class Suites:
         patterns = [*COMMON, *TEST_SETTINGS, *row.get("paths", "").split()]
         if "tools/deps" in row["run"]:
             patterns.append("tools/deps")
+        if "tools/lint" in row["run"]:
+            patterns += ["tools/lint", ".clang-tidy"]
         if "minutes" not in row:
             patterns.append(".ci/recipes.sh")
         try:

@@ -109,6 +109,13 @@ class Selection(unittest.TestCase):
         self.assertIn("gcc12", self.ci("full", "gcc12", status=1, ON="test", THEN="echo 0 0 5 > build/gcc12/test-counts")[1])
         self.assertIn("guest", self.ci("full", "guest", status=1, ON="ctest", THEN="echo '1 - guest.rdma (Skipped)'")[1])
 
+    def test_a_suite_fails_with_one_that_it_contains(self):
+        outer = "[outer]\nabout = two steps\nrun = run_suite tsan_local; check own true\n"
+        self.change(".ci/suites.ini", lambda text: text + outer)
+        calls, unchecked = self.ci("full", "tsan_local", "outer", status=1, ON="tsan", THEN="exit 1")
+        self.assertEqual(calls, [LOCAL_TSAN])
+        self.assertIn("outer", unchecked)
+
     def test_a_run_of_something_else_is_not_recorded(self):
         self.change("tests/core/config.cpp")
         self.ci("full", "tsan_local", COVEY_SIM_SEEDS="1")

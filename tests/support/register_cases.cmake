@@ -14,7 +14,7 @@ function(covey_register_case name filter tags)
     return()
   endif()
   set(file "${ARGN}")  # absent in the output of a program that has not been rebuilt
-  # .ci/run leaves models out of its sanitizer runs. .ci/full runs them.
+  # The short sanitizer suites leave models out. The long ones run them.
   if(file MATCHES "tests/([a-z]+/model_[a-z_]+|place/stealing)\\.cpp$")
     list(APPEND label model)
   endif()
