@@ -48,6 +48,10 @@ foreach(folder launch common remote records jobs relay apps autoscale storage ob
   endif()
   # peerd mostly waits, so its own files trade speed for size and compile time. The library keeps the build's optimization.
   target_compile_options(peerd_${folder} PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0>)
+  # Clang's -Os is a sixth larger than GCC's. Merged functions keep distinct addresses. The relay handles every request of an app.
+  if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND COVEY_SANITIZE STREQUAL "none" AND NOT folder STREQUAL "relay")
+    target_compile_options(peerd_${folder} PRIVATE "$<$<CONFIG:Release>:-Oz;-ffunction-sections;SHELL:-Xclang -fmerge-functions>")
+  endif()
   if(COVEY_UNITY)
     set_target_properties(peerd_${folder} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
     # GCC takes what a file names for itself for something that other programs share, as it comes in by an include.

@@ -168,7 +168,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->type_name("N");
     const CLI::Option* const restarts =
         add_count("--max-restarts,--restarts", spec.max_restarts,
-                  "Restarts after the main process or a rank has failed; with --ranks, 3 by default", 0, 1000000);
+                  "Restarts after the main process or a rank has failed; --ranks raises the default to 3", 0, 1000000);
     add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
     const auto set_ranks = [&spec, restarts](const std::string& range) {
         spec.extras[ranks_extra] = range;
