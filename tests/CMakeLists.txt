@@ -31,7 +31,7 @@ if(COVEY_SANITIZE STREQUAL "none" AND NOT COVEY_OPTIMIZE_TESTS)
 endif()
 
 # covey_test_code(name [OPTIMIZED] [PRECOMPILED programs|cases|none]): sets the options of test code. Compiling it takes longer than
-# running it, so it is unoptimized, except where it counts allocations or computes a lot. The library keeps the build's optimization.
+# running it, so it is unoptimized, except where it counts allocations or explores a model. The library keeps the build's optimization.
 function(covey_test_code name)
   cmake_parse_arguments(PARSE_ARGV 1 arg OPTIMIZED PRECOMPILED "")
   if(NOT arg_PRECOMPILED)
@@ -39,7 +39,7 @@ function(covey_test_code name)
   endif()
   if(NOT COVEY_SANITIZE STREQUAL "none")
     set(options -O0)
-  elseif(COVEY_OPTIMIZE_TESTS OR arg_OPTIMIZED OR name MATCHES "^(test_place|.*_allocations)$")
+  elseif(COVEY_OPTIMIZE_TESTS OR arg_OPTIMIZED OR name MATCHES "^(test_(task|sched|place)|.*_allocations)$")
     set(options "$<$<CONFIG:Release>:-O1;-g0>")
   else()
     set(options "$<$<CONFIG:Release>:-O0;-g0>")
@@ -63,6 +63,8 @@ function(covey_add_test name label)
     set_target_properties(${name} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 18)
     # GCC takes what a test file names for itself for something that other programs share, as it comes in by an include.
     target_compile_options(${name} PRIVATE $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
+  elseif(COVEY_UNITY AND TARGET covey_test_cases)
+    covey_test_code(${name} PRECOMPILED cases)
   else()
     covey_test_code(${name} PRECOMPILED none)
     covey_precompile_headers(${name} PRIVATE "$<$<COMPILE_LANGUAGE:CXX>:<support/pch.hpp$<ANGLE-R>>")
