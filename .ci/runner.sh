@@ -21,7 +21,9 @@ run_suite() {
     fi
     digest=$(suites digest "$suite") || exit
     commands=$(suites commands "$suite") || exit
-    eval "$commands" || status=$?
+    trap 'status=1' ERR # for a command that is no step, such as a misspelled one
+    eval "$commands"
+    trap - ERR
     missing=()
     if ((failed == failed_before && (status != 0 || passed == passed_before))); then record "$suite" "$SECONDS" 0 1 0; fi
     has_failed[$suite]=$((failed != failed_before))

@@ -22,7 +22,7 @@ TEST_SETTINGS = ("tests/support/*.cmake", "tests/support/*.supp", "tests/support
 class Suites:
     def __init__(self) -> None:
         self.table = configparser.ConfigParser()
-        self.table.read_string(TABLE.read_text("utf-8"), TABLE.name)
+        self.table.read_string(read_text(TABLE), TABLE.name)
         self.tree = Tree(TOP, ignored=RECORD)
         for name in self.table.sections():
             row = self.table[name]
@@ -69,10 +69,17 @@ class Suites:
             (TOP / RECORD).write_text(HEADER + "".join(f"{suite} {passed}\n" for suite, passed in sorted(rows)), "utf-8")
 
 
+def read_text(path: Path) -> str:
+    try:
+        return path.read_text("utf-8-sig")
+    except UnicodeDecodeError:
+        raise TableError(f"{path} must be saved as UTF-8") from None
+
+
 def read_record() -> set[tuple[str, str]]:
     """Ignores other lines, such as those of a merge conflict: a suite without a matching line is merely unchecked."""
-    text = (TOP / RECORD).read_text("utf-8", "replace") if (TOP / RECORD).exists() else ""
-    return set(re.findall(r"^(\w+) ([0-9a-f]+)$", text, re.MULTILINE))
+    text = read_text(TOP / RECORD) if (TOP / RECORD).exists() else ""
+    return set(re.findall(r"^[ \t]*(\w+)[ \t]+([0-9a-f]+)[ \t]*$", text, re.MULTILINE))
 
 
 def answer(suites: Suites, question: str, name: str) -> str:
@@ -117,6 +124,8 @@ def main() -> None:
                 suites.update(name, options.digest, has_passed=options.action == "record")
             elif text := answer(suites, options.action, name):
                 print(text)
+    except configparser.InterpolationError as error:
+        sys.exit(f"error: {error.option} of {error.section} in {TABLE.name}: {error}")
     except (TableError, configparser.Error) as error:
         sys.exit(f"error: {error}")
 

@@ -25,6 +25,7 @@ LOCAL_TSAN = "test --only core,util,task,sched tsan -LE ^model$"
 class Selection(unittest.TestCase):
     root: Path
     record: str
+    commands: list[str]
 
     @classmethod
     def setUpClass(cls):
@@ -40,6 +41,13 @@ class Selection(unittest.TestCase):
             (cls.root / tool).chmod(0o755)
         with (cls.root / "tools/lib.sh").open("a") as library:
             library.write("need() { :; }\nconfigure() { :; }\nbuild() { :; }\n")
+        cls.ask("digest")  # every row is valid
+        # Each summary hashes the inputs of all suites, so only a few long ones stay.
+        table = cls.root / ".ci/suites.ini"
+        header, *rows = table.read_text().split("\n[")
+        kept = [row for row in rows if "\nminutes =" in row or row.startswith(("docs]", "guest]", "sim]"))]
+        cls.commands = cls.ask("commands")
+        table.write_text("\n[".join([header, *kept]))
         cls.record = "".join(f"{name} {digest}\n" for name, digest in zip(cls.ask("names"), cls.ask("digest"), strict=True))
 
     @classmethod
@@ -116,6 +124,11 @@ class Selection(unittest.TestCase):
         self.assertEqual(calls, [LOCAL_TSAN])
         self.assertIn("outer", unchecked)
 
+    def test_a_misspelled_step_fails_its_suite(self):
+        typo = "[typo]\nabout = three steps\nrun = run_suite tsan_local\n  chek first true\n  check second true\n"
+        self.change(".ci/suites.ini", lambda text: "\ufeff" + text + typo)
+        self.assertIn("typo", self.ci("full", "typo", status=1)[1])
+
     def test_a_run_of_something_else_is_not_recorded(self):
         self.change("tests/core/config.cpp")
         self.ci("full", "tsan_local", COVEY_SIM_SEEDS="1")
@@ -138,10 +151,10 @@ class Selection(unittest.TestCase):
         self.assertEqual(self.ci("full", "--stale", status=1)[0], [])
 
     def test_every_runtime_module_has_a_short_suite_for_each_sanitizer(self):
-        commands = self.ask("commands")
-        subprocess.run(["bash", "-n"], input="\n".join(commands), text=True, check=True)
+        subprocess.run(["bash", "-n"], input="\n".join(self.commands), text=True, check=True)
         for preset in ("asan", "tsan"):
-            covered = {module for line in commands if line.startswith(f"sanitized {preset} ") for module in line.split()[2].split(",")}
+            lines = [line for line in self.commands if line.startswith(f"sanitized {preset} ")]
+            covered = {module for line in lines for module in line.split()[2].split(",")}
             self.assertLessEqual(read_modules(TOP)["peer"] | {"peer"}, covered)
 
     def test_inputs_contain_what_the_compiler_reads(self):
