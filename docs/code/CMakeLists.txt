@@ -24,7 +24,7 @@ target_link_libraries(docs_processes PRIVATE covey::process)
 add_dependencies(test_process docs_processes)
 
 if(TARGET peerd)
-  foreach(name calls dataflow services serving pipelines state orders types)
+  foreach(name calls cancellation dataflow services serving pipelines state orders types)
     covey_docs_program(${name})
     covey_docs_test(${name} peerd run -n 3 --threads 1 $<TARGET_FILE:docs_${name}> --covey-label zone=a --covey-resource licences=1)
   endforeach()

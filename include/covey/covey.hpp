@@ -11,6 +11,7 @@
 
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/channel.hpp>
+#include <covey/task/claim.hpp>
 #include <covey/task/co_invoke.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/fork.hpp>
@@ -22,11 +23,13 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/task/semaphore.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/task/stop.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/task.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/task/wait_some.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -42,6 +45,7 @@
 #include <covey/call/on_every.hpp>
 #include <covey/call/options.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/call/resumable.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/call/tell.hpp>
 

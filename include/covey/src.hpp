@@ -39,6 +39,7 @@
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>
 #include <covey/call/impl/attempts.ipp>
+#include <covey/call/impl/background_reader.ipp>
 #include <covey/call/impl/build.ipp>
 #include <covey/call/impl/build_claim.ipp>
 #include <covey/call/impl/byte_window.ipp>
@@ -210,10 +211,17 @@
 #include <covey/serve/impl/instance.ipp>
 #include <covey/serve/impl/router.ipp>
 #include <covey/serve/impl/settings.ipp>
+#include <covey/task/impl/claim.ipp>
 #include <covey/task/impl/frame_pool.ipp>
+#include <covey/task/impl/future.ipp>
 #include <covey/task/impl/promise.ipp>
+#include <covey/task/impl/race.ipp>
+#include <covey/task/impl/shield.ipp>
+#include <covey/task/impl/stream_state.ipp>
 #include <covey/task/impl/sync_wait.ipp>
 #include <covey/task/impl/timeout.ipp>
+#include <covey/task/impl/wait_some.ipp>
+#include <covey/task/impl/when_any.ipp>
 #include <covey/util/impl/files.ipp>
 #include <covey/util/impl/text.ipp>
 #include <covey/wire/impl/apart.ipp>

@@ -249,8 +249,7 @@ TEST_CASE("a stop before next, in its body, and after it", "[task]") {
     CHECK(waits->stopped);
     CHECK(c.try_send(1));
     const auto ended = s.start(next_of(r));
-    REQUIRE(ended->value);
-    CHECK_FALSE(ended->value->has_value());  // `stopped` went through the body and ended it
+    CHECK_THROWS_WITH(ended->rethrow(), Catch::Contains("producer was cancelled"));  // `stopped` went through the body
     CHECK(c.try_receive() == 1);
 
     stream<int> again = received(c);

@@ -96,7 +96,8 @@ public:
         const bool has_limit = options.deadline > duration::zero();
         if constexpr (method<M>::signature::gives_stream) {
             auto items = run_stream<M>(checked(), options, std::move(values));
-            return has_limit ? detail::with_time_limit(std::move(items), options.deadline) : std::move(items);
+            if (has_limit) items = detail::with_time_limit(std::move(items), options.deadline);
+            return detail::read_in_background(std::move(items));
         } else {
             auto running = run<M>(checked(), options, std::move(values));
             return has_limit ? timeout(std::move(running), options.deadline) : std::move(running);

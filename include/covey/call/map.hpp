@@ -12,6 +12,7 @@
 #include <covey/core/option_text.hpp>
 #include <covey/core/progress.hpp>
 #include <covey/task/channel.hpp>
+#include <covey/task/detail/unless_stopped.hpp>
 #include <covey/task/on.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
@@ -402,6 +403,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
     task_context context = co_await get_context();
     const trace_context span = context.trace != nullptr ? *context.trace : trace_context{};
     if (context.trace != nullptr) context.trace = &span;
+    context.deadline = lasting_deadline(context);
     context.stop = {};
     call_service& service = calls_of(context);
     const std::size_t lanes = options.lanes(service);
@@ -411,7 +413,12 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
     const auto start_lane = [&] { workers.push_back(begin_beside(service, context, shared::work(all), plain_inputs<Range>, true)); };
     while (workers.size() < lanes) start_lane();
     for (std::size_t received = 1;; ++received) {
-        std::optional<typename shared::outcome> one = co_await all->out.receive();
+        auto next = co_await detail::unless_stopped(all->out.receive());
+        while (!next) {
+            co_yield stopped{};
+            next = co_await detail::unless_stopped(all->out.receive());
+        }
+        std::optional<typename shared::outcome>& one = *next;
         if (!one) break;
         // The mesh may have grown.
         const bool may_grow = received % std::min<std::size_t>(lanes, 64) == 0 && !all->out.is_closed();

@@ -35,6 +35,10 @@ struct awaited_call {
     static constexpr bool outlives_arguments = false;
 };
 
+/// A call whose stream ends when a `next()` is cancelled, for readers that then drop it anyway.
+template <class Signature>
+struct attached_call : awaited_call<Signature> {};
+
 // GCC warns about the frame when F wraps a lambda from a function with external linkage.
 #pragma GCC diagnostic push
 #ifndef __clang__
@@ -71,6 +75,7 @@ task<typename Signature::result> argument_stream_call(call_options options, requ
             failure = std::current_exception();
         }
         writer.call_ended();
+        if (task<void> unwinding = writer.wait_until_idle()) co_await std::move(unwinding);
         if (const std::exception_ptr why = writer.thrown()) std::rethrow_exception(why);
         if (failure != nullptr) std::rethrow_exception(failure);
         if constexpr (std::is_void_v<typename Signature::result>) {
@@ -114,8 +119,13 @@ auto start_fitting(const call_options& options, request_ptr what, const F& f, Ar
                                                                       target::keep(f), kept());
     } else if constexpr (signature::gives_stream) {
         static_assert(Way<signature>::gives_result, "covey: tell() cannot call a function that returns a stream: use remote()");
-        return remote_stream_call<signature, typename target::kept>(without_lists(options), std::move(what), target::entry(f),
-                                                                    target::keep(f), kept());
+        auto items = remote_stream_call<signature, typename target::kept>(without_lists(options), std::move(what), target::entry(f),
+                                                                          target::keep(f), kept());
+        if constexpr (std::is_same_v<Way<signature>, attached_call<signature>>) {
+            return items;
+        } else {
+            return detail::read_in_background(std::move(items));
+        }
     } else {
         return remote_call<Way<signature>, typename target::kept, values>(options, std::move(what), target::entry(f), target::keep(f),
                                                                           kept());
@@ -154,6 +164,12 @@ auto start_remote(const call_options& options, const F& f, Args&&... args) {
     }
 }
 
+/// As remote_stream, but cancelling a `next()` ends the stream before it throws.
+template <class F, class... Args>
+auto attached_stream(const call_options& options, const F& f, Args&&... args) {
+    return start_remote<attached_call, F>(options, f, std::forward<Args>(args)...);
+}
+
 template <class F>
 concept remote_callable = !std::is_same_v<std::remove_cvref_t<F>, call_options>;
 
@@ -178,8 +194,9 @@ auto remote(F&& f, Args&&... args) {
 /// Of a function that returns stream<T>, it gives a stream<T>, to be read as any other: nothing happens before its first `next()`. The
 /// function runs at most 64 items and 256 KiB (or one larger item) ahead of the reader. What it throws comes after the items before it,
 /// as does what else ends the stream: errc::link_lost, peer_lost, and timed_out when the deadline has passed, which is that of the whole
-/// stream: that of the options, counted from the first `next()`, or if it comes before, that of who awaits the first `next()`. Destroying
-/// the stream cancels the function. A stream is not made again: with `retries` or `at_most_once` the first `next()` throws
+/// stream: that of the options, counted from the first `next()`, or if it comes before, that of the call that awaits the first `next()`.
+/// A `next()` that is cancelled, as by `timeout`, takes nothing, and the function runs on. Destroying the stream cancels the function.
+/// A stream is not made again: with `retries` or `at_most_once` the first `next()` throws
 /// errc::bad_argument. It must be destroyed before the peer that reads it.
 ///
 /// Of a function that takes a stream<T>, the caller writes it while the function reads: `co_await remote(f, my_stream())`. my_stream runs
@@ -213,5 +230,6 @@ auto remote_stream(F&& f, Args&&... args) {
 }  // namespace covey
 
 #ifndef COVEY_COMPILED
+#include <covey/call/impl/background_reader.ipp>
 #include <covey/call/impl/remote.ipp>
 #endif

@@ -1,6 +1,7 @@
 // dataset<T>: a lazy plan that produces an ordered sequence of rows.
 #pragma once
 
+#include <covey/call/resumable.hpp>
 #include <covey/data/detail/actions.hpp>
 #include <covey/data/detail/functions.hpp>
 #include <covey/data/expression.hpp>
@@ -174,7 +175,7 @@ public:
     /// Yields the rows in order, `batch_size` at a time except for the last batch, or in the sizes at hand if that is 0. Peers compute
     /// ahead within the memory budget. Destroying the stream ends the run.
     stream<rows_of<T>> batches(std::size_t batch_size = 0, run_options options = {}) const {
-        return detail::convert_batches<T>(detail::rebatch(detail::stream_rows(m_plan, options), batch_size));
+        return covey::resumable(detail::convert_batches<T>(detail::rebatch(detail::stream_rows(m_plan, options), batch_size)));
     }
     /// Returns all rows, which must fit in this peer's memory.
     task<rows_of<T>> collect(run_options options = {}) const { return convert(detail::collect_rows(m_plan, options)); }

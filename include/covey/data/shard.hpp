@@ -1,6 +1,7 @@
 // shard<T>: one training rank's part of a dataset.
 #pragma once
 
+#include <covey/call/resumable.hpp>
 #include <covey/data/detail/actions.hpp>
 
 #include <algorithm>
@@ -29,7 +30,7 @@ public:
     }
     /// Yields the rows in order, as `dataset::batches` does.
     stream<rows_of<T>> batches(std::size_t batch_size = 0) const {
-        return detail::convert_batches<T>(detail::rebatch(detail::stream_shard(m_part), batch_size));
+        return covey::resumable(detail::convert_batches<T>(detail::rebatch(detail::stream_shard(m_part), batch_size)));
     }
 
     /// Makes it serializable.

@@ -44,7 +44,8 @@ public:
     /// Appends an item. Throws errc::overloaded if the queue has reached its capacity.
     task<void> push(checked_argument<T> value) const { return detail::push_to(m_items, detail::encode<T>(value), m_capacity); }
 
-    /// Waits for an item, and hides it. It is delivered again unless it is acknowledged within `visibility`.
+    /// Waits for an item, and hides it. It is delivered again unless it is acknowledged within `visibility`. A cancelled pop takes
+    /// nothing: if it is already hiding an item, it waits up to five seconds for storage, and returns the item.
     task<message<T>> pop(duration visibility = default_visibility) const {
         return receive<message<T>>(detail::pop_from(m_items, visibility, true));
     }

@@ -45,7 +45,8 @@ public:
     task<void> close_input() const;
 
     /// Returns its standard output or standard error, in pieces of any size. From the first `next()` on, the command waits for the
-    /// reader, so `max_output` does not apply. Use one stream for each; it ends with the command, whether that succeeds or not. @{
+    /// reader, so `max_output` does not apply. Use one stream for each; it ends with the command, whether that succeeds or not.
+    /// A cancelled `next()` takes nothing. @{
     stream<std::string> output() const;
     stream<std::string> errors() const;
     /// @}

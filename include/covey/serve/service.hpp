@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/remote.hpp>
+#include <covey/call/resumable.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/serve/detail/handler.hpp>
 #include <covey/serve/detail/request.hpp>
@@ -65,7 +66,7 @@ public:
         static_assert(covey::detail::are_not_braced<Args...>());
         using method = detail::method<T, M>;
         if constexpr (method::is_stream) {
-            return run_stream<M>(checked(), m_key, how, method::own(std::forward<Args>(args)...));
+            return covey::resumable(run_stream<M>(checked(), m_key, how, method::own(std::forward<Args>(args)...)));
         } else {
             return run<M>(checked(), m_key, how, method::own(std::forward<Args>(args)...));
         }

@@ -1,7 +1,8 @@
 // channel<T>: values that go from some coroutines to others, through a bounded queue.
 #pragma once
 
-#include <covey/task/detail/waiters.hpp>
+#include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/race.hpp>
 #include <covey/task/moved.hpp>
 
 #include <concepts>
@@ -26,7 +27,7 @@ namespace covey {
 ///
 /// Each await throws `stopped` once its coroutine is asked to stop, also when it would not have to wait. No value is lost
 /// by that: what was not sent is still where it was, and a value that a receiver was given is returned, even if it was
-/// asked to stop meanwhile.
+/// asked to stop meanwhile. A send or receive that loses a `when_any` has had no effect.
 ///
 /// Thread-safe. Coroutines that waited go on on their own schedulers. Nothing is allocated after the constructor. Must
 /// outlive all awaits at it; destroying it while somebody waits ends the program with a message. Values left in it are
@@ -37,12 +38,14 @@ class channel {
     static_assert(std::is_nothrow_move_constructible_v<T> && std::is_nothrow_destructible_v<T>,
                   "a channel needs a nothrow move constructible type; wrap this one in a std::unique_ptr");
 
-    struct sending : detail::waiter {
+    enum class transfer : unsigned char { done, closed, blocked, refused };
+
+    struct sending : detail::claiming_waiter {
         explicit sending(T* value) noexcept : m_value(value) {}
         T* const m_value;
         bool m_sent = false;
     };
-    struct receiving : detail::waiter {
+    struct receiving : detail::claiming_waiter {
         std::optional<T> m_value;
     };
 
@@ -64,38 +67,56 @@ public:
         using sending::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
-            if (!this->may_start(context)) return false;
-            channel& c = m_channel;
-            c.m_lock.lock();
-            detail::waiter* receiver = nullptr;
-            if (c.m_closed || (this->m_sent = c.put(*this->m_value, receiver))) [[likely]] {
-                c.m_lock.unlock();
-                if (receiver != nullptr) receiver->wake();
-                return false;
-            }
-            return this->park(c.m_lock, c.m_senders, self, context);
+            return this->template suspend<&attempt>(self, m_claims);
         }
         bool await_resume() {
-            this->resumed();
+            this->finish();
             return this->m_sent;
+        }
+        task<bool> to_alternative() {
+            m_claims = true;
+            return detail::as_task(std::move(*this));
         }
 
     private:
+        static bool attempt(detail::claiming_waiter& base, std::coroutine_handle<> coroutine, const task_context& context) {
+            auto& self = static_cast<send_awaiter&>(base);
+            channel& c = self.m_channel;
+            for (;;) {
+                detail::woken_list woken;
+                c.m_lock.lock();
+                const transfer got = c.m_closed ? transfer::closed : c.put(*self.m_value, self.entry(), woken);
+                if (got == transfer::blocked && woken.empty()) return self.park(c.m_lock, c.m_senders, coroutine, context);
+                c.m_lock.unlock();
+                woken.wake();
+                self.m_sent = got == transfer::done;
+                if (got == transfer::refused) self.refuse();
+                if (got != transfer::blocked) return false;
+            }
+        }
+
         channel& m_channel;
+        bool m_claims = false;
     };
 
     class [[nodiscard("a send does nothing until it is awaited")]] send_copy_awaiter {
     public:
-        send_copy_awaiter(channel& c, const T& value) : m_copy(value), m_send(c, m_copy) {}
+        send_copy_awaiter(channel& c, const T& value) : m_channel(&c), m_copy(value), m_send(c, m_copy) {}
         bool await_ready() const noexcept { return false; }
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
             return m_send.await_suspend(self);
         }
         bool await_resume() { return m_send.await_resume(); }
+        task<bool> to_alternative() { return send_owned(m_channel, std::move(m_copy)); }
 
     private:
+        static task<bool> send_owned(channel* to, T value) {
+            task<bool> sent = send_awaiter(*to, value).to_alternative();
+            co_return co_await std::move(sent);
+        }
+
+        channel* m_channel;
         T m_copy;
         send_awaiter m_send;
     };
@@ -107,24 +128,29 @@ public:
         using receiving::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
-            if (!this->may_start(context)) return false;
-            channel& c = m_channel;
-            c.m_lock.lock();
-            detail::waiter* sender = nullptr;
-            if (c.take(this->m_value, sender) || c.m_closed) [[likely]] {
-                c.m_lock.unlock();
-                if (sender != nullptr) sender->wake();
-                return false;
-            }
-            return this->park(c.m_lock, c.m_receivers, self, context);
+            return this->template suspend<&attempt>(self, true);
         }
         std::optional<T> await_resume() {
-            this->resumed();
+            this->finish();
             return std::move(this->m_value);
         }
 
     private:
+        static bool attempt(detail::claiming_waiter& base, std::coroutine_handle<> coroutine, const task_context& context) {
+            auto& self = static_cast<receive_awaiter&>(base);
+            channel& c = self.m_channel;
+            for (;;) {
+                detail::woken_list woken;
+                c.m_lock.lock();
+                const transfer got = c.take(self.m_value, self.entry(), woken);
+                if (got == transfer::blocked && woken.empty()) return self.park(c.m_lock, c.m_receivers, coroutine, context);
+                c.m_lock.unlock();
+                woken.wake();
+                if (got == transfer::refused) self.refuse();
+                if (got != transfer::blocked) return false;
+            }
+        }
+
         channel& m_channel;
     };
 
@@ -151,11 +177,11 @@ public:
 
     /// Sends if it need not wait; false if it must, or if the channel is closed: then `value` is untouched.
     bool try_send(T&& value) noexcept {
-        detail::waiter* receiver = nullptr;
+        detail::woken_list woken;
         m_lock.lock();
-        const bool sent = !m_closed && put(value, receiver);
+        const bool sent = !m_closed && put(value, nullptr, woken) == transfer::done;
         m_lock.unlock();
-        if (receiver != nullptr) receiver->wake();
+        woken.wake();
         return sent;
     }
     /// The same with a copy of the value.
@@ -168,11 +194,11 @@ public:
     /// The next value, if there is one.
     std::optional<T> try_receive() noexcept {
         std::optional<T> value;
-        detail::waiter* sender = nullptr;
+        detail::woken_list woken;
         m_lock.lock();
-        static_cast<void>(take(value, sender));
+        static_cast<void>(take(value, nullptr, woken));
         m_lock.unlock();
-        if (sender != nullptr) sender->wake();
+        woken.wake();
         return value;
     }
 
@@ -201,35 +227,49 @@ public:
 
 private:
     // Under the lock: receivers wait only while the channel is empty and no sender waits, senders only while it is full.
+    // A waiter whose when_any another alternative has claimed is woken without a transfer. `self` is the caller's alternative, or null.
 
-    bool put(T& value, detail::waiter*& woken) noexcept {
-        if (!m_receivers.empty()) {
-            auto* const receiver = static_cast<receiving*>(m_receivers.pop());
-            receiver->m_value.emplace(std::move(value));
-            woken = receiver;
-            return true;
+    transfer put(T& value, detail::contender* self, detail::woken_list& woken) noexcept {
+        while (auto* const receiver = static_cast<receiving*>(m_receivers.first())) {
+            const detail::claim_outcome claim = detail::try_claim(receiver->entry(), self);
+            if (claim == detail::claim_outcome::sender_refused) return transfer::refused;
+            woken.add(*m_receivers.pop());
+            if (claim == detail::claim_outcome::granted) {
+                receiver->m_value.emplace(std::move(value));
+                return transfer::done;
+            }
+            receiver->refuse();
         }
-        if (m_size == m_capacity) return false;
+        if (m_size == m_capacity) return transfer::blocked;
+        if (!detail::try_claim(self)) return transfer::refused;
         append(value);
-        return true;
+        return transfer::done;
     }
-    bool take(std::optional<T>& value, detail::waiter*& woken) noexcept {
+    transfer take(std::optional<T>& value, detail::contender* self, detail::woken_list& woken) noexcept {
         const bool any = m_size != 0;
         if (any) [[likely]] {
+            if (!detail::try_claim(self)) return transfer::refused;
             value.emplace(std::move(m_slots[m_first]));
             destroy_first();
         }
-        if (m_senders.empty()) [[likely]]
-            return any;
-        auto* const sender = static_cast<sending*>(m_senders.pop());
-        if (any) {
-            append(*sender->m_value);
-        } else {
-            value.emplace(std::move(*sender->m_value));  // a capacity of 0
+        while (auto* const sender = static_cast<sending*>(m_senders.first())) {
+            const detail::claim_outcome claim = detail::try_claim(any ? nullptr : self, sender->entry());
+            if (claim == detail::claim_outcome::receiver_refused) return transfer::refused;
+            woken.add(*m_senders.pop());
+            if (claim != detail::claim_outcome::granted) {
+                sender->refuse();
+                continue;
+            }
+            if (any) {
+                append(*sender->m_value);
+            } else {
+                value.emplace(std::move(*sender->m_value));  // a capacity of 0
+            }
+            sender->m_sent = true;
+            return transfer::done;
         }
-        sender->m_sent = true;
-        woken = sender;
-        return true;
+        if (any) return transfer::done;
+        return m_closed ? transfer::closed : transfer::blocked;
     }
     void append(T& value) noexcept {
         const std::size_t room_at_end = m_capacity - m_first;

@@ -5,8 +5,20 @@
 
 #include <cstdio>
 #include <cstdlib>
+#include <optional>
 
 namespace covey {
+
+namespace detail {
+
+/// Waits as `Awaiter` does, and leaves its result.
+template <class Awaiter>
+struct without_resume : Awaiter {
+    using Awaiter::Awaiter;
+    void await_resume() const noexcept {}
+};
+
+}  // namespace detail
 
 /// What `co_await fork(f())` gives: the running child. It stays where it was made, and is joined before it is destroyed:
 /// otherwise the program ends with a message, for nothing runs unseen. So nothing between fork and join may throw; where
@@ -42,8 +54,17 @@ public:
             m_forked.m_join->finish();
             return m_forked.m_value.value();
         }
+        task<T> to_alternative() const { return join_or_stop(&m_forked); }
 
     private:
+        static task<T> join_or_stop(forked* child) {
+            using forwarder = detail::stop_forwarder<detail::join>;
+            const stop_token stop = co_await get_stop_token();
+            std::optional<stop_callback<forwarder>> forward(std::in_place, stop, forwarder{child->m_join.operator->()});
+            co_await detail::without_resume<join_awaiter>(*child);
+            forward.reset();  // before the join is destroyed
+            co_return join_awaiter(*child).await_resume();
+        }
         COVEY_NOINLINE std::coroutine_handle<> await_child(std::coroutine_handle<> parent) noexcept {
             return m_forked.m_join->await_child(parent);
         }

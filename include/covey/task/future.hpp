@@ -2,6 +2,9 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/task/claim.hpp>
+#include <covey/task/detail/as_task.hpp>
+#include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
 #include <atomic>
@@ -13,9 +16,25 @@ namespace covey {
 
 namespace detail {
 
+/// The waits for a future that leave its task running.
+class future_watchers {
+public:
+    bool any() const noexcept { return m_count.load(std::memory_order_relaxed) != 0; }
+    void notify() noexcept { m_ready.set(); }
+
+    /// Throws `stopped`, and errc::bad_argument for null.
+    static task<void> wait(std::shared_ptr<future_watchers> self);
+
+private:
+    event m_ready;
+    std::atomic<int> m_count{0};
+};
+
+[[noreturn]] void throw_empty_future();
+
 /// Shared by a future and the task that fills it; the last of them frees it.
 template <class T>
-class future_state {
+class future_state : public future_watchers {
 public:
     explicit future_state(const task_context& parent) : m_stop(parent.stop), m_context(parent) { m_context.stop = m_stop.get_token(); }
 
@@ -23,7 +42,7 @@ public:
     void request_stop() noexcept { m_stop.request_stop(); }
 
     bool is_ready() const noexcept { return m_phase.load(std::memory_order_acquire) == phase::ready; }
-    bool is_awaited() const noexcept { return m_phase.load(std::memory_order_relaxed) == phase::waited; }
+    bool is_awaited() const noexcept { return m_phase.load(std::memory_order_relaxed) == phase::waited || any(); }
 
     /// False when the result is already there.
     COVEY_NOINLINE bool wait(std::coroutine_handle<> waiter, scheduler* resume_on) noexcept {
@@ -35,6 +54,7 @@ public:
     void finish() noexcept {
         m_stop.leave_parent();  // the future may outlive the scope that the parent belongs to
         if (m_phase.exchange(phase::ready, std::memory_order_acq_rel) == phase::waited) m_resume_on->post(m_waiter);
+        notify();
     }
 
     outcome<T> ended;
@@ -52,7 +72,10 @@ private:
 }  // namespace detail
 
 /// Movable, storable, awaitable once: `int y = co_await std::move(fut)`. Destroying one that was not awaited asks its task
-/// to stop; the task's scope still waits for it. So does a stop of the coroutine that awaits it.
+/// to stop; the task's scope still waits for it. So does a stop of the coroutine that awaits it as an rvalue.
+///
+/// `co_await fut`, `timeout(fut, 1s)` and `when_any(fut, other)` take the result only if they return it. If they are cancelled, the task
+/// runs on, and the future can be awaited again.
 template <class T>
 class [[nodiscard("destroying a future cancels its task")]] future {
 public:
@@ -76,6 +99,9 @@ public:
         if (m_state) m_state->request_stop();
     }
 
+    /// Waits until the result is there, and leaves it in the future. Cancelling the wait leaves the task running.
+    task<void> wait() const { return detail::future_watchers::wait(m_state); }
+
     struct awaiter {
         struct on_stop {
             detail::future_state<T>* state;
@@ -87,7 +113,7 @@ public:
         std::optional<stop_callback<on_stop>> m_on_stop{};
 
         bool await_ready() const {
-            if (!m_state) throw error(errc::bad_argument, "this future is empty or was awaited before");
+            if (!m_state) detail::throw_empty_future();
             return m_state->is_ready();
         }
         template <class Promise>
@@ -104,8 +130,17 @@ public:
         }
     };
     awaiter operator co_await() && noexcept { return {std::move(m_state)}; }
+    detail::owning_awaiter<T> operator co_await() & { return detail::owning_awaiter<T>(take_when_ready()); }
 
 private:
+    task<T> take_when_ready() {
+        co_await wait();
+        co_await claim_result();
+        const std::shared_ptr<detail::future_state<T>> state = std::move(m_state);
+        if (!state) detail::throw_empty_future();
+        co_return take(state->ended);
+    }
+
     std::shared_ptr<detail::future_state<T>> m_state;
 };
 
@@ -137,3 +172,7 @@ auto make_future(const task_context& parent) {
 }
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/future.ipp>
+#endif

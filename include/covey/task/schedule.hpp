@@ -24,6 +24,7 @@ struct schedule_awaiter {
     COVEY_NOINLINE void await_suspend(std::coroutine_handle<Promise> self) {
         m_context = &context_of(self);
         if (m_context->scheduler == nullptr) throw_no_scheduler("schedule()");
+        observed_stop_source::announce_wait(m_context->stop);
         if (m_give_way) {
             m_context->scheduler->post_last(self);
         } else {
@@ -42,6 +43,8 @@ class sleep_awaiter : timer {
 public:
     sleep_awaiter(duration d) noexcept : timer(&fired), m_duration(d) {}
     sleep_awaiter(time_point t) noexcept : timer(&fired), m_when(t) {}
+    /// Only before it is awaited.
+    sleep_awaiter(sleep_awaiter&& other) noexcept : timer(&fired), m_duration(other.m_duration), m_when(other.m_when) {}
 
     bool await_ready() const noexcept { return false; }
     template <class Promise>

@@ -150,6 +150,7 @@ private:
         template <class Promise>
         COVEY_NOINLINE bool await_suspend(std::coroutine_handle<Promise> self) noexcept {
             m_parent = &detail::context_of(self);
+            detail::observed_stop_source::announce_wait(m_parent->stop);
             m_state->joiner = self;
             m_state->join_on = m_parent->scheduler != nullptr ? m_parent->scheduler : m_state->context.scheduler;
             return m_state->left.fetch_sub(1, std::memory_order_acq_rel) != 1;
@@ -160,12 +161,22 @@ private:
             m_state->left.store(1, std::memory_order_relaxed);  // it may be used and joined again
             if (std::exception_ptr e = std::exchange(m_state->first_failure, nullptr)) std::rethrow_exception(e);
         }
+        task<void> to_alternative() const { return join_or_stop(m_state); }
     };
+
+    static task<void> join_or_stop(state* tasks) {
+        if (tasks == nullptr) co_return;
+        const stop_token stop = co_await covey::get_stop_token();
+        const stop_callback<detail::stop_forwarder<stop_source>> forward(stop, detail::stop_forwarder<stop_source>{&tasks->stop});
+        co_await join_awaiter{tasks};
+        if (stop.stop_requested()) throw stopped{};
+    }
 
     std::optional<state> m_state;
 
 public:
-    /// Waits for all tasks; rethrows the first exception that one of them ended with. Does not ask them to stop.
+    /// Waits for all tasks; rethrows the first exception that one of them ended with. Does not ask them to stop, unless it
+    /// is the argument of a `timeout` that expires or a `when_any` that it loses.
     join_awaiter join() noexcept { return {m_state ? &*m_state : nullptr}; }
 };
 

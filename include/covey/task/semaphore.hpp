@@ -2,7 +2,8 @@
 #pragma once
 
 #include <covey/core/error.hpp>
-#include <covey/task/detail/waiters.hpp>
+#include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/race.hpp>
 
 #include <coroutine>
 #include <cstddef>
@@ -30,33 +31,41 @@ public:
     semaphore(const semaphore&) = delete;
     semaphore& operator=(const semaphore&) = delete;
 
-    class [[nodiscard("nothing is acquired until this is awaited")]] acquire_awaiter : detail::waiter {
+    class [[nodiscard("nothing is acquired until this is awaited")]] acquire_awaiter : detail::claiming_waiter {
     public:
         acquire_awaiter(semaphore& s, std::size_t n) noexcept : m_semaphore(s), m_wanted(n) {}
 
         using waiter::await_ready;
         template <class Promise>
         bool await_suspend(std::coroutine_handle<Promise> self) {
-            const task_context& context = detail::context_of(self);
-            if (!may_start(context)) return false;
-            semaphore& s = m_semaphore;
-            s.m_lock.lock();
-            if (s.take(m_wanted)) {
-                s.m_lock.unlock();
-                return false;
-            }
-            return park(s.m_lock, s.m_waiters, self, context);
+            return suspend<&attempt>(self, m_claims);
         }
         void await_resume() {
             // Who wanted many, and gives up, no longer holds up those behind it.
-            if (stopped_in_line()) m_semaphore.serve(0);
-            resumed();
+            if (stopped_in_line() || has_failed()) m_semaphore.serve(0);
+            finish();
+        }
+        task<void> to_alternative() {
+            m_claims = true;
+            return detail::as_task(std::move(*this));
         }
 
     private:
         friend class semaphore;
+
+        static bool attempt(claiming_waiter& base, std::coroutine_handle<> coroutine, const task_context& context) {
+            auto& self = static_cast<acquire_awaiter&>(base);
+            semaphore& s = self.m_semaphore;
+            s.m_lock.lock();
+            if (!s.m_waiters.empty() || s.m_permits < self.m_wanted) return self.park(s.m_lock, s.m_waiters, coroutine, context);
+            s.grant(self);
+            s.m_lock.unlock();
+            return false;
+        }
+
         semaphore& m_semaphore;
         const std::size_t m_wanted;
+        bool m_claims = false;
     };
 
     /// `co_await s.acquire(n)`: waits until n permits are free and takes them, all or none. Throws errc::bad_argument if n is
@@ -91,6 +100,13 @@ private:
         m_permits -= n;
         return true;
     }
+    void grant(acquire_awaiter& to) noexcept {
+        if (detail::try_claim(to.entry())) {
+            m_permits -= to.m_wanted;
+        } else {
+            to.refuse();
+        }
+    }
     /// Adds permits and gives them to those who wait. False: they would be too many.
     bool serve(std::size_t n) noexcept {
         detail::woken_list woken;
@@ -100,7 +116,7 @@ private:
             m_permits += n;
             while (auto* const first = static_cast<acquire_awaiter*>(m_waiters.first())) {
                 if (m_permits < first->m_wanted) break;
-                m_permits -= first->m_wanted;
+                grant(*first);
                 woken.add(*m_waiters.pop());
             }
         }

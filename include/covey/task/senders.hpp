@@ -288,7 +288,8 @@ class [[nodiscard("a sender does nothing until it is awaited")]] sender_awaiter 
 
 public:
     explicit sender_awaiter(Sender&& sender) : m_sender(std::move(sender)) {}
-    sender_awaiter(const sender_awaiter&) = delete;
+    /// Only before it is awaited.
+    sender_awaiter(sender_awaiter&& other) noexcept(std::is_nothrow_move_constructible_v<Sender>) : m_sender(std::move(other.m_sender)) {}
     sender_awaiter& operator=(const sender_awaiter&) = delete;
     ~sender_awaiter() {
         if (m_connected) std::destroy_at(std::addressof(m_operation));

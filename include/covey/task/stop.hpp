@@ -15,6 +15,8 @@ class stop_source;
 
 namespace detail {
 
+class observed_stop_source;
+
 struct stop_callback_base {
     using function = void (*)(stop_callback_base&) noexcept;
 
@@ -44,6 +46,7 @@ public:
 
 private:
     friend class stop_source;
+    friend class detail::observed_stop_source;
     template <class F>
     friend class stop_callback;
     explicit stop_token(stop_source* source) noexcept : m_source(source) {}
@@ -113,6 +116,7 @@ public:
 private:
     template <class F>
     friend class stop_callback;
+    friend class detail::observed_stop_source;
 
     /// What a source registers with its parent.
     struct link : detail::stop_callback_base {
@@ -187,7 +191,8 @@ private:
     mutable std::atomic<bool> m_lock{false};
     std::atomic<bool> m_requested{false};
     std::atomic<bool> m_linked{false};
-    [[maybe_unused]] bool m_padding[5] = {};  // lets one store initialize the flags
+    bool m_is_observed = false;
+    [[maybe_unused]] bool m_padding[4] = {};  // lets one store initialize the flags
     detail::stop_callback_base* m_callbacks = nullptr;
     stop_token m_parent;
     stop_source* m_back;     // set by a request
@@ -196,6 +201,38 @@ private:
         link m_link;  // made when m_linked is set
     };
 };
+
+namespace detail {
+
+/// A source that is told when a wait begins under its token. A cancellable wait registers a callback; others call `announce_wait`.
+class observed_stop_source : public stop_source {
+public:
+    using observer = void (*)(observed_stop_source&) noexcept;
+
+    observed_stop_source(stop_token parent, observer on_wait) noexcept : stop_source(parent), m_on_wait(on_wait) { m_is_observed = true; }
+
+    /// Returns null for the token of another source.
+    static observed_stop_source* of(stop_token token) noexcept {
+        return token.m_source != nullptr && token.m_source->m_is_observed ? static_cast<observed_stop_source*>(token.m_source) : nullptr;
+    }
+    static stop_token parent_of(stop_token token) noexcept { return token.m_source->m_parent; }
+    static void announce_wait(stop_token token) noexcept {
+        if (observed_stop_source* const source = of(token)) [[unlikely]]
+            source->m_on_wait(*source);
+    }
+
+private:
+    const observer m_on_wait;
+};
+
+/// A stop callback that passes the request on.
+template <class Target>
+struct stop_forwarder {
+    Target* target;
+    void operator()() const noexcept { target->request_stop(); }
+};
+
+}  // namespace detail
 
 inline bool stop_token::stop_requested() const noexcept { return m_source != nullptr && m_source->stop_requested(); }
 
@@ -218,6 +255,7 @@ stop_callback<F>::~stop_callback() {
 }
 
 inline bool stop_source::add(detail::stop_callback_base& callback) noexcept {
+    detail::observed_stop_source::announce_wait(get_token());
     // Several threads may add their first callbacks at once: one links. The others need not wait, for the link, once
     // made, finds their callbacks in the list.
     for (stop_source* s = this; s->m_parent.stop_possible() && !s->m_linked.exchange(true, std::memory_order_acq_rel);) {
@@ -228,6 +266,7 @@ inline bool stop_source::add(detail::stop_callback_base& callback) noexcept {
             s->request_stop();
         }
         s = parent;
+        detail::observed_stop_source::announce_wait(s->get_token());
     }
     return add_here(callback);
 }

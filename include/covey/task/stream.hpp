@@ -4,7 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/task/context.hpp>
 #include <covey/task/detail/promise.hpp>
-#include <covey/task/frame_pool.hpp>
+#include <covey/task/detail/stream_state.hpp>
 #include <covey/task/moved.hpp>
 
 #include <atomic>
@@ -31,7 +31,7 @@ struct stream_sharing {
 };
 
 template <class T>
-class stream_promise : public recycled_frame {
+class stream_promise : public stream_state {
 public:
     static stream_promise& of(stream<T>& owner) noexcept { return owner.m_handle.promise(); }
     void share(stream_sharing& state) noexcept { m_sharing = &state; }
@@ -41,17 +41,8 @@ public:
         if (m_sharing->owners.fetch_sub(1, std::memory_order_acq_rel) == 1)
             std::coroutine_handle<stream_promise>::from_promise(*this).destroy();
     }
-    std::optional<T> take_and_release() {
-        struct guard {
-            stream_promise* body;
-            ~guard() { body->release(); }
-        };
-        const guard owner{this};
-        return take();
-    }
 
     stream<T> get_return_object() noexcept;
-    const task_context& context() const noexcept { return *m_context; }
 
     struct initial_awaiter {
         stream_promise* m_promise;
@@ -85,33 +76,22 @@ public:
         m_value.emplace(static_cast<T&&>(value));
         return {this};
     }
-    void return_void() const noexcept {}
-    void unhandled_exception() noexcept { m_failure = std::current_exception(); }
-
-    bool ended() const noexcept { return m_ended; }
-    bool running() const noexcept { return m_consumer != nullptr; }
-    std::uint32_t inherited_flags() const noexcept { return m_flags; }
-    void bind(std::coroutine_handle<> consumer, const task_context& context, std::uint32_t flags) noexcept {
-        m_flags = flags;
-        m_consumer = consumer;
-        m_context = &context;
+    to_consumer yield_value(stopped) noexcept {
+        m_is_interrupted = true;
+        return {this};
     }
+    void return_void() const noexcept {}
+
     std::optional<T> take() {
-        if (m_failure) [[unlikely]]
-            std::rethrow_exception(std::exchange(m_failure, nullptr));
+        take_result();
         std::optional<T> value = std::move(m_value);
         m_value.reset();
         return value;
     }
 
 private:
-    std::coroutine_handle<> m_consumer;  // null: suspended at a co_yield, before the first line, or at the end
-    const task_context* m_context = &empty_context;
     std::optional<T> m_value;
-    std::exception_ptr m_failure;
     stream_sharing* m_sharing = nullptr;
-    bool m_ended = false;
-    std::uint32_t m_flags = 0;  // as a task's: of who awaits
 };
 
 [[noreturn]] COVEY_NOINLINE inline void stream_destroyed_while_running() noexcept {
@@ -129,6 +109,9 @@ private:
 /// Nothing runs before the first next(). The body may await whatever a task may; it runs under the context (scheduler,
 /// stop token, deadline) of the coroutine that awaits next(), each time anew. So what it starts or borrows from that context
 /// (a scope, a stop token) must not outlive the co_yield that follows, while locks and values of its own may.
+///
+/// So cancelling a next() cancels the body. To survive that, the body catches `stopped` and does `co_yield stopped{}`: the pending next()
+/// throws `stopped`, and the following one resumes the body. `resumable` does this for any stream.
 ///
 /// Movable; used by one coroutine at a time. Destroying it destroys the body with its locals, wherever it is suspended;
 /// only while a next() is awaited it must stay, which is checked. An empty one, moved from or default-constructed, has ended.
@@ -171,38 +154,58 @@ public:
             if (!m_body) return true;
             if (m_body.promise().running())
                 throw error(errc::bad_argument, "stream::next() was called while the previous next() is still pending");
-            return m_body.promise().ended();
+            return m_body.promise().is_exhausted();
         }
         template <class Promise>
-        std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> consumer) noexcept {
+        std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> consumer) {
             const task_context& context = detail::context_of(consumer);
             if (context.stop.stop_requested()) {
                 m_stopped = true;
                 return detail::transfer_from(consumer, std::coroutine_handle<>(consumer));
             }
-            if (detail::stream_sharing* const sharing = m_body.promise().sharing()) {
+            promise_type& body = m_body.promise();
+            const std::uint32_t flags = detail::inherited_flags(consumer);
+            std::coroutine_handle<> next = consumer;
+            if (detail::contender* const entry = detail::begin_take(context.stop)) [[unlikely]] {
+                next = detail::start_for(body.advance_in_race(m_body, entry), consumer, context, flags, m_failure);
+            } else if (!body.has_result()) {
+                body.bind(consumer, context, flags);
+                next = m_body;
+            }
+            if (detail::stream_sharing* const sharing = body.sharing()) {
                 sharing->owners.fetch_add(1, std::memory_order_relaxed);
                 m_is_owner = true;
             }
-            m_body.promise().bind(consumer, context, detail::inherited_flags(consumer));
-            return detail::transfer_from(consumer, std::coroutine_handle<>(m_body));
+            return detail::transfer_from(consumer, next);
         }
         std::optional<T> await_resume() {
             if (m_stopped) throw stopped{};
             if (!m_body) return std::nullopt;
-            if (m_is_owner) return m_body.promise().take_and_release();
+            struct guard {
+                promise_type* body;
+                ~guard() {
+                    if (body != nullptr) body->release();
+                }
+            };
+            const guard owner{m_is_owner ? &m_body.promise() : nullptr};
+            if (m_failure) [[unlikely]]
+                detail::rethrow(m_failure);
             return m_body.promise().take();
         }
 
     private:
         handle_type m_body;
+        std::exception_ptr m_failure;  // of a wait for the claim
         bool m_stopped = false;
         bool m_is_owner = false;
     };
 
     /// `co_await s.next()`: runs the body to its next co_yield and gives that value. std::nullopt once it has ended, then
-    /// and ever after. Rethrows the exception that ended it, once. Throws `stopped` if its caller is asked to stop: before the body
-    /// goes on, which then stays where it is, or from an await in the body.
+    /// and ever after. Throws `stopped` if its caller is asked to stop: before the body goes on, which then stays where it is, or from
+    /// an await in the body. An item that comes for the loser of a `when_any` is kept for the following next().
+    ///
+    /// Rethrows the exception that ended the body: the producer's own once, and a covey::error every time. After `stopped` or
+    /// errc::timed_out has ended the body, later calls throw errc::bad_argument with the cause.
     next_awaiter next() noexcept { return next_awaiter(m_handle); }
 
 private:

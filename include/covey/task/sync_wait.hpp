@@ -1,6 +1,7 @@
 // sync_wait: the way from an ordinary thread into a coroutine and back.
 #pragma once
 
+#include <covey/task/detail/as_task.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstddef>
@@ -27,22 +28,6 @@ private:
 
     alignas(16) std::byte m_room[128];  // for a state: mutex and condition, whose headers take long to compile
 };
-
-template <class Awaitable>
-decltype(auto) awaiter_of(Awaitable&& awaitable) {
-    if constexpr (requires { std::forward<Awaitable>(awaitable).operator co_await(); }) {
-        return std::forward<Awaitable>(awaitable).operator co_await();
-    } else {
-        return std::forward<Awaitable>(awaitable);
-    }
-}
-template <class Awaitable>
-using await_result = decltype(awaiter_of(std::declval<Awaitable>()).await_resume());
-
-template <class Awaitable>
-task<await_result<Awaitable>> as_task(Awaitable awaitable) {
-    co_return co_await std::move(awaitable);
-}
 
 }  // namespace detail
 

@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/core/error.hpp>
+#include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/task.hpp>
 
@@ -86,6 +87,14 @@ task<T> timeout(task<T> inner, duration limit) {
     task<void> limited = detail::run_with_timeout(detail::untyped_task(std::move(inner), value), limit);
     co_await std::move(limited);
     co_return value.value();
+}
+
+/// The same for any awaitable: `timeout(queue.receive(), 50ms)`. A wait that times out has taken nothing. A named awaitable, such as a
+/// future, is awaited in place, and can be awaited again.
+template <detail::awaitable Awaitable>
+    requires(!detail::task_rvalue<Awaitable>)
+task<detail::await_result<Awaitable>> timeout(Awaitable&& wait, duration limit) {
+    return covey::timeout(detail::alternative(std::forward<Awaitable>(wait)), limit);
 }
 
 }  // namespace covey

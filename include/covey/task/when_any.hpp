@@ -2,8 +2,12 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/joins.hpp>
+#include <covey/task/detail/untyped_task.hpp>
 
+#include <cstddef>
+#include <memory>
 #include <tuple>
 #include <type_traits>
 #include <utility>
@@ -14,66 +18,119 @@ namespace covey {
 
 namespace detail {
 
+/// Runs the alternatives, and returns the winner's index or throws its exception.
+task<std::size_t> run_race(std::vector<untyped_task> alternatives);
+
+/// A task that can also be awaited as an lvalue.
+template <class T>
+class [[nodiscard("it does nothing until it is awaited")]] race_task : public task<T> {
+public:
+    explicit race_task(task<T> racing) noexcept : task<T>(std::move(racing)) {}
+    task_awaiter<T> operator co_await() noexcept { return task_awaiter<T>(*this); }
+};
+
 template <class... Ts>
-class [[nodiscard("it does nothing until it is awaited")]] when_any_awaiter : public tuple_join<Ts...> {
+class race_results {
     static_assert((!std::is_reference_v<Ts> && ...), "covey: when_any gives no references: let the tasks give pointers");
 
 public:
-    using tuple_join<Ts...>::tuple_join;
-    using result_type = std::variant<value_or_monostate<Ts>...>;
+    using winner = std::variant<value_or_monostate<Ts>...>;
 
-    template <class Promise>
-    std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> parent) noexcept {
-        return this->template run<join::stop_at_first>(parent);
-    }
-    result_type await_resume() {
-        const std::size_t first = this->m_join->first();
-        this->m_join->finish();
-        return pick<0>(first);
+    static task<winner> run(task<Ts>... tasks) {
+        race_results results;
+        task<std::size_t> racing = run_race(results.bind(std::index_sequence_for<Ts...>(), tasks...));
+        const std::size_t index = co_await std::move(racing);
+        co_return results.template pick<0>(index);
     }
 
 private:
-    template <std::size_t I>
-    result_type pick(std::size_t first) {
-        if constexpr (I + 1 < sizeof...(Ts)) {
-            if (first != I) return pick<I + 1>(first);
-        }
-        return result_type(std::in_place_index<I>, value_of(std::get<I>(this->m_values)));
+    template <std::size_t... I>
+    std::vector<untyped_task> bind(std::index_sequence<I...>, task<Ts>&... tasks) {
+        std::vector<untyped_task> all;
+        all.reserve(sizeof...(Ts));
+        (all.emplace_back(std::move(tasks), std::get<I>(m_values)), ...);
+        return all;
     }
+    template <std::size_t I>
+    winner pick(std::size_t index) {
+        if constexpr (I + 1 < sizeof...(Ts)) {
+            if (index != I) return pick<I + 1>(index);
+        }
+        return winner(std::in_place_index<I>, value_of(std::get<I>(m_values)));
+    }
+
+    std::tuple<slot<Ts>...> m_values;
 };
 
 template <class T>
-class [[nodiscard("it does nothing until it is awaited")]] when_any_vector_awaiter : public vector_join<T> {
-public:
-    using vector_join<T>::vector_join;
+using indexed_winner = std::pair<std::size_t, value_or_monostate<T>>;
 
-    template <class Promise>
-    std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> parent) {
-        return this->template run<join::stop_at_first>(parent);
-    }
-    std::pair<std::size_t, value_or_monostate<T>> await_resume() {
-        this->forget_tasks();
-        const std::size_t first = this->m_join->first();
-        this->m_join->finish();
-        return {first, this->m_values.take(first)};
-    }
-};
+template <class T>
+task<indexed_winner<T>> race_vector(std::vector<task<T>> tasks) {
+    static_assert(!std::is_reference_v<T>, "covey: a vector holds no references: let the tasks give pointers");
+    std::vector<slot<T>> values(tasks.size());
+    std::vector<untyped_task> all;
+    all.reserve(tasks.size());
+    for (std::size_t i = 0; i < tasks.size(); ++i) all.emplace_back(std::move(tasks[i]), values[i]);
+    task<std::size_t> racing = run_race(std::move(all));
+    const std::size_t index = co_await std::move(racing);
+    co_return indexed_winner<T>(index, value_of(values[index]));
+}
+
+/// `Element` is a reference if the vector's elements stay where they are.
+template <class Element, class Vector>
+std::vector<task<await_result<Element>>> alternatives_of(Vector& waits) {
+    std::vector<task<await_result<Element>>> tasks;
+    tasks.reserve(waits.size());
+    for (auto& each : waits) tasks.push_back(detail::alternative(static_cast<Element&&>(each)));
+    return tasks;
+}
 
 }  // namespace detail
 
 /// `auto r = co_await when_any(f(), g())`: a variant whose `index()` tells which task ended first and which holds its
 /// value (std::monostate for void). If it ended with an exception, that is rethrown. The others are stopped and awaited.
+///
+/// Only the winner takes a value from a channel, stream, future or queue. That also holds for a task that takes one value and ends
+/// without waiting again; see `claim_result`. Other results of the losers are dropped.
 template <class... Ts>
     requires(sizeof...(Ts) != 0)
-detail::when_any_awaiter<Ts...> when_any(task<Ts>... tasks) noexcept {
-    return detail::when_any_awaiter<Ts...>(std::move(tasks)...);
+detail::race_task<std::variant<detail::value_or_monostate<Ts>...>> when_any(task<Ts>... tasks) {
+    using results = detail::race_results<Ts...>;
+    return detail::race_task<typename results::winner>(results::run(std::move(tasks)...));
+}
+
+/// The same for any awaitables: `when_any(a.receive(), b.receive(), schedule_after(1s))`. A send or `acquire` that loses has had no
+/// effect. A named awaitable, such as a future, is awaited in place, and can be awaited again if it loses.
+template <detail::awaitable... Awaitables>
+    requires(!(detail::task_rvalue<Awaitables> && ...))
+auto when_any(Awaitables&&... waits) {
+    return covey::when_any(detail::alternative(std::forward<Awaitables>(waits))...);
 }
 
 /// The same for any number of tasks of one type: {index, value}. Throws errc::bad_argument for none.
 template <class T>
-detail::when_any_vector_awaiter<T> when_any(std::vector<task<T>> tasks) {
+detail::race_task<detail::indexed_winner<T>> when_any(std::vector<task<T>> tasks) {
     if (tasks.empty()) throw error(errc::bad_argument, "when_any needs at least one task");
-    return detail::when_any_vector_awaiter<T>(std::move(tasks));
+    return detail::race_task<detail::indexed_winner<T>>(detail::race_vector(std::move(tasks)));
 }
 
+/// The same for other awaitables. The elements of a named vector are awaited in place. @{
+template <detail::awaitable Awaitable>
+    requires(!detail::is_task<Awaitable>)
+auto when_any(std::vector<Awaitable>&& waits) {
+    std::vector<Awaitable> owned = std::move(waits);
+    return covey::when_any(detail::alternatives_of<Awaitable>(owned));
+}
+template <class Awaitable>
+    requires detail::awaitable<Awaitable&>
+auto when_any(std::vector<Awaitable>& waits) {
+    return covey::when_any(detail::alternatives_of<Awaitable&>(waits));
+}
+/// @}
+
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/when_any.ipp>
+#endif

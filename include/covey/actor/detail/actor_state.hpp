@@ -134,6 +134,7 @@ public:
         if (m_resources != nullptr) [[unlikely]]
             to.use(m_resources);
     }
+    bool is_reentrant() const noexcept { return (m_marks.load(std::memory_order_relaxed) & reentrant) != 0; }
     void set_reentrant() noexcept { m_marks.fetch_or(reentrant, std::memory_order_relaxed); }
     /// Who comes when the mailbox is full does not wait: he gets errc::overloaded. Then callers take permits of room(), too.
     bool refuses() const noexcept { return (m_marks.load(std::memory_order_relaxed) & refusing) != 0; }

@@ -90,7 +90,7 @@ private:
 
     static pointer make(values arguments) { return pointer(new streaming_method(std::move(arguments)), &release); }
     static stream<message> request(const call_options& options, actor_call call, values arguments) {
-        return remote(options, fn<&serve>, std::move(call), std::move(arguments));
+        return attached_stream(options, fn<&serve>, std::move(call), std::move(arguments));
     }
     static stream<message> produce(pointer shared, task<void> opening) {
         const pointer self = std::move(shared);  // released at the end, even if the reader keeps the stream

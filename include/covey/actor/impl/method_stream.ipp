@@ -4,6 +4,7 @@
 #include <covey/actor/detail/method_stream.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/background_reader.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/core/detail/concat.hpp>
 
@@ -11,6 +12,25 @@
 #include <utility>
 
 namespace covey::detail {
+
+/// Refers to the turns by their marks, as a call from another peer does.
+struct saved_marks final : saved_turn {
+    saved_marks() noexcept { turn = &copy; }
+
+    static void save(const actor_turn& innermost, std::unique_ptr<saved_turn>& to) {
+        if (to == nullptr) to = std::make_unique<saved_marks>();
+        auto& self = static_cast<saved_marks&>(*to);
+        self.marks = marks_of(&innermost);
+        self.is_reentrant = false;
+        for (const actor_turn* each = &innermost; each != nullptr; each = each->outer) {
+            if (each->actor != nullptr && each->actor->is_reentrant()) self.is_reentrant = true;
+        }
+    }
+
+    std::vector<turn_mark> marks;
+    const actor_turn copy{.outer = nullptr, .actor = nullptr, .number = 0, .before = &marks};
+};
+[[maybe_unused]] inline const bool saves_turns = (save_turn = &saved_marks::save) != nullptr;
 
 COVEY_INLINE void method_stream::attach(std::shared_ptr<actor_state> to, peer_id caller) {
     static_cast<void>(to->instance());  // throws if it has ended

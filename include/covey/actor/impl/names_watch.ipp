@@ -8,6 +8,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/task/detail/unless_stopped.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -258,7 +259,9 @@ COVEY_INLINE stream<name_event> names::follow(std::shared_ptr<names> self, std::
     for (bool is_over = false; !is_over;) {
         const std::uint64_t seen = self->m_log.count();
         while (std::optional<name_event> next = self->m_log.read(place, is_over)) co_yield covey::moved(*next);
-        if (!is_over) co_await self->m_log.more_than(seen);
+        if (is_over) break;
+        const auto woken = co_await unless_stopped(self->m_log.more_than(seen));
+        if (!woken) co_yield stopped{};
     }
 }
 

@@ -1,6 +1,7 @@
 // A stream that is an argument of a call: from the caller, who writes it, to the function, which reads it.
 #pragma once
 
+#include <covey/call/detail/background_reader.hpp>
 #include <covey/call/detail/credit_gate.hpp>
 #include <covey/call/detail/item_queue.hpp>
 #include <covey/core/detail/spin_lock.hpp>
@@ -111,17 +112,21 @@ public:
         for (;;) {
             std::optional<T> item;
             std::exception_ptr why;
+            bool is_stopped = false;
             all->begin_reading();
             try {
                 item = co_await all->m_from.next();
                 if (item) wire::detail::unshare(*item);
             } catch (const stopped&) {
-                all->end_reading();
-                throw;
+                is_stopped = true;
             } catch (...) {
                 why = std::current_exception();
             }
             all->end_reading(std::move(why));
+            if (is_stopped) {
+                co_yield stopped{};
+                continue;
+            }
             if (!item) co_return;
             co_yield covey::moved(*item);
         }
@@ -168,17 +173,24 @@ public:
     /// The stream for the function. Once.
     template <class T>
     stream<T> begin(stream<T> from) {
-        auto all = std::make_shared<read_here_of<T>>(std::move(from));
+        auto producer = std::make_shared<background_reader_of<T>>(std::move(from), false);
+        m_producer = producer;
+        auto all = std::make_shared<read_here_of<T>>(background_reader_of<T>::read(std::move(producer)));
         m_read = all;
         return read_here_of<T>::read(std::move(all));
     }
     void call_ended() noexcept {
-        if (m_read != nullptr) m_read->call_ended();
+        if (m_read == nullptr) return;
+        m_read->call_ended();
+        m_producer->request_stop();
     }
+    /// After the end of the call: waits for a producer that a cancelled read has left running. Empty if there is none.
+    task<void> wait_until_idle() { return m_producer->is_idle() ? task<void>() : m_producer->wait_shielded(); }
     std::exception_ptr thrown() noexcept { return m_read != nullptr ? m_read->thrown() : nullptr; }
 
 private:
     std::shared_ptr<read_here> m_read;  // null: no argument is a stream
+    std::shared_ptr<background_reader> m_producer;
 };
 
 // ---- at the function
@@ -214,9 +226,8 @@ private:
     item_queue m_items;
 };
 
-/// What the function reads.
 template <class T>
-stream<T> argument_stream(std::shared_ptr<argument_items> items) {
+stream<T> decode_argument_items(std::shared_ptr<argument_items> items) {
     for (;;) {
         if (!items->queue().has_item()) co_await items->queue().arrival();
         const std::optional<bytes_view> body = items->queue().front();
@@ -232,6 +243,12 @@ stream<T> argument_stream(std::shared_ptr<argument_items> items) {
         }
         co_yield covey::moved(item);
     }
+}
+
+/// What the function reads.
+template <class T>
+stream<T> argument_stream(std::shared_ptr<argument_items> items) {
+    return detail::read_in_background(decode_argument_items<T>(std::move(items)));
 }
 
 }  // namespace covey::detail

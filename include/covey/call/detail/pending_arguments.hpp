@@ -1,6 +1,7 @@
 // Arguments that stand for a value which does not exist yet, or is stored elsewhere.
 #pragma once
 
+#include <covey/call/detail/background_reader.hpp>
 #include <covey/call/detail/locality.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/stream.hpp>
@@ -108,7 +109,8 @@ Stream stream_when_ready(Start start, pending_argument<Kept>... arguments) {
 template <class Result, class Start, class... Kept, class... Args>
 auto start_when_ready(Start start, std::type_identity<std::tuple<Kept...>>, Args&&... args) {
     if constexpr (is_stream<Result>) {
-        return stream_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...);
+        return detail::read_in_background(
+            stream_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...));
     } else {
         return call_when_ready<Result>(std::move(start), pending_argument<Kept>(std::in_place, std::forward<Args>(args))...);
     }

@@ -119,6 +119,7 @@ stream<typename Signature::item> stream_here(call_service& service, const functi
             reading = co_await get_context();
             reading.trace = call.task().trace;
             reading.ancestry = call.task().ancestry;
+            reading.deadline = std::min(reading.deadline, deadline);
             task<std::optional<item>> next = next_of(*items);
             if (deadline != never) next = timeout(std::move(next), left);
             each = co_await with_context(next, reading);

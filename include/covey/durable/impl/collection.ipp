@@ -5,6 +5,8 @@
 #include <covey/durable/detail/names.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
+#include <covey/task/claim.hpp>
+#include <covey/task/shield.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -20,6 +22,8 @@ constexpr const char* names_key = "names";
 constexpr std::string_view names_magic = "CVYN";
 constexpr int host_attempts = 3;
 constexpr int exchange_attempts = 100;
+/// How long a cancelled pop waits for its reply. After that, the item reappears when its visibility timeout ends.
+constexpr std::chrono::seconds pop_grace{5};
 
 std::uint64_t nanoseconds_of(duration length) { return static_cast<std::uint64_t>(std::max<duration::rep>(length.count(), 0)); }
 
@@ -206,9 +210,12 @@ task<reply> pop_from(collection queue, duration hidden_for, bool waits) {
     if (hidden_for <= duration::zero()) throw error(errc::bad_argument, "the visibility timeout of an item must be positive");
     const request pop{.what = operation::pop, .nanoseconds = nanoseconds_of(hidden_for)}, wait{.what = operation::wait};
     for (;;) {
-        task<reply> popping = queue.call(pop);
+        // A pop that has begun hides an item, so its reply must reach the caller.
+        co_await claim_result();
+        task<reply> popping = shield(queue.call(pop), pop_grace);
         reply given = co_await std::move(popping);
         if (given.ok || !waits) co_return given;
+        co_await withdraw_claim();
         task<reply> waiting = queue.call(wait);
         co_await std::move(waiting);
     }

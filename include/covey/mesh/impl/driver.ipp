@@ -114,7 +114,8 @@ public:
             const log::found found = self->m_changes.read(at, event);
             if (found == log::found::end) co_return;
             if (found == log::found::nothing) {
-                co_await self->m_changes.more_than(seen);
+                const auto woken = co_await covey::detail::unless_stopped(self->m_changes.more_than(seen));
+                if (!woken) co_yield stopped{};
                 continue;
             }
             membership_change change;

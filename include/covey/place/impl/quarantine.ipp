@@ -57,7 +57,7 @@ COVEY_INLINE task<std::optional<held_place>> quarantine::acquire(resource_reques
         const call_options options{.deadline = time_left(), .target = choose(request, crashed)};
         if (options.target) {
             try {
-                held_place worker{options.target, {}, remote_stream(options, control_fn<hold_this_worker>())};
+                held_place worker{options.target, {}, attached_stream(options, control_fn<hold_this_worker>())};
                 const std::optional<std::uint64_t> granted = co_await worker.held.next();
                 if (granted) co_return std::optional<held_place>(std::move(worker));
             } catch (const error& e) {

@@ -83,7 +83,7 @@ inline task<std::optional<held_place>> ask_for_place(peer_id where, quantities w
     asked.function = is_same_program ? entry.index.load(std::memory_order_relaxed) : UINT32_MAX;
     asked.rank = rank;
     asked.waits = waits;
-    held_place place{where, {}, remote_stream(on(where, {.priority = rank}), control_fn<hold_place>(), covey::moved(asked))};
+    held_place place{where, {}, attached_stream(on(where, {.priority = rank}), control_fn<hold_place>(), covey::moved(asked))};
     const std::optional<std::uint64_t> number = co_await place.held.next();
     if (!number) co_return std::nullopt;
     place.number.reservation = *number;

@@ -126,7 +126,7 @@ task<std::shared_ptr<child>> child::start(launch what) {
         is_cancelled = true;
     }
     if (is_cancelled) {
-        co_await uninterrupted(self->kill());
+        co_await shield(self->kill());
         throw stopped{};
     }
     if (!self->m_failure.empty()) throw process_error("cannot start " + self->m_name + ": " + self->m_failure);

@@ -3,6 +3,7 @@
 
 #include <covey/process/impl/protocol.hpp>
 #include <covey/task/on.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/task/task.hpp>
 
 #include <memory>
@@ -19,8 +20,6 @@ task<T> on_io_thread(task<T> work) {
 
 /// Starts a task on the I/O thread, and ignores its exceptions. Thread-safe.
 void in_background(task<void> work);
-/// Awaits a task that neither the caller's stop token nor its deadline reaches.
-task<void> uninterrupted(task<void> work);
 
 /// Throws process_error with the text of errno.
 [[noreturn]] void throw_system_failure(const char* operation);

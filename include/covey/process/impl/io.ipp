@@ -50,15 +50,6 @@ scheduler& io_thread() { return io().thread; }
 
 void in_background(task<void> work) { io().background.spawn(ignoring_errors(std::move(work))); }
 
-task<void> uninterrupted(task<void> work) {
-    task_context context = co_await get_context();
-    context.stop = {};
-    context.deadline = never;
-    scope one(context);
-    one.spawn(std::move(work));
-    co_await one.join();
-}
-
 void throw_system_failure(const char* operation) {
     const int code = errno;
     throw process_error(std::string("cannot start a process: ") + operation + ": " + std::generic_category().message(code) +

@@ -71,18 +71,36 @@ private:
     std::size_t m_taken = 0;
 };
 
+/// Returns nothing if the reader is stopped first.
+task<std::optional<std::string>> read_unless_stopped(link* running, bool from_errors) {
+    try {
+        co_return co_await running->read(from_errors);
+    } catch (const stopped&) {
+        co_return std::nullopt;
+    }
+}
+
 stream<std::string> pieces_of(std::shared_ptr<link> running, bool from_errors) {
     for (;;) {
-        std::string piece = co_await running->read(from_errors);
-        if (piece.empty()) break;
-        co_yield std::move(piece);
+        std::optional<std::string> piece = co_await read_unless_stopped(running.get(), from_errors);
+        if (!piece) {
+            co_yield stopped{};
+            continue;
+        }
+        if (piece->empty()) break;
+        co_yield std::move(*piece);
     }
 }
 
 stream<std::string> lines_of(std::shared_ptr<link> running) {
     std::string line;
     for (;;) {
-        const std::string piece = co_await running->read(false);
+        const std::optional<std::string> read = co_await read_unless_stopped(running.get(), false);
+        if (!read) {
+            co_yield stopped{};
+            continue;
+        }
+        const std::string& piece = *read;
         if (piece.empty()) break;
         for (std::size_t at = 0; at < piece.size();) {
             const std::size_t end = std::min(piece.find('\n', at), piece.size());
@@ -130,7 +148,7 @@ task<command_result> run_to_end(std::shared_ptr<link> running) {
     } catch (...) {
         failure = std::current_exception();
     }
-    co_await uninterrupted(stop_quietly(running));
+    co_await shield(stop_quietly(running));
     std::rethrow_exception(failure);
 }
 

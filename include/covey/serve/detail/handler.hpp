@@ -134,7 +134,7 @@ struct open_stream {
             if (!self->is_suspended) return;
             self->stop.request_stop();
             service_host& host = self->slot->host();
-            if (!host.calls().is_closed()) host.spawn(without_stop(abandon(std::move(self))));
+            if (!host.calls().is_closed()) host.spawn(shield(abandon(std::move(self))));
         }
     };
     static task<void> abandon(std::unique_ptr<open_stream> self) {

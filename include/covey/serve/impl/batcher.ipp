@@ -30,7 +30,8 @@ public:
         const time_point before = m_policy.due();
         m_policy.add(item, now(), item->deadline);
         if (m_policy.due() < before) m_changed.set();
-        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(without_stop(run(m_owner->shared_from_this())));
+        // Requests are still served after peer::request_stop. A closing peer cancels them.
+        if (!std::exchange(m_is_running, true)) m_owner->host().spawn(shield(run(m_owner->shared_from_this())));
     }
     void cancel(const std::shared_ptr<batch_item>& item) {
         const std::lock_guard lock(m_mutex);

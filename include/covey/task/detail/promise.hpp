@@ -192,6 +192,8 @@ public:
         return arrive(1);
     }
 
+    void request_stop() noexcept { m_stop.request_stop(); }
+
     /// The child that ended first, or that failed first where the others are not stopped at the first end. There is one.
     std::uint32_t first() const noexcept { return (m_first.load(std::memory_order_relaxed) >> 1) - 1; }
     /// Called once, when the parent resumes: restores its context, destroys the join and rethrows the first failure.

@@ -1,6 +1,7 @@
 // Streams of events that may be destroyed while another coroutine awaits them.
 #pragma once
 
+#include <covey/task/detail/unless_stopped.hpp>
 #include <covey/task/stop.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
@@ -36,9 +37,13 @@ task<std::optional<T>> next_event_unless_closed(stream<T>* events, stop_token cl
 template <std::movable T>
 stream<T> forward_events(stream<T> events, std::unique_ptr<stream_sharing> sharing) {
     for (;;) {
-        std::optional<T> event = co_await next_event_unless_closed(&events, sharing->closed.get_token());
-        if (!event || sharing->closed.stop_requested()) co_return;
-        co_yield covey::moved(*event);
+        std::optional<std::optional<T>> event = co_await unless_stopped(next_event_unless_closed(&events, sharing->closed.get_token()));
+        if (!event) {
+            co_yield stopped{};
+            continue;
+        }
+        if (!*event || sharing->closed.stop_requested()) co_return;
+        co_yield covey::moved(**event);
     }
 }
 

@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <optional>
+#include <utility>
 
 namespace covey::detail {
 
@@ -29,6 +30,8 @@ class waiter {
 public:
     waiter() noexcept = default;
     waiter(const waiter&) = delete;
+    /// Only before it is awaited.
+    waiter(waiter&&) noexcept {}
     waiter& operator=(const waiter&) = delete;
 
     bool await_ready() const noexcept { return false; }
@@ -73,6 +76,14 @@ protected:
         }
         if (m_stopped) [[unlikely]]
             throw stopped{};
+    }
+    /// The same for a waiter that may park again.
+    void resumed_for_retry() {
+        m_on_stop.reset();
+        if (m_context != nullptr) std::exchange(m_context, nullptr)->enter();
+        m_next = nullptr;
+        m_gate.store(2, std::memory_order_relaxed);
+        if (m_stopped) throw stopped{};
     }
     /// In await_resume: it had to wait, and a stop ended that.
     bool stopped_in_line() const noexcept { return m_context != nullptr && m_stopped; }
@@ -154,6 +165,7 @@ public:
     void add_all(waiter_list& line) noexcept {
         while (waiter* w = line.pop()) add(*w);
     }
+    bool empty() const noexcept { return m_first == nullptr; }
     void wake() noexcept {
         while (m_first != nullptr) {
             waiter& w = *m_first;

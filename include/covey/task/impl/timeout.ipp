@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/task/detail/race.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <exception>
@@ -10,12 +11,13 @@ COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit) {
     const task_context& outer = co_await get_context();
     if (outer.scheduler == nullptr)
         throw error(errc::no_peer, "timeout() needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
-    stop_source source(outer.stop);
+    wait_source source(outer.stop, wait_source::contender_of(outer.stop));
     stop_timer watchdog(*outer.scheduler, source);
     task_context context = outer;
     context.stop = source.get_token();
     const time_point end = after(outer.scheduler->now(), limit);
-    context.deadline = std::min(outer.deadline, end);
+    source.outer_deadline = outer.deadline;
+    source.deadline = context.deadline = std::min(outer.deadline, end);
     watchdog.arm(end);
     std::exception_ptr failure;
     try {

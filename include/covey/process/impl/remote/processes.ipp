@@ -1,8 +1,12 @@
 // Commands on other peers.
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/net/certificate.hpp>
 #include <covey/process/impl/remote/handles.hpp>
+#include <covey/task/future.hpp>
+
+#include <array>
 
 namespace covey::detail::processes {
 namespace {
@@ -12,12 +16,33 @@ public:
     remote_link(actor<process_actor> there, const command_spec& spec) : link(name_of(spec), spec.max_output), m_actor(std::move(there)) {}
 
     task<bool> write(std::string bytes, bool is_last) override { return m_actor.call<&process_actor::write>(std::move(bytes), is_last); }
-    task<std::string> read(bool from_errors) override { return m_actor.call<&process_actor::read>(from_errors); }
-    task<command_result> end(ending how) override { return m_actor.call<&process_actor::end>(how); }
+    task<std::string> read(bool from_errors) override {
+        future<std::string>& pending = m_reads[from_errors ? 1 : 0];
+        if (!pending) {
+            // The reply may be on its way when the reader is cancelled, so the call is the link's and not the reader's.
+            const task_context& reader = co_await get_context();
+            service_host& host = service_host::of(reader);
+            auto begun = make_future<std::string>(host.control_context());
+            pending = std::move(begun.first);
+            host.spawn_control(std::move(begun.second)(m_actor.call<&process_actor::read>(from_errors)));
+        }
+        co_return co_await pending;
+    }
+    task<command_result> end(ending how) override {
+        command_result result = co_await m_actor.call<&process_actor::end>(how);
+        if (how != ending::finish) co_return result;
+        for (std::size_t i = 0; i < m_reads.size(); ++i) {
+            if (!m_reads[i]) continue;
+            const std::string unread = co_await shield(m_reads[i]);
+            (i == 0 ? result.output : result.errors).insert(0, unread);
+        }
+        co_return result;
+    }
     task<void> signal(int number) override { return m_actor.call<&process_actor::signal>(number); }
 
 private:
     actor<process_actor> m_actor;
+    std::array<future<std::string>, 2> m_reads;  // of standard output and standard error
 };
 
 task<void> hold([[maybe_unused]] std::shared_ptr<const void> resources, std::shared_ptr<child> running) {

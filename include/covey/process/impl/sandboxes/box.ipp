@@ -49,7 +49,7 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
     } catch (...) {
         failure = std::current_exception();
     }
-    if (self->m_runtime != nullptr) co_await uninterrupted(on_io_thread(self->m_runtime->kill()));
+    if (self->m_runtime != nullptr) co_await shield(on_io_thread(self->m_runtime->kill()));
     if (!self->m_cgroup.empty()) util::remove_cgroup(self->m_cgroup);
     std::rethrow_exception(failure);
 }

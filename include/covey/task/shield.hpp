@@ -1,0 +1,39 @@
+// shield: protects a section from cancellation.
+#pragma once
+
+#include <covey/core/time.hpp>
+#include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/untyped_task.hpp>
+#include <covey/task/task.hpp>
+
+#include <utility>
+
+namespace covey {
+
+namespace detail {
+
+task<void> run_shielded(untyped_task inner, duration grace);
+
+template <class T>
+task<T> shield_task(task<T> inner, duration grace) {
+    slot<T> value;
+    task<void> shielded = run_shielded(untyped_task(std::move(inner), value), grace);
+    co_await std::move(shielded);
+    co_return value.value();
+}
+
+}  // namespace detail
+
+/// `co_await shield(commit())`: awaits a task or another awaitable without the caller's stop token and deadline, and returns its result.
+/// If the caller was asked to stop meanwhile, its next wait throws `stopped`. With `grace`, a stop request reaches the section after
+/// that delay. A `timeout` inside the section works as usual.
+template <detail::awaitable Awaitable>
+task<detail::await_result<Awaitable>> shield(Awaitable&& section, duration grace = duration::max()) {
+    return detail::shield_task(detail::alternative(std::forward<Awaitable>(section)), grace);
+}
+
+}  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/task/impl/shield.ipp>
+#endif
