@@ -36,6 +36,8 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/default_pool.hpp>
 
+#include <covey/wire/polymorphic.hpp>
+
 #include <covey/mesh/member.hpp>
 
 #include <covey/call/exception.hpp>

@@ -227,5 +227,7 @@
 #include <covey/wire/impl/apart.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>
+#include <covey/wire/impl/derived_table.ipp>
 #include <covey/wire/impl/nesting.ipp>
 #include <covey/wire/impl/shared_table.ipp>
+#include <covey/wire/impl/slicing.ipp>

@@ -145,6 +145,7 @@ TEST_CASE("types that travel", "[wire]") {
     STATIC_REQUIRE(serializable<seventeen>);
     STATIC_REQUIRE(serializable<no_default>);
     STATIC_REQUIRE(serializable<shape>);
+    STATIC_REQUIRE(serializable<std::unique_ptr<shape>>);
 }
 
 TEST_CASE("types that do not travel", "[wire]") {
@@ -171,7 +172,6 @@ TEST_CASE("types that do not travel", "[wire]") {
     STATIC_REQUIRE_FALSE(serializable<std::future<int>>);
     STATIC_REQUIRE_FALSE(serializable<std::atomic<int>>);
     STATIC_REQUIRE_FALSE(serializable<std::weak_ptr<int>>);
-    STATIC_REQUIRE_FALSE(serializable<std::unique_ptr<shape>>);
     STATIC_REQUIRE_FALSE(serializable<std::unique_ptr<int[]>>);
     STATIC_REQUIRE_FALSE(serializable<std::unique_ptr<int*>>);
     STATIC_REQUIRE_FALSE(serializable<std::vector<int*>>);

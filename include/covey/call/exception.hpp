@@ -45,7 +45,7 @@ struct exception_codec {
     static void save([[maybe_unused]] const std::exception& thrown, [[maybe_unused]] byte_buffer& members) {
         if constexpr (has_members) {
             wire::output_archive archive(members);
-            archive(dynamic_cast<const E&>(thrown));
+            archive.base_only(dynamic_cast<const E&>(thrown));  // it may be a received<E>
         }
     }
 
@@ -69,7 +69,7 @@ struct exception_codec {
 }  // namespace detail
 
 /// `template struct covey::expose_exception<E>;` at global scope makes a call throw E, instead of remote_error, when its function
-/// throws exactly that type. It keeps its `what()` and the members that its `serialize` lists, up to 64 KiB in all.
+/// throws exactly that type. A handler for any base of E catches it. It keeps its `what()` and the members that its `serialize` lists, up to 64 KiB in all.
 /// Both peers must expose E.
 template <std::derived_from<std::exception> E>
 struct expose_exception {

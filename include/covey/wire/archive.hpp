@@ -7,6 +7,7 @@
 #include <covey/wire/apart.hpp>
 #include <covey/wire/detail/cannot_send.hpp>
 #include <covey/wire/detail/shared_table.hpp>
+#include <covey/wire/detail/slicing.hpp>
 #include <covey/wire/expected.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/nesting.hpp>
@@ -21,6 +22,7 @@
 #include <string>
 #include <string_view>
 #include <type_traits>
+#include <utility>
 
 namespace covey::wire {
 
@@ -40,6 +42,14 @@ class native_input;
 /// `save_members(native_output&, const T&)` and `load_members(native_input&, T&)` in its namespace.
 template <class T>
 inline constexpr bool has_compiled_members = false;
+
+template <class T>
+concept has_function_state = layout<T>::has_function_state;
+
+template <class T>
+concept points_to_mutable = layout<T>::shares_mutable && !requires {
+    requires std::is_const_v<typename T::element_type>;
+};
 
 /// What both writers share: everything but cereal.
 template <class Self>
@@ -64,11 +74,23 @@ public:
         return (*this)(value);
     }
 
+    /// Writes only the T within an object of a derived class, which is otherwise refused.
+    template <class T>
+    void base_only(const T& value) {
+        m_whole = dynamic_cast<const void*>(std::addressof(value));
+        one(value);
+    }
+
+    /// Whether a copy of what was written could share a mutable object with the original.
+    bool has_shared_mutable() const noexcept { return m_has_shared_mutable; }
+
     /// Bytes written so far.
     std::size_t written() const noexcept { return m_out.buffer().size() - m_start; }
 
     // For layouts.
     shared_table& shared() noexcept { return m_shared; }
+    /// Whether a cereal function passed the value that is being written.
+    bool is_within_class() const noexcept { return m_class_depth != 0 && m_depth == m_class_depth + 1; }
     void size(std::size_t n) { m_out.varint(n); }
     void raw(const void* data, std::size_t n) { m_out.buffer().append(data, n); }
     void nothing() { m_out.number(std::uint8_t{0}); }
@@ -135,25 +157,68 @@ private:
             cannot_send<T>();
         } else {
             const level guard(m_depth, errc::bad_argument);
+            [[maybe_unused]] const void* outer = nullptr;
+            if constexpr (std::is_polymorphic_v<T>) outer = enter_polymorphic(value);
             if constexpr (has_layout<T>) {
+                if constexpr (points_to_mutable<T>) m_has_shared_mutable = true;
                 ++m_layouts;
                 layout<T>::save(self(), value);
                 --m_layouts;
             } else if constexpr (has_cereal<T>) {
+                if constexpr (loses_members<T>) cannot_send<T>();
+                const unsigned outer_class = std::exchange(m_class_depth, m_depth);
                 ++m_layouts;
                 self().by_cereal(value);
                 --m_layouts;
+                m_class_depth = outer_class;
             } else if constexpr (!mentions_cereal<T> && plain_aggregate<T>) {
                 if constexpr (member_count<T> == 0) {
                     nothing();
                 } else if constexpr (has_compiled_members<T> && std::is_same_v<Self, native_output>) {
                     save_members(self(), value);
                 } else {
-                    with_members(value, [this](const auto&... members) { (this->one(members), ...); });
+                    with_members(value, [&]<class... Ms>(const Ms&... members) {
+                        if constexpr ((has_function_state<Ms> || ...)) {
+                            this->members_with_functions(value, members...);
+                        } else {
+                            (this->one(members), ...);
+                        }
+                    });
                 }
             } else {
                 cannot_send<T>();
             }
+            if constexpr (std::is_polymorphic_v<T>) m_whole = outer;
+        }
+    }
+
+    /// Refuses a part of an object, unless that object is being written and passes its base. Returns the previous `m_whole`.
+    template <class T>
+    const void* enter_polymorphic(const T& value) {
+        const void* const whole = dynamic_cast<const void*>(std::addressof(value));
+        if (whole != m_whole) detail::refuse_sliced<T>(value);
+        return std::exchange(m_whole, whole);
+    }
+
+    /// Member initializers may give the receiver's sets and maps other functions than the default ones.
+    template <class T, class... Ms>
+    void members_with_functions(const T& /*value*/, const Ms&... members) {
+        if constexpr (has_placeholder<T>) {
+            const T initial = make_placeholder<T>();
+            with_members(initial, [&](const Ms&... each) { (this->member_with_initial(members, each), ...); });
+        } else {
+            (one(members), ...);
+        }
+    }
+    template <class T>
+    void member_with_initial(const T& value, [[maybe_unused]] const T& initial) {
+        if constexpr (has_function_state<T>) {
+            const level guard(m_depth, errc::bad_argument);
+            ++m_layouts;
+            layout<T>::save(self(), value, &initial);
+            --m_layouts;
+        } else {
+            one(value);
         }
     }
 
@@ -164,6 +229,9 @@ private:
     std::size_t m_claimed = 0;
     unsigned m_depth = 0;
     unsigned m_layouts = 0;  // of these levels, those that are no plain structs
+    unsigned m_class_depth = 0;  // of the innermost class with cereal functions
+    bool m_has_shared_mutable = false;
+    const void* m_whole = nullptr;  // the innermost polymorphic object that is being written
 };
 
 template <class Self>
@@ -208,6 +276,12 @@ public:
     /// As above, and accounts for the memory of the elements.
     std::size_t count(std::size_t memory_each) {
         const std::size_t n = count();
+        claim(n, memory_each);
+        return n;
+    }
+    /// The same for a size that has been read.
+    std::size_t accept_count(std::uint64_t size, std::size_t memory_each) {
+        const std::size_t n = checked_count(size, 1, 1, "elements");
         claim(n, memory_each);
         return n;
     }
@@ -327,7 +401,7 @@ public:
 
 /// A cereal output archive over a byte_buffer, which must outlive it. Takes numbers, the standard types of standard.hpp,
 /// every type with cereal functions (serialize, save/load, save_minimal/load_minimal; member or free; versioned), and
-/// plain aggregates. Pointers that are weak, polymorphic or raw are refused when the program is compiled.
+/// plain aggregates. Pointers that are weak or raw are refused when the program is compiled.
 /// Not thread-safe.
 class output_archive final : public cereal::OutputArchive<output_archive>, public detail::output_core<output_archive> {
     using cereal_base = cereal::OutputArchive<output_archive>;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/wire/apart.hpp>
+#include <covey/wire/detail/key_functions.hpp>
 #include <covey/wire/serializable.hpp>
 
 #include <cstddef>

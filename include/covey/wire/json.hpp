@@ -26,7 +26,8 @@ struct json_options {
 namespace detail {
 
 template <class T>
-concept nullable = has_layout<T> && (is_a<T, std::optional> || is_a<T, std::unique_ptr> || is_a<T, std::shared_ptr>);
+concept nullable =
+    has_layout<T> && !polymorphic_pointer<T> && (is_a<T, std::optional> || is_a<T, std::unique_ptr> || is_a<T, std::shared_ptr>);
 template <class T>
 concept growable = has_layout<T> && requires(T& all, typename T::value_type one) { all.insert(all.end(), std::move(one)); };
 template <class T>

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/wire/archive.hpp>
+#include <covey/wire/polymorphic.hpp>
 
 #include <concepts>
 #include <type_traits>
@@ -29,6 +30,15 @@ consteval way way_of_all(type_list<Ts...>) {
     return result;
 }
 
+/// The comparator or hasher of a container is no part of its schema, and one that cannot be sent is refused only when it has to be.
+template <class... Seen, class... Fs>
+consteval way way_of_functions(type_list<Fs...>) {
+    return ((find_way<Fs, Seen...>() == way::cereal) || ...) ? way::cereal : way::native;
+}
+
+template <class T>
+concept polymorphic_pointer = layout<T>::is_polymorphic;
+
 template <class T, class... Seen>
 consteval way find_way() {
     if constexpr ((std::same_as<T, Seen> || ...)) {
@@ -41,10 +51,14 @@ consteval way find_way() {
         return way::no;
     } else if constexpr (!is_receivable<T>) {
         return way::no;
+    } else if constexpr (polymorphic_pointer<T>) {
+        return way::cereal;
+    } else if constexpr (has_function_state<T>) {
+        return worse(way_of_all<T, Seen...>(typename layout<T>::parts{}), way_of_functions<T, Seen...>(typename layout<T>::functions{}));
     } else if constexpr (has_layout<T>) {
         return way_of_all<T, Seen...>(typename layout<T>::parts{});
     } else if constexpr (has_cereal<T>) {
-        return way::cereal;
+        return loses_members<T> ? way::no : way::cereal;
     } else if constexpr (mentions_cereal<T>) {
         return way::no;
     } else if constexpr (plain_aggregate<T>) {

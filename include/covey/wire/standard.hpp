@@ -91,9 +91,16 @@ struct sequence_layout {
     }
 };
 
+/// See key_functions.hpp.
+template <class C, class... Fs>
+struct key_functions;
+
 /// Size, then the keys, or keys each followed by its value. A key that comes twice where it may stand once is refused.
-template <class C, bool Unique>
+/// `Fs` are the comparator, or the hasher and the equality function.
+template <class C, bool Unique, class... Fs>
 struct associative_layout {
+    using functions = type_list<Fs...>;
+    static constexpr bool has_function_state = !(std::is_empty_v<Fs> && ...);
     using key = typename C::key_type;
     static constexpr bool is_map = requires { typename C::mapped_type; };
     static constexpr std::size_t memory = sizeof(typename C::value_type) + bounds::node_overhead;
@@ -108,25 +115,33 @@ struct associative_layout {
     using parts = decltype(parts_of());
 
     template <class Out>
-    static void save(Out& out, const C& c) {
+    static void save(Out& out, const C& c, [[maybe_unused]] const C* initial = nullptr) {
+        if constexpr (has_function_state) key_functions<C, Fs...>::save(out, c, initial);
         out.elements(c, c.size(), memory);
     }
     template <class In>
     static void load(In& in, C& c) {
-        const std::size_t n = in.count(memory);
         c.clear();
+        std::size_t n = 0;
+        if constexpr (has_function_state) {
+            n = key_functions<C, Fs...>::load(in, c, memory);
+        } else {
+            n = in.count(memory);
+        }
         if constexpr (requires { c.reserve(n); }) c.reserve(n);
         for (std::size_t i = 0; i < n; ++i) {
             auto k = make_placeholder<key>();
             in(k);
+            [[maybe_unused]] typename C::const_iterator at;
             if constexpr (is_map) {
                 auto value = make_placeholder<typename C::mapped_type>();
                 in(value);
-                c.emplace_hint(c.end(), std::move(k), std::move(value));
+                at = c.emplace_hint(c.end(), std::move(k), std::move(value));
             } else {
-                c.emplace_hint(c.end(), std::move(k));
+                at = c.emplace_hint(c.end(), std::move(k));
             }
             if (Unique && c.size() != i + 1) covey::detail::throw_error(errc::bad_message, "duplicate key in a map or set");
+            if constexpr (has_function_state) key_functions<C, Fs...>::check_order(c, at);
         }
     }
 };
@@ -162,7 +177,7 @@ struct maybe_layout {
     }
 };
 
-/// A pointer to T points to exactly one T. A derived object would have to name its class, which input must not choose.
+/// A pointer to T points to exactly one T. See polymorphic.hpp for the others.
 template <class T>
 concept exact_pointee =
     std::is_object_v<T> && !std::is_array_v<T> && requires { sizeof(T); } && (!std::is_polymorphic_v<T> || std::is_final_v<T>);
@@ -303,18 +318,20 @@ struct layout<List<T, A>> : detail::sequence_layout<List<T, A>, sizeof(T) + boun
 // std::set and std::multiset, std::map and std::multimap.
 template <class K, class Less, class A, template <class, class, class> class Set>
     requires detail::tree_like<Set<K, Less, A>, K, Less>
-struct layout<Set<K, Less, A>> : detail::associative_layout<Set<K, Less, A>, detail::has_unique_keys<Set<K, Less, A>>> {};
+struct layout<Set<K, Less, A>> : detail::associative_layout<Set<K, Less, A>, detail::has_unique_keys<Set<K, Less, A>>, Less> {
+};
 template <class K, class V, class Less, class A, template <class, class, class, class> class Map>
     requires detail::tree_like<Map<K, V, Less, A>, K, Less>
-struct layout<Map<K, V, Less, A>> : detail::associative_layout<Map<K, V, Less, A>, detail::has_unique_keys<Map<K, V, Less, A>>> {};
+struct layout<Map<K, V, Less, A>> : detail::associative_layout<Map<K, V, Less, A>, detail::has_unique_keys<Map<K, V, Less, A>>, Less> {
+};
 template <class K, class H, class E, class A>
-struct layout<std::unordered_set<K, H, E, A>> : detail::associative_layout<std::unordered_set<K, H, E, A>, true> {};
+struct layout<std::unordered_set<K, H, E, A>> : detail::associative_layout<std::unordered_set<K, H, E, A>, true, H, E> {};
 template <class K, class H, class E, class A>
-struct layout<std::unordered_multiset<K, H, E, A>> : detail::associative_layout<std::unordered_multiset<K, H, E, A>, false> {};
+struct layout<std::unordered_multiset<K, H, E, A>> : detail::associative_layout<std::unordered_multiset<K, H, E, A>, false, H, E> {};
 template <class K, class V, class H, class E, class A>
-struct layout<std::unordered_map<K, V, H, E, A>> : detail::associative_layout<std::unordered_map<K, V, H, E, A>, true> {};
+struct layout<std::unordered_map<K, V, H, E, A>> : detail::associative_layout<std::unordered_map<K, V, H, E, A>, true, H, E> {};
 template <class K, class V, class H, class E, class A>
-struct layout<std::unordered_multimap<K, V, H, E, A>> : detail::associative_layout<std::unordered_multimap<K, V, H, E, A>, false> {};
+struct layout<std::unordered_multimap<K, V, H, E, A>> : detail::associative_layout<std::unordered_multimap<K, V, H, E, A>, false, H, E> {};
 
 template <class T>
 struct layout<std::optional<T>> : detail::maybe_layout<std::optional<T>, T, 0> {};

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/wire/aggregate.hpp>
+#include <covey/wire/detail/inherited.hpp>
 #include <covey/wire/placeholder.hpp>
 
 #include <cereal/cereal.hpp>
@@ -41,6 +42,9 @@ inline constexpr bool has_cereal =
     cereal::traits::is_output_serializable<T, output_archive>::value && cereal::traits::is_input_serializable<T, input_archive>::value;
 // NOLINTEND(misc-redundant-expression)
 
+template <class T>
+concept inherits_cereal = std::is_class_v<T> && !has_layout<T> && has_cereal<T> && loses_members<T>;
+
 /// True for types that must not use cereal's own functions, whatever headers are included. Its pointer format lets the sender choose
 /// a class, or claim that pointers of different types share one object.
 template <class T>
@@ -62,8 +66,8 @@ void cannot_send() {
         static_assert(never<T>, "covey: a weak_ptr does not own its object: send lock(), or leave it out of serialize()");
     } else if constexpr (is_a<T, std::unique_ptr> || is_a<T, std::shared_ptr>) {
         static_assert(never<T>,
-                      "covey: a smart pointer to an array, an incomplete type or a polymorphic base, or a unique_ptr with a custom "
-                      "deleter, cannot be sent: use std::vector, std::variant or the value");
+                      "covey: a smart pointer to an array or an incomplete type, or a unique_ptr with a custom deleter or to a base "
+                      "without a virtual destructor, cannot be sent: use std::vector, std::shared_ptr or the value");
     } else if constexpr (is_a<T, std::basic_string_view>) {
         static_assert(never<T>, "covey: a string_view does not own its characters: use std::string");
     } else if constexpr (is_span<T>) {
@@ -74,6 +78,10 @@ void cannot_send() {
         static_assert(never<T>, "covey: a union does not say which member is alive: use std::variant");
     } else if constexpr (is_a<T, cereal::DeferredData>) {
         static_assert(never<T>, "covey: cereal::defer is not supported: pass the value itself");
+    } else if constexpr (inherits_cereal<T>) {
+        static_assert(never<T>,
+                      "covey: this class adds members but inherits its serialize() or load(), so they would be lost. Give it its own: "
+                      "template <class Archive> void serialize(Archive& ar) { base::serialize(ar); ar(own, members); }");
     } else if constexpr (!std::move_constructible<T>) {
         static_assert(never<T>, "covey: this type cannot be sent to another peer, because it cannot be moved: send its data instead");
     } else if constexpr (has_layout<T> || has_cereal<T>) {

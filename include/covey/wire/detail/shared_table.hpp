@@ -24,6 +24,8 @@ public:
     std::uint64_t find(const void* address, const std::type_info& type);
     /// For the decoder: returns the object behind a reference. Throws unless there is one of this type.
     std::shared_ptr<void> resolve(std::uint64_t distance, const std::type_info& type);
+    /// For the decoder: returns the type of the object behind a reference. Throws unless there is one.
+    const std::type_info& type_of(std::uint64_t distance);
 
     /// Called before and after an object is written or read. The table keeps it alive, so its address stays unique.
     void begin();

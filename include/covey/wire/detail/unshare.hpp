@@ -36,6 +36,41 @@ concept shares = !std::is_trivially_copyable_v<T> && serializable<T> && find_sha
 template <class T>
 concept may_share = shares<T> || (!std::is_trivially_copyable_v<T> && serializable<T> && way_of<T> == way::cereal);
 
+template <template <class> class Trait, class T, class... Seen>
+consteval bool find_part();
+
+template <template <class> class Trait, class... Seen, class... Ts>
+consteval bool find_among(type_list<Ts...>) {
+    return (find_part<Trait, std::remove_cv_t<std::remove_all_extents_t<Ts>>, Seen...>() || ...);
+}
+
+/// Returns true if the trait holds for a class in T that the compiler can see, or for T itself.
+template <template <class> class Trait, class T, class... Seen>
+consteval bool find_part() {
+    if constexpr (!std::is_class_v<T> || (std::same_as<T, Seen> || ...)) {
+        return false;
+    } else {
+        return Trait<T>::value || find_among<Trait, T, Seen...>(decltype(parts_of<T>()){});
+    }
+}
+
+template <class T>
+struct is_polymorphic_pointer : std::bool_constant<polymorphic_pointer<T>> {};
+
+template <class List>
+inline constexpr bool all_const = false;
+template <class... Ts>
+inline constexpr bool all_const<type_list<Ts...>> = (std::is_const_v<Ts> && ...);
+
+/// A struct with a mutable member, or a unique_ptr, can be changed through a const reference.
+template <class T>
+struct escapes_const : std::false_type {};
+template <class T>
+struct escapes_const<std::unique_ptr<T>> : std::bool_constant<!std::is_const_v<T>> {};
+template <class T>
+    requires(!has_layout<T> && plain_aggregate<T> && !mentions_cereal<T>)
+struct escapes_const<T> : std::bool_constant<!all_const<decltype(with_members(std::declval<const T&>(), list_members{}))>> {};
+
 template <class T>
 auto tie_if_shared([[maybe_unused]] T& value) noexcept {
     if constexpr (may_share<T>) {

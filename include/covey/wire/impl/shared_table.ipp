@@ -47,11 +47,16 @@ COVEY_INLINE std::uint64_t shared_table::find(const void* address, const std::ty
     return s.complete.size() - at->second;
 }
 
-COVEY_INLINE std::shared_ptr<void> shared_table::resolve(std::uint64_t distance, const std::type_info& type) {
+COVEY_INLINE const std::type_info& shared_table::type_of(std::uint64_t distance) {
     state& s = get();
     if (distance == 0 || distance > s.complete.size()) throw error(errc::bad_message, "a shared_ptr refers to an object that was not sent");
+    return *s.complete[s.complete.size() - distance].type;
+}
+
+COVEY_INLINE std::shared_ptr<void> shared_table::resolve(std::uint64_t distance, const std::type_info& type) {
+    if (type_of(distance) != type) throw error(errc::bad_message, "a shared_ptr refers to an object of another type");
+    state& s = get();
     const state::entry& found = s.complete[s.complete.size() - distance];
-    if (*found.type != type) throw error(errc::bad_message, "a shared_ptr refers to an object of another type");
     s.add_child(found);
     return found.object;
 }
