@@ -50,6 +50,7 @@ public:
     template <auto M, class... Args>
     typename detail::method_of<decltype(M)>::call_type call_with(call_options options, Args&&... args) const {
         using method = check<M, Args&&...>;
+        if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
         if constexpr (method::fits && method::signature::gives_stream) {
             return start_stream<M>(options, detail::with_own_elements(typename method::values(std::forward<Args>(args)...)));
         } else if constexpr (method::fits) {
@@ -72,6 +73,7 @@ public:
     template <auto M, class... Args>
     task<void> tell(Args&&... args) const {
         using method = check<M, Args&&...>;
+        if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
         static_assert(!method::signature::gives_stream, "covey: tell() cannot call a method that returns a stream: use call()");
         if constexpr (method::fits && !method::signature::gives_stream) {
             return method::calls::tell(m_handle, &method::template open<T, M>, method::template server<T, M>(),

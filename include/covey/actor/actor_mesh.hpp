@@ -132,6 +132,7 @@ public:
         using calls = detail::mesh_method<T, M, false>;
         static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
+        calls::method::signature::refuse_sliced(args...);
         return calls::run(m_members, options, typename calls::method::values(std::forward<Args>(args)...));
     }
 
@@ -142,6 +143,7 @@ public:
         using calls = detail::mesh_method<T, M, true>;
         static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
+        calls::method::signature::refuse_sliced(args...);
         return calls::run(m_members, {}, typename calls::method::values(std::forward<Args>(args)...));
     }
 
@@ -187,7 +189,7 @@ task<actor_mesh<T>> spawn_mesh(actor_options options, std::uint64_t n, Args&&...
                   "covey: the actors' class has no constructor for these arguments");
     static_assert((wire::copyable<detail::constructor_argument<Args>> && ...), "covey: each actor of a mesh gets a copy of the arguments");
     static_assert(detail::are_not_braced<Args...>());
-    return detail::make_mesh<T>(options, n, std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...));
+    return detail::make_mesh<T>(options, n, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 
 }  // namespace covey

@@ -92,6 +92,7 @@ public:
         requires(method<M>::signature::template accepts<Args && ...>)
     auto call_with(call_options options, Args&&... args) const {
         static_assert(detail::are_not_braced<Args...>());
+        method<M>::signature::refuse_sliced(args...);
         auto values = detail::with_own_elements(typename method<M>::values(std::forward<Args>(args)...));
         const bool has_limit = options.deadline > duration::zero();
         if constexpr (method<M>::signature::gives_stream) {
@@ -214,6 +215,7 @@ template <class T, class... Args>
              (std::copy_constructible<detail::constructor_argument<Args>> && ...)
 task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
     static_assert(detail::are_not_braced<Args...>());
+    (wire::detail::refuse_sliced<detail::constructor_argument<Args>>(args), ...);
     auto make = detail::pooled<T>::factory(detail::constructor_argument<Args>(std::forward<Args>(args))...);
     return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));
 }

@@ -33,6 +33,13 @@ template <class Arg>
 using constructor_argument = std::conditional_t<std::is_convertible_v<Arg, std::string_view> && !std::is_class_v<std::decay_t<Arg>>,
                                                 std::string, typename unmoved<std::decay_t<Arg>>::type>;
 
+/// Copies or moves them. Throws errc::bad_argument for a derived object behind a reference to its base.
+template <class... Args>
+std::tuple<constructor_argument<Args>...> constructor_arguments(Args&&... args) {
+    (wire::detail::refuse_sliced<constructor_argument<Args>>(args), ...);
+    return std::tuple<constructor_argument<Args>...>(std::forward<Args>(args)...);
+}
+
 /// It has no name, and ends with its peer.
 inline bool ends_with_its_peer(const actor_options& options) noexcept {
     return options.name.empty() && options.restarts == 0 && options.replicas == 0 && !options.fails_on_exception && options.voters.empty();
@@ -140,7 +147,7 @@ task<actor<T>> spawn_actor(Args&&... args) {
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
     static_assert(detail::are_not_braced<Args...>());
-    return detail::spawn_actor<T>(actor_options{}, std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...));
+    return detail::spawn_actor<T>(actor_options{}, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 /// With options: `spawn_actor<counter>({.name = "hits", .replicas = 2}, 5)`. Throws errc::name_taken, too.
 template <class T, class... Args>
@@ -148,7 +155,7 @@ task<actor<T>> spawn_actor(actor_options options, Args&&... args) {
     static_assert(std::is_constructible_v<T, detail::constructor_argument<Args>&&...>,
                   "covey: the actor's class has no constructor for these arguments");
     static_assert(detail::are_not_braced<Args...>());
-    return detail::spawn_any<T>(options, std::tuple<detail::constructor_argument<Args>...>(std::forward<Args>(args)...));
+    return detail::spawn_any<T>(options, detail::constructor_arguments(std::forward<Args>(args)...));
 }
 /// `spawn_actor<T>(on(id), args...)`: on that peer.
 template <class T, std::same_as<call_options> Where, class... Args>  // no braced list is meant for it

@@ -7,6 +7,7 @@
 #include <covey/call/detail/closure.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/member_function.hpp>
+#include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/service.hpp>
@@ -70,6 +71,17 @@ T& given(T& kept) noexcept {
 template <class View>
 View& given(wire::held_view<View>& kept) noexcept {
     return kept.keep_view();
+}
+
+/// A result of this type is copied, and may be a part of a derived object.
+template <class R>
+concept sliceable_result = std::is_reference_v<R> && wire::detail::sliceable<std::remove_cvref_t<R>>;
+
+/// Returns its argument, unless copying that would slice it.
+template <class R>
+R&& whole_result(R&& result) {
+    if (typeid(result) != typeid(R)) throw refused_result(errc::bad_argument, wire::detail::sliced_message(typeid(result), typeid(R)));
+    return std::forward<R>(result);
 }
 
 /// What a call of a function consists of: the parameters that travel, and the result.
@@ -152,13 +164,27 @@ struct basic_signature {
     static R invoke(F& f, context& ctx, values& stored) {
         return std::apply(
             [&](auto&... each) -> R {
-                if constexpr (takes_context) {
+                if constexpr (sliceable_result<R> && takes_context) {
+                    return detail::whole_result(f(ctx, static_cast<Ps&&>(given(each))...));
+                } else if constexpr (sliceable_result<R>) {
+                    return detail::whole_result(f(static_cast<Ps&&>(given(each))...));
+                } else if constexpr (takes_context) {
                     return f(ctx, static_cast<Ps&&>(given(each))...);
                 } else {
                     return f(static_cast<Ps&&>(given(each))...);
                 }
             },
             stored);
+    }
+    /// Whether an argument may be an object of a class that derives from its parameter's.
+    static constexpr bool may_slice = (wire::detail::sliceable<std::decay_t<Ps>> || ...);
+    /// Throws errc::bad_argument if a reference parameter would see only the base of its argument. A parameter by value slices in a direct
+    /// call too. `IsGeneric`: the types were taken from the arguments, and may stand for references.
+    template <bool IsGeneric = false, class... Args>
+    static void refuse_sliced([[maybe_unused]] const Args&... args) {
+        if constexpr (sizeof...(Args) == sizeof...(Ps)) {
+            (wire::detail::refuse_sliced<std::conditional_t<IsGeneric || std::is_reference_v<Ps>, std::decay_t<Ps>, void>>(args), ...);
+        }
     }
     template <class... Args>
     static constexpr bool converts() {

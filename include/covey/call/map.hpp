@@ -151,7 +151,7 @@ private:
     using signature = typename target::signature;
     using value = typename signature::result;
     using outcome = map_outcome<value>;
-    static constexpr bool has_ranges = plain_inputs<Range> && range_function<signature, input_of<Range>>;
+    static constexpr bool has_ranges = plain_inputs<Range> && range_function<signature, input_of<Range>> && !signature::may_slice;
 
     static std::uint64_t size_of(Range& inputs) {
         if constexpr (plain_inputs<Range>) {

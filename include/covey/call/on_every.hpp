@@ -103,6 +103,7 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
     static_assert(are_not_braced<Args...>());
     using values = typename signature::values;
     static_assert(wire::copyable<values>, "covey: an argument that cannot be copied goes to one peer: use remote()");
+    if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);
     request_ptr what = request_of(options);
     options.any_of = {};  // what these show may be gone when the calls begin
     options.resources = options.where = {};

@@ -142,6 +142,7 @@ auto start_remote(const call_options& options, const F& f, Args&&... args) {
     using target = call_target<F, Args...>;
     using signature = typename target::signature;
     static_assert(signature::arity == sizeof...(Args), "covey: remote() is called with the wrong number of arguments for this function");
+    if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);
     constexpr bool has_stored_input = (is_stored_input<std::decay_t<Args>> || ...);
     if constexpr (signature::template accepts<Args&&...>) {
         return start_erased<Way>(options, target::erase(f), std::forward<Args>(args)...);

@@ -36,6 +36,7 @@ public:
     template <std::convertible_to<In> Value = In>
     task<result_type> call(Value&& value) const {
         static_assert(check_arguments<Value>());
+        wire::detail::refuse_sliced<In>(value);
         return run(checked(), std::optional<In>(std::in_place, std::forward<Value>(value)));
     }
     /// Returns the graph in the DOT language of Graphviz.

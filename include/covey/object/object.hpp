@@ -127,6 +127,7 @@ task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options 
     using type = std::remove_cvref_t<Value>;
     wire::require_serializable<type>();
     static_assert(detail::are_not_braced<Value>());
+    wire::detail::refuse_sliced<type>(value);
     return detail::put_value<type, std::conditional_t<std::is_lvalue_reference_v<Value>, const type&, type>>(std::forward<Value>(value),
                                                                                                              options);
 }
@@ -134,6 +135,7 @@ task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options 
 template <class T>
 task<object<T>> put(detail::moved_value<T> value, put_options options = {}) {
     wire::require_serializable<T>();
+    wire::detail::refuse_sliced<T>(value);
     return detail::put_value<T, T>(std::move(value), options);
 }
 /// The same without a copy: `buffer<float> b = allocate<float>(n); ... co_await put(std::move(b))`.

@@ -273,6 +273,7 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     static_assert(std::is_constructible_v<typename function::arguments, Args&&...>,
                   "covey: the arguments of run_team() do not convert to the function's parameters after team&");
     static_assert(detail::are_not_braced<Args...>());
+    wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     detail::request_ptr what = detail::request_of_team(options);
     return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
 }

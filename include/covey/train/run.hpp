@@ -87,6 +87,7 @@ template <auto F, class... Args>
 auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&... args) {
     using function = detail::training_function<decltype(F)>;
     static_assert(check_arguments<Args...>());
+    wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     const typename function::arguments arguments(std::forward<Args>(args)...);
     const auto run_rank = detail::rank_function::of<&function::template run_rank<F>>();
     return function::unpack(detail::run_packed(options, run_rank, packed::from(arguments)));

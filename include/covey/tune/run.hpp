@@ -25,6 +25,7 @@ template <class Function, class... Args>
 task<results> run(const options& how, Function, Args&&... args) {
     static_assert(check_arguments<Args...>());
     using function = detail::function_of<Function>;
+    wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     return detail::run_study(how, function::template bind<Function::function>(typename function::arguments(std::forward<Args>(args)...)));
 }
 

@@ -8,6 +8,7 @@
 #include <covey/object/detail/handle.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
+#include <covey/wire/detail/unshare.hpp>
 
 #include <concepts>
 #include <cstddef>
@@ -27,9 +28,12 @@ template <class T>
 concept has_snapshot = std::move_constructible<T> && requires(const T& t) {
     { T::restore(t.snapshot()) } -> std::convertible_to<T>;
 };
+/// The whole object is its state. A struct that merely points to an interface needs serialize() or snapshot() to say so.
+template <class T>
+concept is_own_state = wire::serializable<T> && !wire::detail::find_part<wire::detail::is_polymorphic_pointer, T>();
 /// What is to be kept of an actor of this type can travel.
 template <class T>
-inline constexpr bool can_be_kept = has_snapshot<T> || wire::serializable<T>;
+inline constexpr bool can_be_kept = has_snapshot<T> || is_own_state<T>;
 
 /// For one type and the types of its constructor's arguments. Found by name, for other processes have other addresses. Entries register before main.
 class actor_maker {
@@ -85,7 +89,7 @@ struct maker_of {
         if constexpr (has_snapshot<T>) {
             using kept = std::decay_t<decltype(std::declval<const T&>().snapshot())>;
             cell.construct(T::restore(wire::decode<kept>(state)));
-        } else if constexpr (wire::serializable<T>) {
+        } else if constexpr (is_own_state<T>) {
             cell.construct(wire::decode<T>(state));
         }
         return can_be_kept<T>;
@@ -121,6 +125,9 @@ template <class T>
 struct virtual_maker_of {
     static void fill(actor_state& made, bytes_view key, bytes_view state) {
         auto& cell = static_cast<actor_cell<T>&>(made);
+        // Its state would otherwise be dropped without a word.
+        if constexpr (!has_snapshot<T> && wire::detail::is_receivable<T> && wire::detail::inherits_cereal<T>)
+            wire::require_serializable<T>();
         if (!state.empty() && maker_of<T>::restore(cell, state)) return;
         if constexpr (std::is_constructible_v<T, std::string>) {
             cell.construct(std::string(as_text(key)));

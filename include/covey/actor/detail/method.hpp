@@ -65,7 +65,11 @@ struct method_parts {
     template <class Actor, auto M>
     static R thunk(void* instance, [[maybe_unused]] covey::context& about, Ps&&... args) {
         T& object = *static_cast<Actor*>(instance);
-        if constexpr (TakesContext) {
+        if constexpr (sliceable_result<R> && TakesContext) {
+            return detail::whole_result((object.*M)(about, static_cast<Ps&&>(args)...));
+        } else if constexpr (sliceable_result<R>) {
+            return detail::whole_result((object.*M)(static_cast<Ps&&>(args)...));
+        } else if constexpr (TakesContext) {
             return (object.*M)(about, static_cast<Ps&&>(args)...);
         } else {
             return (object.*M)(static_cast<Ps&&>(args)...);

@@ -136,7 +136,7 @@ private:
             try {
                 if constexpr (wire::detail::may_share<result>) {
                     result value = invoke(*what, access.instance(), about, arguments);
-                    wire::detail::unshare(value);  // before the next method can change it
+                    detail::unshare_result(value);  // before the next method can change it
                     co_return value;
                 } else {
                     co_return invoke(*what, access.instance(), about, arguments);

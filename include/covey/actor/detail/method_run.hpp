@@ -4,6 +4,7 @@
 #include <covey/actor/detail/actor_call.hpp>
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/call/context.hpp>
+#include <covey/call/detail/refusal.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/wire/codec.hpp>
@@ -73,6 +74,18 @@ task<void> run_in_turn(actor_state* actor, void* instance, method_run* run, cons
 /// Serves a call from another peer, or any call of a named actor. Returns an empty task if the method has already returned.
 task<void> serve_actor_call(context& about, actor_call& call, method_run& run, bool is_coroutine);
 
+/// Detaches a result from the actor's state. A failure is that of the call, not of the method.
+template <class T>
+void unshare_result([[maybe_unused]] T& result) {
+    if constexpr (wire::detail::may_share<T>) {
+        try {
+            wire::detail::unshare(result);
+        } catch (const error& e) {
+            throw refused_result(errc::bad_argument, without_code(e.code(), e.what()));
+        }
+    }
+}
+
 /// `Ps` are the method's parameters without the context. The constructor's arguments must outlive it.
 template <class Signature, class... Ps>
 class typed_method_run final : public method_run {
@@ -100,7 +113,7 @@ private:
             return {};
         } else if constexpr (wire::detail::may_share<result>) {
             result value = std::apply(call, m_arguments);
-            wire::detail::unshare(m_result.emplace(std::move(value)));  // before the next method can change it
+            detail::unshare_result(m_result.emplace(std::move(value)));  // before the next method can change it
             return {};
         } else {
             m_result.emplace(std::apply(call, m_arguments));
@@ -108,7 +121,7 @@ private:
         }
     }
     void finish() override {
-        if constexpr (Signature::is_coroutine && !std::is_void_v<result>) wire::detail::unshare(m_result.emplace(m_returned.value()));
+        if constexpr (Signature::is_coroutine && !std::is_void_v<result>) detail::unshare_result(m_result.emplace(m_returned.value()));
     }
     void save([[maybe_unused]] byte_buffer& out) const override {
         if constexpr (!std::is_void_v<result>) wire::encode(out, *m_result);

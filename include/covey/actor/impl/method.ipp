@@ -11,6 +11,9 @@ COVEY_INLINE void rethrow_from_method(peer_id self, bool is_local) {
         throw;
     } catch (const stopped&) {
         throw;
+    } catch (const refused_result& e) {
+        if (is_local) throw error(e);
+        throw;
     } catch (const refusal& e) {  // of an actor that this one has called
         if (is_local) throw remote_error("covey::error", e.what(), self);
         throw error(e);

@@ -261,6 +261,8 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
 inline method_outcome caught_in_method() {
     try {
         throw;
+    } catch (const refused_result& e) {
+        return {method_outcome::outcome::refusal, static_cast<std::uint16_t>(e.code().value()), e.what(), {}};
     } catch (const refusal& e) {  // of an actor that this one has called
         return {method_outcome::outcome::exception, 0, e.what(), "covey::error"};
     } catch (...) {

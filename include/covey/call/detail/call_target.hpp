@@ -66,6 +66,13 @@ struct erased_callee {
     Kept function;
 };
 
+template <class F>
+inline constexpr bool is_generic_lambda = std::is_class_v<F> && !plain_callable<F>;
+template <auto G>
+inline constexpr bool is_generic_lambda<fn_t<G>> = false;
+template <class Signature, class Kept>
+inline constexpr bool is_generic_lambda<erased_callee<Signature, Kept>> = false;
+
 /// How to call F with Args: entry, signature, and what is kept in the frame. `erase` returns an equivalent of F whose type depends only
 /// on the signature; pass that to large templates.
 template <class F, class... Args>

@@ -4,6 +4,7 @@
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
+#include <covey/wire/detail/slicing.hpp>
 
 #include <cstddef>
 #include <iterator>
@@ -52,7 +53,16 @@ public:
         const std::lock_guard lock(m_mutex);
         if (!advance()) return std::nullopt;
         std::optional<std::pair<std::size_t, input>> one;
-        if constexpr (owns_elements<Range>) {
+        if constexpr (wire::detail::sliceable<input> && std::is_reference_v<decltype(*m_next)>) {
+            m_is_taken = true;
+            auto&& element = *m_next;
+            wire::detail::refuse_sliced<input>(element);
+            if constexpr (owns_elements<Range>) {
+                one.emplace(m_count++, std::move(element));
+            } else {
+                one.emplace(m_count++, static_cast<decltype(element)>(element));
+            }
+        } else if constexpr (owns_elements<Range>) {
             one.emplace(m_count++, std::move(*m_next));
         } else {
             one.emplace(m_count++, *m_next);

@@ -72,6 +72,7 @@ public:
         outcome& out = one->emplace(next->first, m_result_window ? &*m_result_window : nullptr);
         std::optional<typename signature::values> arguments;
         try {
+            if constexpr (takes_input && signature::may_slice) signature::refuse_sliced(next->second);
             if constexpr (takes_input) arguments.emplace(std::move(next->second));
             if constexpr (bounds_inputs) input_bytes.settle(size_in_memory(*arguments));
             is_reading.unlock();

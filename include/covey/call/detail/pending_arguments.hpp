@@ -6,6 +6,7 @@
 #include <covey/task/future.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/wire/detail/slicing.hpp>
 #include <covey/wire/held_view.hpp>
 
 #include <optional>
@@ -77,6 +78,7 @@ private:
     template <class T>
     static task<Kept> convert(future<T> input) {
         T result = co_await std::move(input);
+        wire::detail::refuse_sliced<Kept>(result);
         Kept value(std::move(result));
         wire::own_elements(value);
         co_return value;

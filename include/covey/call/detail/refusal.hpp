@@ -15,6 +15,12 @@ public:
     using error::error;
 };
 
+/// The result of a function or method cannot be sent. Unlike other refusals, it also passes through an actor's method.
+class refused_result : public refusal {
+public:
+    using refusal::refusal;
+};
+
 /// An exception of which only this is known any more. Arrives at the caller as if it were thrown there.
 class carried_exception : public basic_error<> {
 public:

@@ -1,15 +1,18 @@
 // The extra arguments of a map. They stay at the map's peer, and another peer asks for them when its first call needs them.
 #pragma once
 
+#include <covey/call/detail/value_size.hpp>
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/function.hpp>
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <tuple>
 #include <type_traits>
 #include <utility>
+#include <variant>
 
 namespace covey::detail {
 
@@ -55,14 +58,61 @@ task<std::shared_ptr<const shared_values>> fetch_shared(shared_key key);
 /// Keeps values that this peer has asked for, and ignores others.
 void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values);
 
+/// A function may be able to change a T through a const reference or a shallow copy.
+template <class T>
+concept maybe_changeable = wire::detail::may_share<T> || wire::detail::find_part<wire::detail::escapes_const, T>();
+
+/// Returns true if it can. A value with cereal functions or polymorphic pointers is encoded to find out.
+template <class T>
+bool is_changeable([[maybe_unused]] const T& value) {
+    constexpr bool is_polymorphic = wire::detail::find_part<wire::detail::is_polymorphic_pointer, T>();
+    if constexpr ((wire::detail::shares<T> && !is_polymorphic) || wire::detail::find_part<wire::detail::escapes_const, T>()) {
+        return true;
+    } else if constexpr (wire::detail::may_share<T>) {
+        if (!is_polymorphic && !wire::detail::cereal_may_share.load(std::memory_order_relaxed)) return false;
+        byte_buffer bytes;
+        wire::output_archive archive(bytes);
+        const bool was_measuring = std::exchange(is_measuring, true);
+        try {
+            archive(value);
+        } catch (...) {
+            is_measuring = was_measuring;
+            return true;  // copying it reports the error
+        }
+        is_measuring = was_measuring;
+        return archive.has_shared_mutable();
+    } else {
+        return false;
+    }
+}
+
 template <class... Ts>
 class shared_tuple final : public shared_values {
 public:
-    template <class... Args>
-    explicit shared_tuple(std::in_place_t, Args&&... args) : m_values(0, std::forward<Args>(args)...) {}
+    /// One call's own copies of the values that it could change.
+    using copies = std::optional<std::tuple<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>...>>;
 
+    template <class... Args>
+    explicit shared_tuple(std::in_place_t, Args&&... args)
+        : m_values(0, std::forward<Args>(args)...),
+          m_is_changeable(std::apply([](std::uint64_t, const Ts&... each) { return (detail::is_changeable(each) || ...); }, m_values)) {}
+
+    /// Returns nothing if all calls can use the same values.
+    copies copy_changeable() const {
+        if constexpr ((maybe_changeable<Ts> || ...)) {
+            if (m_is_changeable) {
+                byte_buffer bytes;
+                std::apply([&](std::uint64_t, const Ts&... each) { wire::encode(bytes, if_changeable(each)...); }, m_values);
+                return wire::decode_tuple<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>...>(bytes);
+            }
+        }
+        return std::nullopt;
+    }
     template <std::size_t I>
-    const auto& get() const noexcept {
+    const auto& get([[maybe_unused]] const copies& own) const noexcept {
+        if constexpr (maybe_changeable<std::tuple_element_t<I + 1, values>>) {
+            if (own) return std::get<I>(*own);
+        }
         return std::get<I + 1>(m_values);
     }
     /// Makes calls on the map's own peer see a copy, as those on others do.
@@ -85,7 +135,17 @@ private:
         install_shared(here, {ctx.caller(), id}, std::make_shared<shared_tuple>(std::in_place, std::move(each)...));
     }
 
+    template <class T>
+    static decltype(auto) if_changeable([[maybe_unused]] const T& value) noexcept {
+        if constexpr (maybe_changeable<T>) {
+            return value;
+        } else {
+            return std::monostate();
+        }
+    }
+
     values m_values;
+    const bool m_is_changeable;
 };
 
 /// Converts an argument to the value that owns what the parameter shows.
@@ -130,7 +190,9 @@ public:
     task<typename Signature::result> run(context* ctx, std::remove_reference_t<Input>* input) const {
         std::shared_ptr<const shared_values> shared = find_shared(co_await get_context(), m_key);
         if (shared == nullptr) shared = co_await fetch_shared(m_key);
-        auto arguments = arguments_of(dynamic_cast<const values&>(*shared), std::index_sequence_for<Parameters...>());
+        const auto& all = dynamic_cast<const values&>(*shared);
+        const typename values::copies own = all.copy_changeable();
+        auto arguments = arguments_of(all, own, std::index_sequence_for<Parameters...>());
         const auto invoke = [&](auto&&... each) -> decltype(auto) {
             if constexpr (Signature::takes_context) {
                 return m_f(*ctx, static_cast<Input>(*input), std::forward<decltype(each)>(each)...);
@@ -142,15 +204,19 @@ public:
             task<typename Signature::result> running = std::apply(invoke, std::move(arguments));
             co_return co_await std::move(running);
         } else {
-            co_return std::apply(invoke, std::move(arguments));
+            if constexpr (sliceable_result<typename Signature::returned>) {
+                co_return detail::whole_result(std::apply(invoke, std::move(arguments)));
+            } else {
+                co_return std::apply(invoke, std::move(arguments));
+            }
         }
     }
 
 private:
     template <std::size_t... I>
-    static auto arguments_of(const values& all, std::index_sequence<I...>) {
-        return std::tuple<decltype(shared_argument<Parameters, IsGeneric>(all.template get<I>()))...>(
-            shared_argument<Parameters, IsGeneric>(all.template get<I>())...);
+    static auto arguments_of(const values& all, const typename values::copies& own, std::index_sequence<I...>) {
+        return std::tuple<decltype(shared_argument<Parameters, IsGeneric>(all.template get<I>(own)))...>(
+            shared_argument<Parameters, IsGeneric>(all.template get<I>(own))...);
     }
 
     shared_key m_key;
@@ -212,17 +278,13 @@ auto map_callee(const F& f) {
     }
 }
 
-template <class F>
-inline constexpr bool is_generic_lambda = std::is_class_v<F> && !plain_callable<F>;
-template <auto G>
-inline constexpr bool is_generic_lambda<fn_t<G>> = false;
-
 /// `Element` is the type of the map's inputs, and `Input` that of the function's first parameter.
 template <class Element, class Target, class F, class Input, class... Parameters, class... Args>
 auto share_arguments(std::type_identity<std::tuple<Input, Parameters...>>, const F& f, Args&&... args) {
     static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
                   "covey: a shared argument of a map does not convert to the parameter type of the function");
     using signature = typename Target::signature;
+    if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(nullptr, args...);
     using portable = decltype(portable_function<Target>(f));
     using call = sharing_call<portable, signature, is_generic_lambda<F>, Input, Parameters...>;
     using runner = sharing_runner<portable, call, Input, signature::takes_context>;

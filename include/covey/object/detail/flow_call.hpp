@@ -45,6 +45,7 @@ void add_stored_input(flow_builder& call, const Input& input) {
 template <class Kept, class T>
 task<flow_value> encode_when_ready(future<T> input) {
     T value = co_await std::move(input);
+    wire::detail::refuse_sliced<Kept>(value);
     co_return encode_flow_value<Kept>(static_cast<Kept>(std::move(value)));
 }
 
@@ -160,6 +161,7 @@ struct flow_starter<F, void> {
         static_assert(signature::check());
         using runner = flow_runner<decltype(portable_function<target>(f)), signature, Mode>;
         flow_builder builder(std::make_shared<typed_flow_call<runner>>(options, runner(portable_function<target>(f))));
+        if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);
         add_arguments(builder, std::type_identity<typename signature::parameters>(), std::forward<Args>(args)...);
         return builder;
     }

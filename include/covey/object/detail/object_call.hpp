@@ -34,6 +34,9 @@ public:
         if constexpr (is_task<R>) {
             value result = co_await call(ctx, static_cast<Ps&&>(arguments)...);
             made = co_await keep(result);
+        } else if constexpr (sliceable_result<R>) {
+            value result = detail::whole_result(call(ctx, static_cast<Ps&&>(arguments)...));
+            made = co_await keep(result);
         } else {
             value result = call(ctx, static_cast<Ps&&>(arguments)...);
             made = co_await keep(result);

@@ -51,6 +51,7 @@ struct call_shape : result_traits<std::decay_t<R>> {
     static constexpr bool accepts = std::is_invocable_v<void (*)(std::decay_t<Ps>...), Args...>;
     template <class... Args>
     static arguments own(Args&&... args) {
+        wire::detail::refuse_sliced_in(std::type_identity<arguments>(), args...);
         return arguments(to_owned<std::decay_t<Ps>>(std::forward<Args>(args))...);
     }
 };
