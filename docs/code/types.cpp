@@ -25,6 +25,26 @@ struct covey::wire::placeholder<email> {
 };
 // [/placeholder]
 
+// [polymorphic]
+struct shape {
+    virtual ~shape() = default;
+    virtual double area() const = 0;
+};
+
+struct square : shape {
+    double side = 1;
+    double area() const override { return side * side; }
+
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(side);  // if a base has members, call its serialize() first
+    }
+};
+template struct covey::expose_derived<square>;  // once, at global scope
+
+double area_of(const std::unique_ptr<shape>& any) { return any->area(); }
+// [/polymorphic]
+
 // [exception]
 struct not_found : std::runtime_error {
     using runtime_error::runtime_error;
@@ -57,6 +77,9 @@ covey::task<void> call(covey::peer& self) {
     const bool is_ours = co_await covey::remote(covey::on(other), covey::fn<&email::is_at>, ann, "example.org");
     // [/member]
     expect(is_ours, "member functions");
+
+    const double area = co_await covey::remote(covey::on(other), covey::fn<area_of>, std::make_unique<square>());
+    expect(area == 1, "polymorphic values");
 
     std::string problem;
     // [catch]
