@@ -116,7 +116,9 @@ public:
         return std::get<I + 1>(m_values);
     }
     /// Makes calls on the map's own peer see a copy, as those on others do.
-    void unshare() { wire::detail::unshare_each(m_values); }
+    void unshare() {
+        if (m_is_changeable) wire::detail::unshare_each(m_values);
+    }
 
     void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values) = id; }
     task<void> send_to(peer_id receiver) const override {
