@@ -1,7 +1,7 @@
 // A function sees the value that its caller passed, on the caller's peer and on another one, or the call is refused.
-#include "support.hpp"
-
 #include <covey/covey.hpp>
+
+#include <call/support.hpp>
 
 #include <complex>
 #include <deque>
@@ -160,7 +160,7 @@ std::string refusal_of(Call call) {
     return "not refused";
 }
 
-TEST_CASE("a function observes the same for each kind of value, locally and remotely", "[call]") {
+TEST_CASE("a function observes the same for each kind of value, locally and remotely", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];
     const std::vector<int> expected{99, 98, 97, 100, 1, 4, 9, 1};
@@ -176,7 +176,7 @@ TEST_CASE("a function observes the same for each kind of value, locally and remo
     CHECK(observe(*self.run(self.run(covey::put(stored)).get())) == expected);
 }
 
-TEST_CASE("a call that would slice an object is refused", "[call]") {
+TEST_CASE("a call that would slice an object is refused", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];
     const tariff& hidden = best_tariff();
@@ -202,7 +202,7 @@ TEST_CASE("a call that would slice an object is refused", "[call]") {
     CHECK_THAT(refusal_of([&] { return self.run(covey::map(std::vector<discounted>(1), fn<price_of>)); }), sliced);
 }
 
-TEST_CASE("functions and methods take exposed classes, and refuse others", "[call]") {
+TEST_CASE("functions and methods take exposed classes, and refuse others", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];
     const std::shared_ptr<const tariff> known = std::make_shared<discounted>(with_discount(10));
@@ -246,7 +246,7 @@ int bump_hidden(int /*input*/, const hidden_scratch& s) { return ++*s.count; }
 
 static_assert(covey::detail::maybe_changeable<std::vector<tally>> && !covey::detail::maybe_changeable<plain_kinds>);
 
-TEST_CASE("each call of a map gets its own mutable state", "[call]") {
+TEST_CASE("each call of a map gets its own mutable state", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];
     const std::vector<int> inputs(200);
@@ -267,7 +267,7 @@ TEST_CASE("each call of a map gets its own mutable state", "[call]") {
     CHECK(covey::detail::is_changeable(std::make_shared<discounted>()));
 }
 
-TEST_CASE("a handler for a base class catches an exposed derived exception", "[call]") {
+TEST_CASE("a handler for a base class catches an exposed derived exception", "[actor]") {
     group peers(2);
     for (const covey::peer_id there : {peers.id(0), peers.id(1)}) {
         try {
