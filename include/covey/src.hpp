@@ -63,6 +63,7 @@
 #include <covey/call/impl/map.ipp>
 #include <covey/call/impl/map_driver.ipp>
 #include <covey/call/impl/node_types.ipp>
+#include <covey/call/impl/on_every.ipp>
 #include <covey/call/impl/once_table.ipp>
 #include <covey/call/impl/outgoing.ipp>
 #include <covey/call/impl/progress_callback.ipp>

@@ -157,6 +157,12 @@ TEST_CASE("so many at a time, and no more", "[call][on_every]") {
     CHECK(running.most() > 8);
 }
 
+TEST_CASE("on_every has a call in flight for each different peer", "[call][on_every]") {
+    std::vector<peer_id> asked;
+    for (std::uint64_t i = 0; i < 300; ++i) asked.push_back(peer_id{1 + i % 200});
+    CHECK(detail::fan_out_width(asked) == 200);
+}
+
 TEST_CASE("a broadcast tells every member, this one too", "[call][on_every][broadcast]") {
     group peers(3);
     told.reset();

@@ -26,8 +26,11 @@ struct peer_result : result<T> {
 
 namespace detail {
 
-/// Calls under way at the same time for one on_every or broadcast.
+/// Calls in flight for one broadcast, and for an on_every that names fewer different peers than this.
 inline constexpr std::size_t fan_out_max = 64;
+
+/// Returns how many calls of an on_every are in flight: enough for all different peers, because the calls may wait for each other.
+std::size_t fan_out_width(const std::vector<peer_id>& peers);
 
 inline peer_id id_of(peer_id id) noexcept { return id; }
 inline peer_id id_of(const member& m) noexcept { return m.id(); }
@@ -80,12 +83,13 @@ task<std::vector<peer_result<typename Way::result>>> fan_out(call_options option
     const task_context& context = co_await get_context();
     const call_service& service = calls_of(context);
     check_for_each(what.get());
+    const std::size_t width = peers ? fan_out_width(*peers) : fan_out_max;
     if (!peers) peers = service.in_reach();
     std::vector<peer_result<typename Way::result>> results(peers->size());
     for (std::size_t i = 0; i < results.size(); ++i) results[i].peer = (*peers)[i];
     std::atomic<std::size_t> next{0};
     std::vector<task<void>> workers;
-    for (std::size_t i = 0; i < std::min(fan_out_max, results.size()); ++i) {
+    for (std::size_t i = 0; i < std::min(width, results.size()); ++i) {
         workers.push_back(fan_out_worker<Way, F, Values>(options, what.get(), entry, f, arguments, results, next));
     }
     co_await when_all(std::move(workers));
@@ -113,10 +117,10 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
 
 }  // namespace detail
 
-/// `auto each = co_await on_every(self.members(), f, args...)`: calls f on each of the peers, 64 at a time, and gives how that ended, in
+/// `auto each = co_await on_every(self.members(), f, args...)`: calls f on all the peers at once, and gives how that ended, in
 /// their order: `each[i].peer`, and `each[i].value()` or `each[i].error()`. Peers are given as members or ids. Who is gone or fails
 /// is its own outcome and hurts nobody else. The arguments are kept once. Throws `stopped` when its caller is asked to stop, and nothing
-/// of what a call throws.
+/// of what a call throws. If the list repeats peers, the calls in flight are limited to the number of different ones, or 64 if that is more.
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto on_every(const Peers& peers, F&& f, Args&&... args) {
@@ -147,3 +151,7 @@ auto broadcast(call_options options, F&& f, Args&&... args) {
 /// @}
 
 }  // namespace covey
+
+#ifndef COVEY_COMPILED
+#include <covey/call/impl/on_every.ipp>
+#endif
