@@ -48,7 +48,7 @@ TEST_CASE("the algorithm depends on the size and the topology", "[group][plan]")
     using enum algorithm;
     CHECK(chosen(collective::all_reduce, memory) == std::pair(recursive_doubling, direct));
     CHECK(chosen(collective::all_reduce, links) == std::pair(recursive_doubling, ring));
-    CHECK(chosen(collective::all_reduce, links, true) == std::pair(tree, ring));
+    CHECK(chosen(collective::all_reduce, links, true) == std::pair(tree, direct));
     CHECK(chosen(collective::all_reduce, hosts) == std::pair(hierarchical, hierarchical));
     CHECK(chosen(collective::reduce_scatter, memory) == std::pair(direct, direct));
     CHECK(chosen(collective::reduce_scatter, links) == std::pair(recursive_doubling, ring));

@@ -10,7 +10,7 @@ namespace covey {
 enum class reduction_kind : std::uint8_t { none, sum, product, minimum, maximum, other };
 
 /// `sum(a, b)` and its like are functions of two elements. Any other callable may stand in their place on the CPU, if it is the same on all
-/// ranks and the order of the elements does not matter to it.
+/// ranks and associative. Its operands keep the order of the ranks.
 struct sum_t {
     static constexpr reduction_kind kind = reduction_kind::sum;  ///< by which the library knows it
     template <class T>

@@ -271,6 +271,68 @@ private:
         for (std::size_t i = 1; i < c.size; ++i) local(part(held, at, i), parts.of(c, c.me + c.size - i));
     }
 
+    // ---- reductions in the order of ranks
+
+    /// A user's function, or a standard one on a user's type, need not be commutative.
+    bool keeps_order() const noexcept { return m_request.how.f != nullptr; }
+
+    /// Every rank sends each part straight to its owner, which prepends the lower ranks' operands and then appends the higher ones'.
+    /// Returns the transfer that completes this rank's part.
+    std::uint32_t ordered_direct_reduce(const division& parts) {
+        const auto ranks = static_cast<std::uint32_t>(m_all.size);
+        for (std::uint32_t d = 1; d < ranks; ++d) send((m_rank + d) % ranks, part(parts.data, parts.at, (m_rank + d) % ranks));
+        const bytes mine = part(parts.data, parts.at, m_rank);
+        std::uint32_t received = no_gate;
+        for (std::uint32_t rank = m_rank; rank-- > 0;) received = receive(rank, mine, action::combine_reversed, received);
+        for (std::uint32_t rank = m_rank + 1; rank < ranks; ++rank) received = receive(rank, mine, action::combine, received);
+        return received;
+    }
+
+    /// A user's function may give different bits on different ranks, so only one rank evaluates each expression.
+    void ordered_all_reduce(bytes data) {
+        if (is_small(data.size(), m_all)) {
+            m_plan.chosen = algorithm::tree;
+            // In this circle the ranks behind a rank are the higher ones, whose operands the tree appends.
+            std::vector<std::uint32_t> descending(m_all.size);
+            std::iota(descending.rbegin(), descending.rend(), 0U);
+            const circle c(descending, m_rank);
+            tree_reduce(c, data, 0);
+            return tree_broadcast(c, data, 0, false);
+        }
+        m_plan.chosen = algorithm::direct;
+        const division parts{data, even_parts(data.size(), m_all.size), true};
+        const std::uint32_t received = ordered_direct_reduce(parts);
+        if (m_hosts.is_one_segment) return direct_gather(m_all, parts, received);
+        next_phase();
+        ring_gather(m_all, parts, no_gate);
+    }
+
+    /// The ranks below the root and those above it each form a binomial tree or a chain that leads to the root.
+    void ordered_reduce(bytes data, std::uint32_t root) {
+        const bool is_tree = prefers_tree(data);
+        m_plan.chosen = is_tree ? algorithm::tree : algorithm::chain;
+        disseminate(m_all);
+        const bool is_below = m_rank < root;
+        const std::uint32_t distance = is_below ? root - m_rank : m_rank - root;
+        const std::uint32_t to_parent = is_tree ? distance & (0U - distance) : 1;
+        // Children are 1, 2, 4... ranks further from the root, up to this bound.
+        const std::size_t bound = !is_tree ? 2 : m_rank == root ? m_all.size : to_parent;
+        std::vector<std::uint32_t> children;
+        for (std::uint32_t d = 1; d < bound; d *= 2) {
+            if (m_rank <= root && d <= m_rank) children.push_back(m_rank - d);
+            if (m_rank >= root && m_rank + d < m_all.size) children.push_back(m_rank + d);
+        }
+        bytes partial = data;
+        std::uint32_t last = no_gate;
+        if (m_rank != root && !children.empty()) {
+            partial = scratch(data.size());
+            last = local(data, partial);
+        }
+        for (const std::uint32_t child : children)
+            last = receive(child, partial, child < m_rank ? action::combine_reversed : action::combine, last);
+        if (m_rank != root) send(is_below ? m_rank + to_parent : m_rank - to_parent, partial, last);
+    }
+
     // ---- operations
 
     void barrier() {
@@ -280,14 +342,8 @@ private:
 
     algorithm flat_all_reduce(const circle& c, bytes data) {
         if (is_small(data.size(), c)) {
-            // A user's function may give different bits on different ranks, so only one rank evaluates each expression.
-            if (m_request.how.f == nullptr) {
-                recursive_doubling(c, data);
-                return algorithm::recursive_doubling;
-            }
-            tree_reduce(c, data, c.ranks[0]);
-            tree_broadcast(c, data, c.ranks[0], false);
-            return algorithm::tree;
+            recursive_doubling(c, data);
+            return algorithm::recursive_doubling;
         }
         const division parts{data, even_parts(data.size(), c.size)};
         if (m_hosts.is_one_segment) {
@@ -299,6 +355,7 @@ private:
     }
 
     void all_reduce(bytes data) {
+        if (keeps_order()) return ordered_all_reduce(data);
         if (m_hosts.hosts() == 1 || m_hosts.hosts() == m_all.size) {
             m_plan.chosen = flat_all_reduce(m_all, data);
             return;
@@ -322,11 +379,14 @@ private:
 
     void reduce_scatter(bytes data) {
         const division parts{data, parts_of(data.size(), m_request.counts, "all"), true};
-        if (m_hosts.is_one_segment) {
+        if (!m_hosts.is_one_segment && m_all.size > 2 && is_small(data.size(), m_all)) {
+            all_reduce(data);
+        } else if (keeps_order()) {
+            m_plan.chosen = algorithm::direct;
+            ordered_direct_reduce(parts);
+        } else if (m_hosts.is_one_segment) {
             m_plan.chosen = algorithm::direct;
             direct_reduce(m_all, parts);
-        } else if (m_all.size > 2 && is_small(data.size(), m_all)) {
-            all_reduce(data);
         } else {
             m_plan.chosen = algorithm::ring;
             ring_reduce(m_all, parts);
@@ -364,6 +424,7 @@ private:
 
     /// Ranks that pass on a partial result keep it in the scratch buffer, so that only the root's data changes.
     void reduce(bytes data, std::uint32_t root) {
+        if (keeps_order()) return ordered_reduce(data, root);
         const std::size_t position = m_all.steps_from(root);
         m_plan.chosen = prefers_tree(data) ? algorithm::tree : algorithm::chain;
         if (m_plan.chosen == algorithm::tree) {
