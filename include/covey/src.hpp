@@ -100,10 +100,13 @@
 #include <covey/group/impl/formation.ipp>
 #include <covey/group/impl/group_state.ipp>
 #include <covey/group/impl/mailbox.ipp>
+#include <covey/group/impl/message_matcher.ipp>
 #include <covey/group/impl/operation.ipp>
 #include <covey/group/impl/plan.ipp>
+#include <covey/group/impl/receive.ipp>
 #include <covey/group/impl/shared_rings.ipp>
 #include <covey/group/impl/transport.ipp>
+#include <covey/group/impl/values.ipp>
 #include <covey/impl/limits.ipp>
 #include <covey/impl/peer.ipp>
 #include <covey/impl/peer_config.ipp>

@@ -5,6 +5,8 @@
 #include <covey/core/hash.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
+#include <covey/group/detail/receive.hpp>
+#include <covey/group/detail/values.hpp>
 #include <covey/group/reduction.hpp>
 #include <covey/task/moved.hpp>
 
@@ -31,6 +33,17 @@ using element_of = std::remove_const_t<typename decltype(std::span(std::declval<
 /// A contiguous range with the element type of another.
 template <class R, class Other>
 concept contiguous_like = contiguous<R> && contiguous<Other> && std::same_as<element_of<R>, element_of<Other>>;
+
+template <class R>
+concept plain_elements = contiguous<R> && std::is_trivially_copyable_v<element_of<R>>;
+
+/// A type that `broadcast` serializes, because it cannot be copied element by element.
+template <class T>
+concept serialized_by_broadcast = (!plain_elements<T>)&&(!std::is_const_v<T>)&&wire::serializable<T>;
+
+/// An argument of type T, as a forwarding reference has it. Another type would have to be converted or sliced.
+template <class Arg, class T>
+concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializable<T>;
 }  // namespace detail
 
 /// `cpu_group g = co_await cpu_group::join("train", 4);  co_await g.all_reduce(gradient, sum);`
@@ -38,7 +51,8 @@ concept contiguous_like = contiguous<R> && contiguous<Other> && std::same_as<ele
 /// All ranks call the same collective operations in the same order, and await each; any number of them may be under way. Elements are in memory of
 /// the host and stay there, unchanged by others, until the operation has ended; where it failed they are undefined. Everything throws
 /// errc::group_broken once a rank has died, has given up an operation, or has left while it is needed: `again` forms the group anew.
-/// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group.
+/// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group, except for a receive.
+/// Destroying an operation without awaiting it breaks the group. A user's reduction must be associative, and gets its operands in rank order.
 /// Thread-safe but for `again`; movable. Its end tells the others that this rank has left.
 class cpu_group {
     template <class R>
@@ -116,7 +130,7 @@ public:
         static_assert(check_closure<Reduction>());
         return start_reduction(detail::collective::reduce, span_of(all), std::forward<Reduction>(how), narrow(root));
     }
-    /// Rank r gets the element-wise reduction of ranks 0 to r. Operands keep that order, so `how` need only be associative.
+    /// Rank r gets the element-wise reduction of ranks 0 to r.
     template <detail::contiguous R, class Reduction>
     task<void> scan(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
@@ -137,8 +151,35 @@ public:
     }
     /// All ranks have what `root` had.
     template <detail::contiguous R>
+        requires(!std::is_lvalue_reference_v<R> || !detail::serialized_by_broadcast<std::remove_reference_t<R>>)
     task<void> broadcast(R&& all, std::size_t root = 0) const {
         return start(in_place(detail::collective::broadcast, span_of(all), narrow(root)));
+    }
+    /// The same as `broadcast_value`, for a type that is not a range of trivially copyable elements.
+    template <detail::serialized_by_broadcast T>
+    task<void> broadcast(T& value, std::size_t root = 0) const {
+        return broadcast_value(value, root);
+    }
+    /// Assigns the root's value to `value` on the other ranks. A string or vector gets the root's size. This and the other operations on
+    /// values serialize their input at the call, and assign their result at the end.
+    template <wire::serializable T>
+        requires(!std::is_const_v<T>)
+    task<void> broadcast_value(T& value, std::size_t root = 0)
+    const { return start_values<T>(detail::collective::broadcast, value, value, root); }
+    /// Replaces `all` on every rank with the values of all ranks, in their order.
+    template <class T, detail::value_of_type<T> Mine>
+    task<void> all_gather(Mine&& mine, std::vector<T>& all) const {
+        return start_values<T>(detail::collective::all_gather, checked<T>(std::forward<Mine>(mine)), all, 0);
+    }
+    /// Replaces the root's `all` with the values of all ranks, in their order. Other ranks ignore `all`.
+    template <class T, detail::value_of_type<T> Mine>
+    task<void> gather(Mine&& mine, std::vector<T>& all, std::size_t root = 0) const {
+        return start_values<T>(detail::collective::gather, checked<T>(std::forward<Mine>(mine)), all, root);
+    }
+    /// Assigns the root's `all[r]` to `mine` on rank r. The root gives `size()` values; other ranks ignore `all`.
+    template <wire::serializable T>
+    task<void> scatter(const std::vector<T>& all, T& mine, std::size_t root = 0) const {
+        return start_values<T>(detail::collective::scatter, all, mine, root);
     }
     /// `root` gets the concatenation of each rank's `mine` in `all`, which must be `size()` times as long. Other ranks ignore `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
@@ -180,14 +221,22 @@ public:
         return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
     }
     /// The next message with this tag. As many elements as `from` sends, or errc::bad_argument at one of the two.
+    /// Receives are matched in the order of their calls, and let the sender finish while this rank awaits another operation. One that is
+    /// stopped before its message has begun to arrive takes nothing and leaves the group intact; after that it runs to its end.
     template <detail::contiguous R>
     task<void> receive(R&& all, std::size_t from, std::size_t tag = 0) const {
         detail::group_request request = in_place(detail::collective::message, span_of(all));
         request.partner = check_rank(from);
         request.tag = check_tag(tag);
-        const detail::operation of = request.of;
-        detail::place_in_line place = m_state->next_message_from(request.partner, request.tag);
-        return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
+        return detail::receive_message(*m_state, std::move(request));
+    }
+    /// As `receive`, from the rank whose message with this tag arrives first. Returns that rank. Throws errc::group_broken if all other
+    /// ranks have left.
+    template <detail::contiguous R>
+    task<std::size_t> receive_any(R&& all, std::size_t tag = 0) const {
+        detail::group_request request = in_place(detail::collective::message, span_of(all));
+        request.tag = check_tag(tag);
+        return detail::receive_any_message(*m_state, std::move(request));
     }
     /// Ends once all ranks are here.
     task<void> barrier() const { return start({.of = {}}); }
@@ -254,6 +303,16 @@ private:
         const detail::operation of = request.of;
         return m_state->run(of, detail::perform(*m_state, m_state->next_collective(), std::move(request)));
     }
+    template <class T, class Arg>
+    static const T& checked(Arg&& value) noexcept {
+        static_assert(check_arguments<Arg>());
+        const T& named = std::forward<Arg>(value);
+        return named;
+    }
+    template <class T, class Source, class Target>
+    task<void> start_values(detail::collective what, const Source& source, Target& target, std::size_t root) const {
+        return detail::exchange_values(*m_state, detail::request_for_values<T>(what, source, target, narrow(root)));
+    }
     template <class T, class Reduction>
     task<void> start_reduction(detail::collective what, std::span<T> all, Reduction how, std::uint32_t root = 0,
                                const counts* sizes = nullptr) const {
@@ -265,6 +324,7 @@ private:
             request.how = detail::builtin_combination(request.of);
             return start(std::move(request));
         } else {
+            if (what != detail::collective::scan) request.of.how = detail::in_rank_order(request.of.how);
             const detail::operation of = request.of;
             return m_state->run(of, reduce_with<T>(m_state.get(), m_state->next_collective(), std::move(request), std::move(how)));
         }

@@ -31,6 +31,29 @@ struct place_in_line {
     turns::ticket turn;
 };
 
+class group_state;
+
+/// A parameter of an operation's coroutine. Breaks the group if the coroutine is destroyed before it has called `start`, because the
+/// other ranks would wait for it. Movable.
+class unstarted_operation {
+public:
+    unstarted_operation(std::shared_ptr<group_state> group, const operation& of) noexcept : m_group(std::move(group)), m_of(of) {}
+    unstarted_operation(unstarted_operation&&) noexcept = default;
+    unstarted_operation& operator=(unstarted_operation&&) = delete;
+    ~unstarted_operation() {
+        if (m_group != nullptr) report_drop();
+    }
+
+    const operation& of() const noexcept { return m_of; }
+    std::shared_ptr<group_state> start() noexcept { return std::move(m_group); }
+
+private:
+    void report_drop() noexcept;
+
+    std::shared_ptr<group_state> m_group;
+    operation m_of;
+};
+
 /// Shared by its cpu_group, that one's operations, and the calls served for the other ranks. Thread-safe.
 class group_state : public std::enable_shared_from_this<group_state> {
 public:
@@ -54,18 +77,19 @@ public:
 
     /// All ranks number their collective operations alike, for they begin them in the same order.
     place_in_line next_collective() { return {m_collectives.fetch_add(1, std::memory_order_relaxed), m_collectives_line->take()}; }
-    /// The same for the messages from one rank to another, which both count.
+    /// The same for the messages from one rank to another. The receiver's message_matcher counts them too.
     place_in_line next_message_to(std::uint32_t rank, std::uint16_t tag);
-    place_in_line next_message_from(std::uint32_t rank, std::uint16_t tag);
 
     group_ops::transport& links() const noexcept { return *m_links; }
 
     /// Runs what an operation does. If that fails, or is stopped, the group is broken, for the other ranks could wait for ever. The group stays as
-    /// long as this, whoever else still has it.
-    task<void> run(operation of, task<void> all) { return run(shared_from_this(), of, std::move(all)); }
+    /// long as this, whoever else still has it. Destroying the task without awaiting it breaks the group too.
+    task<void> run(operation of, task<void> all) { return run_started(unstarted_operation(shared_from_this(), of), std::move(all)); }
 
     /// From now on everything fails with errc::group_broken, here and at the other ranks, which are told if this is news here.
     void break_up(call_service& service, const std::string& why, peer_id who);
+    /// The same for a fault of this rank. For any thread, also after the peer has been destroyed.
+    void break_up_here(const std::string& why);
     /// The same for a rank that no longer has the group, with the cause that it remembers.
     void break_up_for_absent(call_service& service, std::uint32_t rank);
     /// It is used no more. The other ranks hear of it by `watch`, once everything that this rank has sent has arrived.
@@ -111,13 +135,13 @@ public:
     [[noreturn]] void throw_left(std::uint32_t rank) const;
 
 private:
-    /// The messages between this rank and another that have one tag.
+    /// The messages from this rank to another that have one tag.
     struct conversation {
-        std::uint64_t sent = 0, received = 0;
+        std::uint64_t sent = 0;
         std::shared_ptr<turns> line;
     };
 
-    static task<void> run(std::shared_ptr<group_state> self, operation of, task<void> all);
+    static task<void> run_started(unstarted_operation unstarted, task<void> all);
     static task<void> watch(std::shared_ptr<group_state> group, call_service& service);
 
     const std::shared_ptr<groups> m_home;

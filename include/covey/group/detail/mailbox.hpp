@@ -62,6 +62,8 @@ public:
 
     /// Wakes one sleeper, which reads the rings for all, and every one that waits for room.
     void ring_doorbell() noexcept;
+    /// Wakes the reader with this key, if there is one.
+    void wake(const operation_key& key) noexcept;
     void wake_all() noexcept;
 
 private:

@@ -23,7 +23,7 @@ enum class collective : std::uint8_t {
     scan,
     split
 };
-enum class element_kind : std::uint8_t { other, real, integer, unsigned_integer };
+enum class element_kind : std::uint8_t { other, real, integer, unsigned_integer, value };
 
 /// Equal on all ranks that take part in the same operation.
 struct operation {
@@ -33,11 +33,19 @@ struct operation {
     bool has_counts = false;  // the form whose parts may differ in size
     std::uint32_t element_bytes = 1;
     std::uint32_t root = 0;
-    std::uint32_t counts_hash = 0;  // where all ranks give the same counts
+    std::uint32_t counts_hash = 0;  // where all ranks give the same counts; for a serialized value, of its type
     std::uint64_t count = 0;        // of elements
 
     friend bool operator==(const operation&, const operation&) noexcept = default;
 };
+
+/// Added to `operation::how` by the algorithms that keep the order of ranks. Builds that lack them would pair the transfers wrongly, and
+/// report a different operation instead.
+inline constexpr std::uint8_t rank_order_mark = 0x60;
+
+constexpr reduction_kind in_rank_order(reduction_kind how) noexcept {
+    return static_cast<reduction_kind>(static_cast<std::uint8_t>(how) | rank_order_mark);
+}
 
 /// "all_reduce of 100 real numbers of 4 bytes (sum)"
 std::string describe(const operation& o);

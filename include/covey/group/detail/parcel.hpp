@@ -18,7 +18,8 @@ namespace covey::detail::group_ops {
 
 /// Names an operation at one rank.
 struct operation_key {
-    enum class role : std::uint8_t { collective, sender, receiver };
+    /// A `waiter` is a receive that has no message yet; no parcel is addressed to it.
+    enum class role : std::uint8_t { collective, sender, receiver, waiter };
 
     std::uint64_t number = 0;   ///< counts the collectives, or the messages with this partner, tag and role
     std::uint32_t partner = 0;  ///< of a message
@@ -52,6 +53,10 @@ struct parcel_header {
     std::uint64_t total = 0;   ///< bytes of the transfer
 
     operation_key key() const noexcept { return {number, partner, tag, is}; }
+    /// Returns true for the parcel by which a receiver learns of a message.
+    bool begins_message() const noexcept {
+        return is == operation_key::role::receiver && kind == parcel_kind::data && step == 0 && offset == 0;
+    }
     void address(const operation_key& to) noexcept {
         number = to.number;
         partner = to.partner;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/group/detail/mailbox.hpp>
+#include <covey/group/detail/message_matcher.hpp>
 #include <covey/group/detail/plan.hpp>
 #include <covey/group/detail/shared_rings.hpp>
 #include <covey/task/stop.hpp>
@@ -45,6 +46,17 @@ public:
     const topology& hosts() const noexcept { return m_hosts; }
     mailbox& box() noexcept { return m_box; }
     buffer_pool& buffers() noexcept { return *m_buffers; }
+
+    /// Puts a parcel that has come from a rank into the mailbox.
+    void deliver(parcel p);
+
+    // ---- messages
+
+    message_matcher& messages() noexcept { return m_messages; }
+    /// Tells the matcher if this parcel begins a message, and returns whether it does.
+    bool note_message(const parcel_header& header, std::uint32_t from);
+    /// If an operation sleeps, stages the messages whose receives are not awaited yet, because it may be waiting for their senders.
+    void stage_if_waiting();
 
     // ---- shared memory
 
@@ -116,6 +128,7 @@ private:
     call_service& m_calls;
     topology m_hosts;
     mailbox m_box;
+    message_matcher m_messages{m_box};
     std::shared_ptr<buffer_pool> m_buffers = std::make_shared<buffer_pool>();
     std::vector<route> m_routes;  // by rank
     std::unique_ptr<shared_rings> m_rings;

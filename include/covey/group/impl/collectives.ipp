@@ -93,8 +93,7 @@ public:
 
     /// Registers the operation with the mailbox at the first call.
     mailbox::reader& reader() { return m_reader ? *m_reader : m_reader.emplace(m_links.box(), m_key); }
-    /// Returns true if another operation of the group is ready to run, for which the other rank may be waiting.
-    bool others_are_awake() const noexcept { return m_links.box().readers() > m_links.box().sleepers() + (m_reader ? 1 : 0); }
+    bool has_reader() const noexcept { return m_reader.has_value(); }
 
 private:
     static constexpr std::uint32_t nobody = UINT32_MAX;
@@ -164,9 +163,11 @@ private:
     /// Returns the transfer that a parcel belongs to.
     std::size_t match(const parcel_header& h, std::uint32_t from) const {
         if (h.of != m_request.of) {
+            const bool is_broadcast = h.of.what == collective::broadcast && m_request.of.what == collective::broadcast;
+            const char* const hint = is_broadcast && h.of.count != m_request.of.count ? ", or use broadcast_value to resize a buffer" : "";
             throw error(errc::bad_argument, concat({"the ranks of a group are not at the same operation: rank ", m_group.rank(), " is at ",
                                                     describe(m_request.of), ", and rank ", from, " at ", describe(h.of),
-                                                    "; all ranks must call the same operations in the same order"}));
+                                                    "; all ranks must call the same operations in the same order", hint}));
         }
         const transfer::kind what = h.kind == parcel_kind::data ? transfer::kind::receive : transfer::kind::send;
         const std::vector<transfer>& all = m_plan.transfers;
@@ -282,7 +283,7 @@ private:
                 return false;
             }
         } else if (to == m_group.rank()) {
-            m_links.box().deliver({h, to, m_links.buffers().copy(bytes)});
+            m_links.deliver({h, to, m_links.buffers().copy(bytes)});
         } else if (const std::shared_ptr<call_channel> channel = channel_to(to)) {
             m_links.send(channel, to, h, bytes);
         } else {
@@ -375,7 +376,8 @@ public:
 
     void reset() noexcept { m_polls = 0; }
 
-    next step(const execution& run) noexcept {
+    /// `has_reader`: the waiting operation is registered with the mailbox.
+    next step(bool has_reader) noexcept {
         if (++m_polls % polls_per_check != 0) {
             pause();
             return next::poll;
@@ -383,7 +385,7 @@ public:
         const clock::time_point now = clock::now();
         if (m_polls == polls_per_check) m_since = now;
         if (now - m_since > max_time) return next::sleep;
-        if (worker_has_work() || run.others_are_awake()) return next::reschedule;
+        if (worker_has_work() || others_are_awake(has_reader)) return next::reschedule;
         if (now - m_since < poll_time) return next::poll;
         m_polls += polls_per_check - 1;
         if (const unsigned left = m_links.waits_without_yield.load(std::memory_order_relaxed); left != 0) {
@@ -416,6 +418,10 @@ private:
     static constexpr unsigned polls_per_check = 8, passes_per_check = 16, waits_after_long_yield = 100;
     static constexpr std::chrono::microseconds poll_time{2}, poll_time_without_yield{20}, max_time{100}, long_yield{1000}, max_hold{2000};
 
+    /// Returns true if another operation of the group is ready to run, for which the other rank may be waiting.
+    bool others_are_awake(bool has_reader) const noexcept {
+        return m_links.box().readers() > m_links.box().sleepers() + (has_reader ? 1 : 0);
+    }
     static bool worker_has_work() noexcept {
         const local_queue* const queue = this_thread_state().queue;
         return queue != nullptr && !queue->deque.empty();
@@ -425,6 +431,51 @@ private:
     unsigned m_polls = 0;
     clock::time_point m_since;
 };
+
+/// Looks at the oldest parcel in a rank's ring. Returns true, and leaves it there, if it begins a message and this receive is ready.
+inline bool peek_message(transport& links, message_matcher::position receive, std::uint32_t from) {
+    const std::uint8_t member = links.member_of(from);
+    if (member == transport::no_member || !links.rings()->has_parcel(member)) return false;
+    shared_rings::oldest head(*links.rings(), member);
+    if (!head) return false;
+    if (links.note_message(head.header(), from) && links.messages().poll(receive) == message_matcher::status::ready) return true;
+    links.set_aside(head, from);
+    return false;
+}
+
+inline bool find_message(group_state& group, message_matcher::position receive) {
+    transport& links = group.links();
+    bool is_ready = links.messages().poll(receive) == message_matcher::status::ready;
+    if (receive->from != message_matcher::any_rank) return is_ready || peek_message(links, receive, receive->from);
+    // The matcher learns of every waiting sender, or a fast one with a low rank could starve the others.
+    for (const std::uint32_t rank : links.hosts().neighbours(group.rank())) is_ready = peek_message(links, receive, rank) || is_ready;
+    return is_ready;
+}
+
+/// Throws if the sender had left when `troubles` was read, or for a receive from any rank, if all others had.
+inline void check_senders(const group_state& group, std::uint32_t from, std::uint32_t troubles) {
+    if (from == message_matcher::any_rank) {
+        for (std::uint32_t rank = 0; rank < group.ranks(); ++rank) {
+            if (rank == group.rank()) continue;
+            if (!group.had_left(rank, troubles)) return;
+            from = rank;
+        }
+    }
+    if (from != message_matcher::any_rank && group.had_left(from, troubles)) group.throw_left(from);
+}
+
+/// The last attempt of a receive that has begun to sleep. Returns true if it must wait.
+inline bool must_wait_for_message(group_state& group, message_matcher::position receive) {
+    const std::uint32_t troubles = group.troubles();
+    group.check_intact();
+    transport& links = group.links();
+    links.prepare_sleep();
+    const message_matcher::status now = links.messages().poll(receive);
+    if (now == message_matcher::status::ready) return false;
+    if (now == message_matcher::status::absent && troubles != 0) check_senders(group, receive->from, troubles);
+    links.stage_if_waiting();
+    return true;
+}
 
 }  // namespace group_ops
 
@@ -448,7 +499,7 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
         } else if (now == state::needs_link) {
             co_await links.reach(run.unlinked_rank());
         } else {
-            then = run.awaits_only_rings() ? spin.step(run) : spin_wait::next::sleep;
+            then = run.awaits_only_rings() ? spin.step(run.has_reader()) : spin_wait::next::sleep;
         }
         if (then == spin_wait::next::reschedule) {
             run.reader();  // so that other operations know of this one
@@ -457,6 +508,7 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
         if (then == spin_wait::next::sleep) {
             now = run.begin_sleep();
             if (now == state::blocked) {
+                links.stage_if_waiting();
                 co_await run.wait();
                 spin.note_suspension();
             }
@@ -468,6 +520,47 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
     // The doorbell may have woken this operation on behalf of those that still sleep.
     if (links.box().sleepers() != 0) links.prepare_sleep();
     if (spin.has_held_worker()) co_await schedule();
+}
+
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the caller owns the group
+COVEY_INLINE task<void> wait_for_message(group_state& group, group_ops::message_matcher::position receive) {
+    using group_ops::spin_wait;
+    const task_context& context = co_await get_context();
+    if (context.stop.stop_requested()) throw stopped{};
+    group.check_intact();
+    group_ops::transport& links = group.links();
+    const bool awaits_only_rings = receive->from == group_ops::message_matcher::any_rank
+                                       ? links.hosts().is_one_segment
+                                       : links.member_of(receive->from) != group_ops::transport::no_member;
+    std::optional<group_ops::mailbox::reader> reader;
+    spin_wait spin(links);
+    bool is_stopped = false;
+    try {
+        while (!group_ops::find_message(group, receive)) {
+            if (context.stop.stop_requested()) throw stopped{};
+            const spin_wait::next then = awaits_only_rings ? spin.step(reader.has_value()) : spin_wait::next::sleep;
+            if (then == spin_wait::next::poll) continue;
+            if (!reader) reader.emplace(links.box(), receive->waiter);
+            if (then == spin_wait::next::reschedule) {
+                co_await schedule();
+                continue;
+            }
+            reader->begin_sleep(false);
+            if (group_ops::must_wait_for_message(group, receive)) {
+                co_await reader->wait();
+                spin.note_suspension();
+            }
+            reader->end_sleep();
+        }
+    } catch (const stopped&) {
+        is_stopped = true;
+    }
+    if (reader) {
+        reader.reset();
+        // The doorbell may have woken this receive on behalf of the operations that still sleep.
+        if (links.box().sleepers() != 0) links.prepare_sleep();
+    }
+    if (is_stopped || context.stop.stop_requested()) throw stopped{};
 }
 
 COVEY_INLINE task<void> all_arrive(group_state& group, place_in_line place, operation of) {

@@ -34,6 +34,12 @@ struct groups {
         std::map<peer_id, waiting*> calls;
     };
 
+    explicit groups(call_service& service) noexcept : calls(&service) {}
+    void on_close() {
+        const std::lock_guard lock(calls_mutex);
+        calls = nullptr;
+    }
+
     std::shared_ptr<group_state> find(std::uint64_t token) {
         const std::lock_guard lock(mutex);
         const auto at = all.find(token);
@@ -56,6 +62,9 @@ struct groups {
         const auto at = std::find_if(failures.begin(), failures.end(), [token](const auto& each) { return each.first == token; });
         return at != failures.end() ? std::optional(at->second) : std::nullopt;
     }
+
+    std::mutex calls_mutex;
+    call_service* calls;  // null once the peer is gone, which a group may outlive
 
     std::mutex mutex;
     std::deque<std::pair<std::uint64_t, group_state::failure>> failures;
@@ -222,12 +231,14 @@ COVEY_INLINE place_in_line group_state::next_message_to(std::uint32_t rank, std:
     return {with.sent++, with.line->take()};
 }
 
-COVEY_INLINE place_in_line group_state::next_message_from(std::uint32_t rank, std::uint16_t tag) {
-    const std::lock_guard lock(m_mutex);
-    return {m_conversations[{rank, tag}].received++, {}};
+COVEY_INLINE void unstarted_operation::report_drop() noexcept {
+    m_group->break_up_here(concat({m_group->describe(m_group->rank()), " dropped an operation without awaiting it: ", describe(m_of),
+                                   "; await every operation that you call"}));
 }
 
-COVEY_INLINE task<void> group_state::run(std::shared_ptr<group_state> self, operation of, task<void> all) {
+COVEY_INLINE task<void> group_state::run_started(unstarted_operation unstarted, task<void> all) {
+    const std::shared_ptr<group_state> self = unstarted.start();
+    const operation& of = unstarted.of();
     call_service& service = calls_of(co_await get_context());
     std::string why;
     peer_id who = service.self();
@@ -312,6 +323,17 @@ COVEY_INLINE void group_state::break_up(call_service& service, const std::string
     if (fail(why, who) && !service.is_closed()) service.services().spawn_control(tell_ranks(shared_from_this(), std::nullopt));
 }
 
+COVEY_INLINE void group_state::break_up_here(const std::string& why) {
+    const peer_id self = m_who.members[m_rank];
+    const std::lock_guard lock(m_home->calls_mutex);
+    if (m_home->calls == nullptr) {
+        fail(why, self);
+        return;
+    }
+    const service_host::shutdown_guard keeps_peer(m_home->calls->services());
+    break_up(*m_home->calls, why, self);
+}
+
 COVEY_INLINE void group_state::break_up_for_absent(call_service& service, std::uint32_t rank) {
     if (!m_failed.is_set() && !service.is_closed()) service.services().spawn_control(ask_why_absent(shared_from_this(), rank));
 }
@@ -369,6 +391,9 @@ inline task<void> connect_group(std::shared_ptr<group_state> group) {
         if (!group->is_formed() || !group->broken()) throw;
     }
 }
+
+/// The time for one attempt to connect. It grows with the group, whose ranks may share a few cores.
+inline duration connect_limit_for(std::uint32_t ranks) noexcept { return std::chrono::seconds(3) * (1 + ranks / 32); }
 
 /// One join of a name at a time on a peer.
 class joining {
@@ -441,7 +466,7 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
                 std::string why = "a rank was asked to stop";
             } guard{service, group};
             try {
-                co_await timeout(connect_group(group), std::min<duration>(left, std::chrono::seconds(3)));
+                co_await timeout(connect_group(group), std::min(left, connect_limit_for(group->ranks())));
                 guard.group = nullptr;
                 failed.all.pop_back();
                 group->has_formed(service);
@@ -488,17 +513,21 @@ inline task<void> form_subgroup(std::shared_ptr<group_state> parent, place_in_li
     (*result)->has_formed(service);
 }
 
-COVEY_INLINE task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color,
-                                                            std::int64_t key) {
+inline task<std::shared_ptr<group_state>> run_split(unstarted_operation unstarted, place_in_line place, std::int64_t color, std::int64_t key) {
+    const std::shared_ptr<group_state> parent = unstarted.start();
     std::shared_ptr<group_state> result;
-    const operation of{.what = collective::split};
     try {
-        co_await parent->run(of, form_subgroup(parent, std::move(place), color, key, &result));
+        co_await parent->run(unstarted.of(), form_subgroup(parent, std::move(place), color, key, &result));
     } catch (...) {
         if (result != nullptr) result->leave();  // it may have formed at other ranks
         throw;
     }
     co_return result;
+}
+
+COVEY_INLINE task<std::shared_ptr<group_state>> split_group(std::shared_ptr<group_state> parent, place_in_line place, std::int64_t color,
+                                                            std::int64_t key) {
+    return run_split(unstarted_operation(std::move(parent), {.what = collective::split}), std::move(place), color, key);
 }
 
 }  // namespace covey::detail

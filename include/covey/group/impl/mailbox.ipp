@@ -72,6 +72,12 @@ COVEY_INLINE void mailbox::ring_doorbell() noexcept {
     }
 }
 
+COVEY_INLINE void mailbox::wake(const operation_key& key) noexcept {
+    const std::lock_guard lock(m_mutex);
+    const auto at = m_slots.find(key);
+    if (at != m_slots.end() && at->second.owner != nullptr) at->second.owner->m_wake.set();
+}
+
 COVEY_INLINE void mailbox::wake_all() noexcept {
     const std::lock_guard lock(m_mutex);
     for (const auto& [key, each] : m_slots) {

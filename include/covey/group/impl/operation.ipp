@@ -16,10 +16,13 @@ COVEY_INLINE std::string describe(const operation& o) {
     static constexpr std::array<std::string_view, 6> reductions{"", " (sum)", " (product)", " (minimum)", " (maximum)", " (a function)"};
     const std::string name(names[static_cast<std::size_t>(o.what) % names.size()]);
     if (o.what == collective::barrier || o.what == collective::split) return name;
+    const auto how = static_cast<std::size_t>(o.how);
     std::string text = concat({name, " of ", (o.has_counts && o.counts_hash == 0 ? std::string() : concat({o.count, " "})),
                                elements[static_cast<std::size_t>(o.element) % elements.size()], " of ", o.element_bytes, " bytes",
-                               reductions[static_cast<std::size_t>(o.how) % reductions.size()]});
+                               reductions[(how & ~std::size_t{rank_order_mark}) % reductions.size()]});
+    if ((how & rank_order_mark) != 0) text += " in rank order";
     if (o.has_counts) text += o.counts_hash == 0 ? " with counts" : concat({" with counts whose hash is ", o.counts_hash});
+    if (o.element == element_kind::value) text = concat({name, " of values whose type has the hash ", o.counts_hash});
     if (o.what == collective::broadcast || o.what == collective::scatter) text += concat({" from rank ", o.root});
     if (o.what == collective::reduce || o.what == collective::gather) text += concat({" to rank ", o.root});
     return text;

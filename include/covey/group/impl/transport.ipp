@@ -76,7 +76,7 @@ inline task<void> serve_parcel(served_call& call) {
     if (p.header.kind == parcel_kind::doorbell) {
         links.box().ring_doorbell();
     } else {
-        links.box().deliver(std::move(p));
+        links.deliver(std::move(p));
     }
     call.reply(nullptr);
 }
@@ -373,6 +373,45 @@ COVEY_INLINE task<void> transport::map_segment() {
     }
 }
 
+COVEY_INLINE void transport::deliver(parcel p) {
+    // The matcher comes first: once the parcel is in the mailbox, its operation may end.
+    const bool begins_message = note_message(p.header, p.from);
+    m_box.deliver(std::move(p));
+    if (begins_message) stage_if_waiting();
+}
+
+// ---- messages
+
+/// Receives a message into a buffer of the library, unless its receive has been awaited meanwhile.
+inline task<void> stage_message(std::shared_ptr<group_state> group, operation_key key) {
+    transport& links = group->links();
+    const std::optional<operation> of = links.messages().begin_staging(key);
+    if (!of) co_return;
+    try {
+        const std::size_t bytes = of->count * of->element_bytes;
+        message_matcher::staged_message staged{*of, links.buffers().take(bytes)};
+        group_request request{.of = *of, .data = {staged.payload.data(), bytes}, .partner = key.partner, .tag = key.tag};
+        task<void> receiving = group->run(*of, perform(*group, {key.number, {}}, std::move(request)));
+        co_await std::move(receiving);
+        links.messages().end_staging(key, std::move(staged));
+    } catch (const std::exception& e) {
+        group->break_up_here(e.what());  // the receive reports it
+    } catch (const stopped&) {
+        // `run` has broken the group.
+    }
+}
+
+COVEY_INLINE bool transport::note_message(const parcel_header& header, std::uint32_t from) {
+    if (!header.begins_message() || header.partner != from) return false;
+    m_messages.note_arrival(header.key());
+    return true;
+}
+
+COVEY_INLINE void transport::stage_if_waiting() {
+    if (!m_messages.has_due() || m_box.sleepers() == 0 || m_calls.is_closed()) return;
+    for (const operation_key& key : m_messages.take_due()) m_calls.services().spawn_control(stage_message(m_group.shared_from_this(), key));
+}
+
 // ---- shared memory
 
 COVEY_INLINE bool transport::write(std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload, bool asks_for_room) {
@@ -386,7 +425,7 @@ COVEY_INLINE void transport::pop(shared_rings::oldest& head, std::uint32_t from)
 }
 
 COVEY_INLINE void transport::set_aside(shared_rings::oldest& head, std::uint32_t from) {
-    m_box.deliver({head.header(), from, m_buffers->copy(head.payload())});
+    deliver({head.header(), from, m_buffers->copy(head.payload())});
     pop(head, from);
 }
 
