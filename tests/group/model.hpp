@@ -31,6 +31,13 @@ struct affine {
 inline affine compose(const affine& f, const affine& g) { return {g.a * f.a, g.a * f.b + g.b, f.count + g.count}; }
 inline affine mix(const affine& f, const affine& g) { return {f.a ^ g.a, f.b + g.b, f.count + g.count}; }
 
+struct record {
+    std::string name;
+    std::vector<std::uint32_t> numbers;
+
+    friend bool operator==(const record&, const record&) = default;
+};
+
 enum class kind : std::uint8_t {
     all_reduce,
     all_reduce_function,
@@ -50,6 +57,11 @@ enum class kind : std::uint8_t {
     all_to_all,
     all_to_all_counts,
     messages,
+    all_reduce_ordered,
+    reduce_ordered,
+    reduce_scatter_ordered,
+    values,
+    any_source,
     barrier
 };
 inline constexpr std::size_t kind_count = static_cast<std::size_t>(kind::barrier) + 1;
@@ -81,6 +93,11 @@ public:
             case kind::all_to_all:
             case kind::all_to_all_counts: return all_to_all(m_what == kind::all_to_all_counts);
             case kind::messages: return messages();
+            case kind::all_reduce_ordered: return all_reduce<affine>(&compose);
+            case kind::reduce_ordered: return reduce_ordered();
+            case kind::reduce_scatter_ordered: return reduce_scatter_ordered();
+            case kind::values: return values();
+            case kind::any_source: return any_source();
             case kind::barrier: break;
         }
         return m_group.barrier();
@@ -248,6 +265,59 @@ private:
         task<void> exchange = vary ? m_group.all_to_all(out, matrix[m_me], in, in_counts) : m_group.all_to_all(out, in);
         co_await std::move(exchange);
         require_equal(in, joined(in_counts, m_me, m_n));
+    }
+    task<void> reduce_ordered() {
+        std::vector<affine> data = inputs<affine>(m_me, count_for<affine>(m_bytes));
+        co_await m_group.reduce(data, &compose, m_root);
+        require_equal(data, folded<affine>(m_me == m_root ? 0 : m_me, m_me == m_root ? m_n - 1 : m_me, data.size(), &compose));
+    }
+    task<void> reduce_scatter_ordered() {
+        sizes counts = counts_for(true);
+        for (std::size_t& each : counts) each /= sizeof(affine) / sizeof(word);
+        std::vector<affine> data = inputs<affine>(m_me, total(counts));
+        const std::vector<affine> expected = folded<affine>(0, m_n - 1, data.size(), &compose);
+        if (m_random.chance(0.5)) {
+            co_await m_group.reduce_scatter(data, counts, &compose);
+            require_equal(std::span(data).subspan(total(counts, m_me), counts[m_me]),
+                          std::span(expected).subspan(total(counts, m_me), counts[m_me]));
+        } else {
+            co_await m_group.reduce_scatter(data, &compose);
+            require_equal(m_group.part(data), m_group.part(expected));
+        }
+    }
+    /// The four operations run together, on values of different sizes.
+    task<void> values() {
+        const sizes counts = counts_for(true);
+        std::vector<record> expected(m_n);
+        for (std::size_t i = 0; i < m_n; ++i) expected[i] = {std::string(i, 'x'), inputs(i, counts[i])};
+        const std::vector<record> untouched(1);
+        std::vector<record> everywhere = untouched, at_root = untouched;
+        record shared = expected[m_me], dealt = expected[m_root];
+        std::vector<task<void>> all;
+        all.reserve(4);
+        all.push_back(m_group.broadcast(shared, m_root));
+        all.push_back(m_group.all_gather(expected[m_me], everywhere));
+        all.push_back(m_group.gather(expected[m_me], at_root, m_root));
+        all.push_back(m_group.scatter(m_me == m_root ? expected : untouched, dealt, m_root));
+        co_await covey::when_all(std::move(all));
+        require(shared == expected[m_root] && everywhere == expected && dealt == expected[m_me]);
+        require(at_root == (m_me == m_root ? expected : untouched));
+    }
+    /// The root calls its receives before it sends to itself, and awaits them afterwards.
+    task<void> any_source() {
+        constexpr std::size_t tag = 9;
+        const std::size_t count = count_for(m_bytes / m_n);
+        const words out = inputs(m_me, count);
+        std::vector<words> in(m_me == m_root ? m_n : 0, words(count));
+        std::vector<task<std::size_t>> receives;
+        receives.reserve(in.size());
+        for (words& each : in) receives.push_back(m_group.receive_any(each, tag));
+        co_await m_group.send(out, m_root, tag);
+        sizes senders = co_await covey::when_all(std::move(receives));
+        for (std::size_t i = 0; i < in.size(); ++i) require_equal(in[i], inputs(senders[i], count));
+        std::ranges::sort(senders);
+        for (std::size_t i = 0; i < in.size(); ++i) require(senders[i] == i);
+        co_await m_group.barrier();
     }
     task<void> receive_backwards(std::array<words, 3>* in, std::size_t from) {
         co_await m_group.receive((*in)[2], from, cpu_group::max_tag);

@@ -1,4 +1,5 @@
 // Every collective against the serial model on a lossy network, with a rank killed at a random moment.
+#include <group/cancelled_receives.hpp>
 #include <group/model.hpp>
 
 #include "started.hpp"
@@ -48,6 +49,31 @@ TEST_CASE("collectives match the serial model before and after a rank is killed"
         }
         for (const auto& each : peers) each->close();
         sim.run_for(5s);
+    });
+}
+
+task<void> receiving_rank(std::size_t ranks, std::uint64_t seed, std::size_t* cancelled) {
+    const cpu_group group = co_await cpu_group::join("receives", ranks, 60s);
+    *cancelled += co_await covey_test_group_model::check_cancelled_receives(&group, seed, 4ms);
+}
+
+TEST_CASE("receives that time out at random lose no message and keep the order", "[sim][group]") {
+    sim_test::run_seeds(COVEY_SANITIZED ? 8 : 24, [](std::uint64_t seed) {
+        INFO("COVEY_SIM_SEED=" << seed);
+        const std::size_t n = 1 + seed % 4;
+        sim::faults network;
+        network.loss = 0.01;
+        network.delay_mean = 1ms;
+        sim::simulation sim(seed, network);
+        auto peers = sim_test::start_mesh(sim, n);
+        std::vector<std::unique_ptr<started<void>>> ranks;
+        ranks.reserve(n);
+        std::size_t cancelled = 0;
+        for (const auto& each : peers) ranks.push_back(std::make_unique<started<void>>(*each, receiving_rank(n, seed, &cancelled)));
+        REQUIRE(sim.run_until([&] { return std::ranges::all_of(ranks, [](const auto& r) { return r->done(); }); }, 300s));
+        for (const auto& each : ranks) CHECK_NOTHROW(each->result());
+        CHECK(cancelled > 0);
+        sim_test::end_mesh(sim, peers, ranks);
     });
 }
 
