@@ -97,6 +97,19 @@ covey::task<std::vector<int>> collect(std::size_t ranks) {
 }
 // [/more_collectives]
 
+// [group_values]
+covey::task<std::vector<std::string>> greet(std::size_t ranks) {
+    const covey::cpu_group group = co_await covey::cpu_group::join("greet", ranks);
+    std::string greeting;
+    if (group.rank() == 0) greeting = "hello from ";
+    co_await group.broadcast_value(greeting);
+
+    std::vector<std::string> all;
+    co_await group.all_gather(greeting + std::to_string(group.rank()), all);
+    co_return all;
+}
+// [/group_values]
+
 // [team]
 struct model {
     int step = 0;
@@ -131,6 +144,8 @@ covey::task<void> all(covey::peer& self) {
     const auto collected = co_await covey::on_every(peers, covey::fn<collect>, peers.size());
     for (const auto& each : collected) scanned += std::reduce(each.value().begin(), each.value().end());
     expect(scanned == 6 * (7 + 7 + 14), "counts, split and scan");
+    const auto greeted = co_await covey::on_every(peers, covey::fn<greet>, peers.size());
+    for (const auto& each : greeted) expect(each.value().back() == "hello from 2", "values");
 
     // [start_team]
     const model trained = co_await covey::run_team({.least = 2, .most = 8}, covey::fn<train>, 10);
