@@ -33,6 +33,8 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 /// With --covey-gpu-processes or COVEY_GPU_PROCESSES=1 the program is started once more for each GPU that it would offer; those processes serve, and
 /// end with this one. The main coroutine starts when they are there, too. See gpu/README.md, "GPUs as members".
 ///
+/// When the coroutine returns, the job's actors finish their messages and run `on_stop`. Each may take COVEY_ACTOR_END_TIMEOUT, 10 s by default.
+///
 /// Exit code: what the coroutine returns; 1 after an exception, which is printed; 2 for flags or a configuration that cannot
 /// be meant or used; 128 + n after signal n. SIGINT and SIGTERM ask everything to stop; a serving peer first finishes what it has taken and hands over what others
 /// need, which may take a minute (two with processes for GPUs). Repeating the signal ends the process. With COVEY_DRAIN_TIMEOUT a serving

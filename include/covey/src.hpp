@@ -12,6 +12,7 @@
 #include <covey/actor/impl/actor_handle.ipp>
 #include <covey/actor/impl/actor_maker.ipp>
 #include <covey/actor/impl/actor_mesh.ipp>
+#include <covey/actor/impl/actor_shutdown.ipp>
 #include <covey/actor/impl/actor_state.ipp>
 #include <covey/actor/impl/deliveries.ipp>
 #include <covey/actor/impl/find_named.ipp>
@@ -65,6 +66,7 @@
 #include <covey/call/impl/node_types.ipp>
 #include <covey/call/impl/on_every.ipp>
 #include <covey/call/impl/once_table.ipp>
+#include <covey/call/impl/order_gate.ipp>
 #include <covey/call/impl/outgoing.ipp>
 #include <covey/call/impl/progress_callback.ipp>
 #include <covey/call/impl/range_call.ipp>
@@ -218,6 +220,7 @@
 #include <covey/task/impl/claim.ipp>
 #include <covey/task/impl/frame_pool.ipp>
 #include <covey/task/impl/future.ipp>
+#include <covey/task/impl/ordered_task.ipp>
 #include <covey/task/impl/promise.ipp>
 #include <covey/task/impl/race.ipp>
 #include <covey/task/impl/shield.ipp>

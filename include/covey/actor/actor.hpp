@@ -24,7 +24,8 @@
 namespace covey {
 
 /// Refers to a T that `spawn_actor` has made, on this peer or another one. It can be copied, compared, sent to other peers and kept there; the actor lives as
-/// long as there is a handle anywhere. Its methods run one at a time, in the order in which they were called or told, for each that calls or tells. A method
+/// long as there is a handle anywhere. Its methods run one at a time, in the order in which they were called or told, for each that calls or tells: a call
+/// takes its place when it is awaited or handed to `when_all`, a scope or `fork`. A method
 /// may be a coroutine; while it awaits, the others wait. Thread-safe as a shared_ptr is.
 template <class T>
 class actor {
@@ -89,11 +90,7 @@ public:
     }
 
     /// It does what it was told before, runs `on_stop`, and ends, whoever has handles; calls after that throw errc::actor_lost. Ends at once if it has ended.
-    task<void> stop() const {
-        if (m_handle.named != nullptr) return detail::end_named(m_handle.named);
-        if (m_handle.local != nullptr) return detail::stop_here(m_handle.local);
-        return detail::stop_there(m_handle.remote);
-    }
+    task<void> stop() const { return detail::stop_actor(m_handle); }
 
     /// Waits for its end, and says how that came: `actor_end end = co_await a.terminated()`. Restarts of an actor with a name are none. The handle keeps it
     /// alive meanwhile, so an actor that nobody stops ends with its peer. Throws errc::shut_down when this peer closes.

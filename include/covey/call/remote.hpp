@@ -6,6 +6,7 @@
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/call_target.hpp>
 #include <covey/call/detail/function_run.hpp>
+#include <covey/call/detail/order_gate.hpp>
 #include <covey/call/detail/pending_arguments.hpp>
 #include <covey/call/detail/remote_stream.hpp>
 #include <covey/call/detail/request_ptr.hpp>
@@ -50,6 +51,11 @@ task<typename Way::result> remote_call(attempt_options options, request_ptr what
                                        Arguments arguments, start_gate* gate = nullptr) {
     call_of<typename Way::signature, F, Arguments> call(f.value, arguments, Way::gives_result);
     call.gate = gate;
+    if constexpr (has_order_gate<Arguments>) {
+        order_gate* const order = std::get<0>(arguments).gate();
+        call.gate = order;
+        if (order != nullptr && !order->try_start()) co_await order->wait_within(&options.deadline);
+    }
     co_await make_attempts(options, what.get(), entry, call);
     if constexpr (Way::gives_result) co_return call.get_result();
 }

@@ -5,6 +5,7 @@
 #include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/crash_monitor.hpp>
 #include <covey/impl/gpu_processes.hpp>
+#include <covey/impl/job_end.hpp>
 #include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
 #include <covey/sched/compute_threads.hpp>
@@ -342,12 +343,14 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     bool serves = false;
     gpu_shares shares;
     scaling_settings scaling;
+    duration actor_end_timeout{};
     try {
         peer_config config = parse_program_arguments(argc, argv, defaults);
         if (parent) describe_gpu_process(config, *parent);
         shares = share_gpus(config);
         serves = config.role == member_role::serve;
         scaling = scaling_settings::from_environment();
+        actor_end_timeout = actor_end_timeout_from_environment();
         if (parent || !shares.devices.empty()) scaling.idle_limit.reset();  // none of these processes knows whether the others are idle
         config.log_refusal = false;                                         // it ends the program with the same words
         if (serves) flush_output_by_line();
@@ -355,7 +358,8 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         share_compute_threads(config.threads != 0 ? config.threads : default_concurrency());
         faults.emplace();
         signals.emplace();
-        self.emplace(std::move(config), [&launcher, &scaling](peer& made) {
+        self.emplace(std::move(config), [&launcher, &scaling, serves](peer& made) {
+            made.services().get<job_membership>()->follows_main = serves;
             crash_monitor::announce(made, launcher);
             if (scaling.types) made.set_node_types(*scaling.types);
         });
@@ -379,9 +383,11 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             if (serves) {
                 // As control work, so that the process notices the end of the job while its workers are busy.
                 code = sync_wait(self->services().control_context(), serve_until(*self, signals->told(), idle));
+                if (code == 0 && !idle.is_set()) finish_own_actors(*self);
             } else {
                 code = self->run(main_job(*self, main_task));
                 if (main_function) code = main_function(*self);
+                if (signals->received() == 0) finish_job_actors(*self, actor_end_timeout);
             }
         } catch (const stopped&) {
             code = 1;
@@ -433,7 +439,10 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
 
 COVEY_INLINE int covey::serve_until_job_ends(peer& self) {
     try {
-        return sync_wait(self.services().control_context(), detail::serve_job(self));
+        self.services().get<detail::job_membership>()->follows_main = true;
+        const int code = sync_wait(self.services().control_context(), detail::serve_job(self));
+        if (code == 0) detail::finish_own_actors(self);
+        return code;
     } catch (const stopped&) {
         return 1;
     }

@@ -28,7 +28,9 @@ class [[nodiscard("it must be joined")]] forked {
 public:
     /// For `fork`.
     forked(task<T>&& t, const task_context& context, std::uint32_t flags) noexcept {
-        m_child = t.release().address();
+        m_child = t.release_marked();
+        if (detail::has_order_mark(m_child)) [[unlikely]]
+            detail::submit_frames(&m_child, 1, context);
         m_join.make(&m_child, 1u, 2u, nullptr, context).adopt(m_child, 0, true, nullptr, &m_value, flags);
         m_join->fork();
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/task.hpp>
 
@@ -43,6 +44,7 @@ public:
     template <class T>
     void spawn(task<T> t) {
         state& s = bound();
+        detail::submit_if_ordered(t);
         s.left.fetch_add(1, std::memory_order_relaxed);
         spawned child = run(s, std::move(t));
         s.context.scheduler->post(child.handle);
@@ -53,6 +55,7 @@ public:
     future<T> spawn_future(task<T> t) {
         state& s = bound();
         auto [value, delivery] = make_future<T>(s.context);
+        detail::submit_if_ordered(t);
         spawn(std::move(delivery)(std::move(t)));
         return std::move(value);
     }

@@ -98,14 +98,14 @@ public:
     task() noexcept = default;
     /// For the library.
     explicit task(handle_type handle) noexcept : m_handle(handle) {}
-    task(task&& other) noexcept : m_handle(other.release()) {}
+    task(task && other) noexcept : m_handle(handle_type::from_address(other.release_marked())) {}
     task& operator=(task&& other) noexcept {
         task(std::move(other)).swap(*this);
         return *this;
     }
     ~task() {
         if (m_handle) [[unlikely]]
-            m_handle.destroy();
+            handle_type::from_address(detail::without_order_mark(marked_frame())).destroy();
     }
     void swap(task& other) noexcept { std::swap(m_handle, other.m_handle); }
 
@@ -114,7 +114,11 @@ public:
     detail::task_awaiter<T> operator co_await() && noexcept { return detail::task_awaiter<T>(*this); }
 
     /// For the library's joins, which start it: from then on it owns itself.
-    handle_type release() noexcept { return handle_type::from_address(detail::alone(std::exchange(m_handle, nullptr).address())); }
+    handle_type release() noexcept { return handle_type::from_address(detail::without_order_mark(release_marked())); }
+    /// For the library: the address of the frame, with the mark of detail::as_ordered if it has that. @{
+    void* marked_frame() const noexcept { return m_handle.address(); }
+    void* release_marked() noexcept { return detail::alone(std::exchange(m_handle, nullptr).address()); }
+    /// @}
 
 private:
     handle_type m_handle;

@@ -52,7 +52,8 @@ struct when_all_nothing {
 }  // namespace detail
 
 /// `auto [a, b] = co_await when_all(f(), g())`: runs all, on as many threads as are free, and gives a tuple in order, with
-/// std::monostate for void. The first exception stops the others, waits for them, and is rethrown.
+/// std::monostate for void. The first exception stops the others, waits for them, and is rethrown. Calls of one actor take
+/// effect in the order of the arguments.
 template <class... Ts>
     requires(sizeof...(Ts) != 0)
 detail::when_all_awaiter<Ts...> when_all(task<Ts>... tasks) noexcept {

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/actor/detail/delivery.hpp>
 #include <covey/actor/detail/named_method.hpp>
+#include <covey/call/detail/order_gate.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/archive.hpp>
 #include <covey/wire/layout.hpp>
@@ -12,6 +13,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <tuple>
 #include <typeinfo>
 #include <vector>
 
@@ -44,6 +46,13 @@ public:
     actor_call(actor_call&& other) noexcept;
     actor_call& operator=(actor_call&& other) noexcept;
     ~actor_call();
+
+    /// For the sender: gives the call a place among its caller's calls of `target`. The ticket lives as long as the call.
+    order_ticket* order_by(const void* target);
+    /// The same with a gate that outlives the call.
+    void use_gate(order_gate& gate) noexcept { m_gate = &gate; }
+    /// Null: the call is sent at once.
+    order_gate* gate() const noexcept { return m_gate; }
 
     /// For who serves it: where it was read nobody else uses it.
     actor_call& mine() const noexcept { return const_cast<actor_call&>(*this); }
@@ -82,9 +91,14 @@ private:
     std::shared_ptr<actor_state> m_actor;
     std::shared_ptr<actor_place> m_place;
     std::unique_ptr<const refusal> m_refusal;
+    std::unique_ptr<order_gate> m_own_gate;
+    order_gate* m_gate = nullptr;
     bool m_has_begun = false;  // from then on the turn is not this one's to end
     bool m_has_own_turn = true;
 };
+
+template <class... Rest>
+inline constexpr bool has_order_gate<std::tuple<actor_call, Rest...>> = true;
 
 // See wire::detail::has_compiled_members.
 void save_members(wire::detail::native_output& out, const call_extra& value);

@@ -56,6 +56,7 @@ class actor_cell final : public actor_state {
 public:
     actor_cell(std::shared_ptr<actors> home, const std::type_info& type, std::size_t mailbox_max)
         : actor_state(std::move(home), type, mailbox_max) {
+        static_cast<void>(&announces_actor_code<T>);
         if constexpr (requires { requires T::is_reentrant; }) set_reentrant();
         if constexpr (requires { requires T::refuses_when_full; }) set_refusing();
     }
@@ -64,7 +65,7 @@ public:
         if constexpr (ends_with_user_code) {
             if (!has_on_stop<T> && !on_standby_thread()) return;  // the destructor can run here
             call_service* const calls = home().calls();
-            if (calls != nullptr && m_value) calls->run_detached(end(std::move(m_value), calls), calls->root_context());
+            if (calls != nullptr && m_value) calls->run_detached(end(std::move(m_value), calls, count_stop()), calls->root_context());
         }
     }
 
@@ -76,6 +77,7 @@ public:
             m_value.emplace(std::forward<Args>(args)...);
         }
         set_instance(&*m_value);
+        if constexpr (has_on_stop<T>) set_has_stop_hook();
     }
     void destroy() noexcept override {
         close_streams();
@@ -101,7 +103,7 @@ public:
 private:
     static constexpr bool ends_with_user_code = has_on_stop<T> || !std::is_trivially_destructible_v<T>;
 
-    static task<void> end(std::unique_ptr<T> last, call_service* calls) {
+    static task<void> end(std::unique_ptr<T> last, call_service* calls, [[maybe_unused]] pending_stop pending) {
         try {
             if constexpr (has_on_stop<T>) co_await run_on_stop(*last);
         } catch (...) {

@@ -72,7 +72,21 @@ public:
     virtual void unshare() = 0;
     /// Prepares one attempt, and allocates the place of its result.
     virtual untyped_task attempt(const call_options& options, actor_call&& call, std::unique_ptr<attempt_result>& result) = 0;
+
+    order_gate& gate() noexcept { return m_gate; }
+
+private:
+    order_gate m_gate;
 };
+
+/// A caller that was asked to stop sends nothing, wherever the actor is.
+inline void throw_if_stopped(const task_context& caller) {
+    if (caller.stop.stop_requested()) [[unlikely]]
+        throw stopped{};
+}
+
+/// Ends the actor, behind the calls that its caller has handed over.
+task<void> stop_actor(const actor_handle& actor);
 
 /// Repeats the call until it is answered. Both tasks throw errc::bad_argument if `to` has no name, because it is then empty.
 task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,

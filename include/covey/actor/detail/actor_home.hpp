@@ -1,6 +1,7 @@
 // Where an actor lives, for its methods.
 #pragma once
 
+#include <covey/call/detail/actor_shutdown.hpp>
 #include <covey/core/id.hpp>
 
 #include <atomic>
@@ -32,5 +33,23 @@ private:
 };
 
 const std::shared_ptr<actors>& actors_of(call_service& calls);
+
+/// Counts an `on_stop` that is due or running, for as long as this lives. The end of a job waits for it.
+class pending_stop {
+public:
+    explicit pending_stop(std::shared_ptr<actors> home) noexcept;
+    pending_stop(pending_stop&&) noexcept = default;
+    pending_stop& operator=(pending_stop&&) = delete;
+    ~pending_stop();
+
+private:
+    std::shared_ptr<actors> m_home;
+};
+
+/// Applies a step to the actors of a peer. It runs no user code and does not wait.
+shutdown_report apply_shutdown_step(call_service& calls, const shutdown_step& step);
+/// Code that can create an actor or tell one anything uses this, which sets actor_shutdown before `main`.
+template <class T>
+inline const bool announces_actor_code = actor_shutdown.exchange(&apply_shutdown_step) == nullptr;
 
 }  // namespace covey::detail

@@ -140,6 +140,19 @@ public:
     bool refuses() const noexcept { return (m_marks.load(std::memory_order_relaxed) & refusing) != 0; }
     void set_refusing() noexcept { m_marks.fetch_or(refusing, std::memory_order_relaxed); }
     [[noreturn]] void throw_full() const;
+    /// For the end of a job, from any thread. @{
+    bool is_busy() noexcept { return m_box.is_taken() || m_company.load(std::memory_order_acquire) != 0; }
+    std::size_t backlog() noexcept { return m_box.backlog(m_reader); }
+    /// Whether it has an `on_stop` that nobody has begun to run.
+    bool awaits_stop() const noexcept;
+    void set_stopping() noexcept { m_marks.fetch_or(stopping, std::memory_order_relaxed); }
+    /// Nanoseconds of the system clock; 0 without `on_stop`.
+    std::int64_t created_at() const noexcept { return m_created_at.load(std::memory_order_relaxed); }
+    /// From now on, one-way messages and calls from other peers are dropped when it is their turn.
+    void discard_messages() noexcept { m_marks.fetch_or(discarding, std::memory_order_relaxed); }
+    bool discards() const noexcept { return (m_marks.load(std::memory_order_relaxed) & discarding) != 0; }
+    [[noreturn]] void throw_discarded() const;
+    /// @}
     /// Happens when there is no instance any more.
     std::shared_ptr<event> watch_end();
     /// With the turn: `on_stop` runs, and then nothing can call it any more.
@@ -148,6 +161,8 @@ public:
     virtual void destroy() noexcept = 0;
 
 protected:
+    void set_has_stop_hook() noexcept;
+    pending_stop count_stop() const noexcept;
     /// Destroys the bodies of the streaming methods, which refer to the instance.
     void close_streams() noexcept;
     void set_instance(void* now) noexcept {
@@ -161,9 +176,11 @@ private:
     friend class actors;
     friend class method_stream;
     void tell_end() noexcept;
-    static constexpr std::uint8_t named = 1, watched = 2, ended = 4, reentrant = 8, refusing = 16;
+    static constexpr std::uint8_t named = 1, watched = 2, ended = 4, reentrant = 8, refusing = 16, stopping = 32, discarding = 64;
 
     [[noreturn]] void throw_ended() const;
+    /// Counts and logs a one-way message that does not run.
+    void note_dropped() const noexcept;
     void give_room_back(actor_place& place) noexcept {
         if (std::exchange(place.has_room, false)) room().release();
     }
@@ -182,6 +199,7 @@ private:
     actor_link m_link;
     method_stream* m_streams = nullptr;
     std::weak_ptr<object_state> m_object;
+    std::atomic<std::int64_t> m_created_at{0};
     std::uint64_t m_job = 0;     // that it was made in, and to which belongs what it is told
     std::uint64_t m_number = 0;  // that it has or had; 0: no other peer has known it yet
     mutable spin_lock m_lock;    // of that

@@ -50,12 +50,26 @@ public:
     bool has_left() const noexcept { return m_has_left.load(std::memory_order_relaxed); }
     void leave() noexcept { m_has_left.store(true, std::memory_order_relaxed); }
 
+    /// The job ends, and this peer with it; see actor_shutdown.hpp. @{
+    void begin_job_end() noexcept { m_is_job_ending = true; }
+    bool is_job_ending() const noexcept { return m_is_job_ending; }
+    /// @}
+    /// Count the messages that are dropped from then on. @{
+    void note_dropped() noexcept {
+        if (is_job_ending()) ++m_dropped;
+    }
+    std::uint64_t dropped() const noexcept { return m_dropped; }
+    /// @}
+    /// Returns the number of pending_stop objects, and of actors that have just lost their last handle and may not have one yet.
+    std::uint64_t pending_stops() const noexcept;
+
     /// The peer has gone, and nothing runs any more. Actors that refer to each other end, too.
     void on_close() noexcept;
     /// Stops the unnamed actors, each after its mailbox is empty.
     task<void> on_drain();
 
 private:
+    friend class pending_stop;
     static constexpr std::size_t senders_max = 10'000;
     bool is_newest(peer_id sender, std::uint32_t links_lost) const;
 
@@ -63,6 +77,9 @@ private:
     actor_state* m_first = nullptr;
     mutable std::atomic<bool> m_has_seen_losses{false};
     std::atomic<bool> m_has_left{false};
+    std::atomic<bool> m_is_job_ending{false};
+    std::atomic<std::uint64_t> m_dropped{0};
+    std::atomic<std::uint64_t> m_pending_stops{0};
     mutable spin_lock m_numbers_lock;  // each call from elsewhere takes it
     std::unordered_map<std::uint64_t, actor_state*> m_by_number;
     mutable std::mutex m_mutex;                                   // of what follows

@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -33,6 +34,12 @@ public:
     /// Null: it has none. Valid until the next change.
     const method_outcome* answer(const delivery_number& call) const noexcept;
 
+    /// Returns the number of the sender's first call that has not begun.
+    std::uint64_t next_of(std::uint64_t sender) const noexcept;
+    /// Notes that the sender has given up a call that has arrived and has no answer yet.
+    void abandon(const delivery_number& call) { m_all[call.sender].abandoned.insert(call.number); }
+    bool is_abandoned(const delivery_number& call) const noexcept;
+
     /// What has ended, for who goes on from here: calls that have begun and not ended begin anew there.
     struct sender_record {
         std::uint64_t sender = 0;
@@ -48,6 +55,7 @@ private:
     struct conversation {
         std::uint64_t next = 0;                                        // the first that has not begun
         std::map<std::uint64_t, std::optional<method_outcome>> begun;  // without an answer: it runs
+        std::set<std::uint64_t> abandoned;                             // of those without an answer
         time_point heard{};
     };
     conversation& find(const delivery_number& call, time_point now);

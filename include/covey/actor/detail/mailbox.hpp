@@ -45,6 +45,7 @@ struct letter_reader {
     letter_block* from = nullptr;
     std::uint32_t at = 0;
     std::uint32_t count = 0;  // that were read since the last look
+    std::atomic<std::uint32_t> unread{0};  // one-way messages; other threads only look at it
 };
 
 /// One has the turn at a time, all others are served in the order in which they came. A caller runs his method himself when it is his turn; what was told
@@ -95,6 +96,11 @@ public:
     /// For who has the turn: he is done, and gives it to the next. Null: a caller has it now, or nobody. Otherwise it still is his, and this is what he has to do
     /// with it; the letter stays until he asks again.
     letter* next(letter_reader& reader) noexcept;
+
+    /// Any thread: whether somebody has the turn, and how many one-way messages have not begun. @{
+    bool is_taken() noexcept;
+    std::size_t backlog(const letter_reader& reader) noexcept;
+    /// @}
 
 private:
     std::shared_ptr<actor_place> stand(letter_reader& reader);

@@ -116,6 +116,7 @@ struct method_of<R (T::*)(Ps...) const noexcept> : method_of<R (T::*)(Ps...)> {}
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/actor_call.ipp>
 #include <covey/actor/impl/actor_handle.ipp>
+#include <covey/actor/impl/actor_shutdown.ipp>
 #include <covey/actor/impl/method.ipp>
 #include <covey/actor/impl/method_run.ipp>
 #include <covey/actor/impl/method_stream.ipp>

@@ -45,26 +45,39 @@ public:
     template <class... Args>
     static task<result> call(const actor_handle& to, const method& what, server there, const call_options& options, Args&&... args) {
         if (to.local != nullptr) {
-            task<result> running = call_local(to.local, &what, values(std::forward<Args>(args)...));
-            if (options.deadline > duration::zero()) return timeout(std::move(running), options.deadline);
-            return running;
+            order_ticket* ticket = nullptr;
+            task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, values(std::forward<Args>(args)...));
+            if (options.deadline > duration::zero()) return as_ordered(timeout(std::move(running), options.deadline), ticket);
+            return as_ordered(std::move(running), ticket);
         }
-        if (to.remote == nullptr)
-            return typed_attempt_result<result>::read(call_named(to, options, request::make(there, values(std::forward<Args>(args)...))));
+        if (to.remote == nullptr) {
+            task<std::shared_ptr<attempt_result>> calling =
+                call_named(to, options, request::make(there, values(std::forward<Args>(args)...)));
+            order_ticket* const ticket = ticket_of(calling);
+            return as_ordered(typed_attempt_result<result>::read(std::move(calling)), ticket);
+        }
         const task_context* const caller = running_context();
         const object_id id = id_of(*to.remote);
-        const numbered_actor actor{id.number, caller != nullptr ? caller->turn : nullptr};
-        return start_erased<awaited_call>(on(id.owner, options), there, actor, std::forward<Args>(args)...);
+        actor_call sent(numbered_actor{id.number, caller != nullptr ? caller->turn : nullptr});
+        order_ticket* const ticket = sent.order_by(to.remote.get());
+        return as_ordered(start_erased<awaited_call>(on(id.owner, options), there, std::move(sent), std::forward<Args>(args)...), ticket);
     }
 
     /// `opener` runs the message if the actor is local.
     template <class... Args>
     static task<void> tell(const actor_handle& to, letter::function opener, server there, Args&&... args) {
-        if (to.local != nullptr) return tell_local(to.local, opener, with_own_elements(values(std::forward<Args>(args)...)));
+        static_cast<void>(&announces_actor_code<Signature>);
+        if (to.local != nullptr) {
+            order_ticket* ticket = nullptr;
+            task<void> telling =
+                tell_local(order_ticket(to.local.get(), &ticket), to.local, opener, with_own_elements(values(std::forward<Args>(args)...)));
+            return as_ordered(std::move(telling), ticket);
+        }
         if (to.remote == nullptr) return tell_named(to, request::make(there, values(std::forward<Args>(args)...)));
         const object_id id = id_of(*to.remote);
-        const numbered_actor actor{id.number, nullptr};
-        return start_erased<told_call>(on(id.owner), there, actor, std::forward<Args>(args)...);
+        actor_call sent(numbered_actor{id.number, nullptr});
+        order_ticket* const ticket = sent.order_by(to.remote.get());
+        return as_ordered(start_erased<told_call>(on(id.owner), there, std::move(sent), std::forward<Args>(args)...), ticket);
     }
 
     static task<result> serve(const method* what, context* about, actor_call* sent, Ps... args) {
@@ -119,12 +132,17 @@ private:
         values m_arguments;
     };
 
-    static task<result> call_local(std::shared_ptr<actor_state> actor, const method* what, values arguments) {
+    static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, values arguments) {
         wire::detail::unshare_each(arguments);
-        bool has_own_turn = true;
-        if (std::shared_ptr<actor_place> place = actor->enter_call()) has_own_turn = co_await actor->wait(std::move(place), true);
-        const method_access access(*actor, has_own_turn, what->traits);
         const task_context& caller = co_await get_context();
+        if (!ticket.try_start(caller.turn)) [[unlikely]]
+            co_await ticket.wait();
+        throw_if_stopped(caller);
+        bool has_own_turn = true;
+        std::shared_ptr<actor_place> place = actor->enter_call();
+        ticket.leave();
+        if (place != nullptr) has_own_turn = co_await actor->wait(std::move(place), true);
+        const method_access access(*actor, has_own_turn, what->traits);
         const peer_id self = actor->home().self();
         if constexpr (Signature::is_coroutine) {
             run one = bind(*what, arguments);
@@ -150,10 +168,16 @@ private:
         return std::apply([&](auto&... each) { return run(what.traits, what.invoke, static_cast<Ps&&>(given(each))...); }, arguments);
     }
 
-    static task<void> tell_local(std::shared_ptr<actor_state> actor, boxed<letter::function> opener, values arguments) {
+    static task<void> tell_local(order_ticket ticket, std::shared_ptr<actor_state> actor, boxed<letter::function> opener,
+                                 values arguments) {
         wire::detail::unshare_each(arguments);
+        const task_context& caller = co_await get_context();
+        if (!ticket.try_start(caller.turn)) [[unlikely]]
+            co_await ticket.wait();
+        throw_if_stopped(caller);
         if (!actor->room().try_acquire()) co_await actor->wait_for_room();
         actor->write(opener.value, for_letter(std::move(arguments)));
+        ticket.leave();
     }
     static task<void> run_message(const method* what, actor_state* actor, letter_values<values> kept) {
         context about(actor->home().self(), actor->home().self(), co_await get_context());

@@ -18,6 +18,7 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <utility>
 #include <vector>
 
 namespace covey::detail {
@@ -101,6 +102,8 @@ private:
     std::shared_ptr<event> next_change();
     /// Without the mutex.
     void has_changed() noexcept;
+    /// Without the mutex, when a call has joined the queue. Of the calls that came early, it wakes only the sender's next one.
+    void wake_next_call(std::uint64_t sender) noexcept;
     /// With the mutex held: a new version, which `edit` makes of the last one.
     template <class Edit>
     std::uint64_t change(Edit edit);
@@ -147,6 +150,8 @@ private:
     std::uint64_t m_changes_kept = 0;  // those that enough keepers have
     async_mutex m_keeping;             // one call has them kept, for all that wait meanwhile
     std::shared_ptr<event> m_change;   // of anything; null: nobody waits for it
+    /// Calls that wait for earlier ones, by sender and number. Any change wakes them too.
+    std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<event>> m_early;
     std::size_t m_missed = 0;
     bool m_may_run = true;
     bool m_is_over = false;

@@ -29,7 +29,7 @@ peer_id holder_of(const named_handle& to);
 semaphore& room_of(named_handle& to) noexcept;
 /// Runs it at this peer, which nobody awaits. Throws errc::shut_down.
 void run_beside(named_handle& to, task<void> t);
-/// Ends the actor, wherever it is.
+/// Ends the actor, wherever it is, after the one-way messages that this peer has sent it.
 task<void> end_named(std::shared_ptr<named_handle> to);
 
 /// What an attempt at the caller's own peer leaves: it goes on when he does not wait any more, as it would elsewhere.
@@ -89,13 +89,16 @@ public:
         task<R> beside = apart(m_to, std::move(attempt));
         return deadline > duration::zero() ? timeout(std::move(beside), deadline) : std::move(beside);
     }
+    /// Whether the next attempt goes to the caller's own peer.
+    bool is_asked_here() const noexcept;
+    /// The deadline of its options, for order_gate::wait_within before the first `next`.
+    duration* time_limit() noexcept { return &m_options.deadline; }
     void is_answered() noexcept;
     /// For who handles `e`, by which an attempt has failed. Rethrows if there is to be no other.
     void failed(const error& e);
 
 private:
     enum class state : std::uint8_t { fresh, begun, over };
-    bool is_asked_here() const noexcept;
     static task<void> fill_gap(named_call call);
 
     std::shared_ptr<named_handle> m_to;

@@ -42,6 +42,8 @@ public:
     void forget_holder(peer_id who);
 
     std::uint64_t begin();
+    /// Returns the number that the next call gets.
+    std::uint64_t next_number() const;
     /// Nobody wants its answer any more.
     void close(std::uint64_t number);
     delivery_number number_of(std::uint64_t number) const;

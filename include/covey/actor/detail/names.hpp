@@ -58,6 +58,12 @@ public:
                !m_call_numbers.compare_exchange_weak(known, number + 1, std::memory_order_acq_rel, std::memory_order_relaxed)) {}
     }
 
+    /// Count the one-way messages that this peer has sent to named actors, until they are answered. @{
+    void begin_tell() noexcept { ++m_unanswered_tells; }
+    void end_tell() noexcept { --m_unanswered_tells; }
+    std::uint64_t unanswered_tells() const noexcept { return m_unanswered_tells; }
+    /// @}
+
     /// One for all handles of an actor here. `holder`: who had it when somebody knew.
     std::shared_ptr<named_handle> handle_of(const std::string& name, peer_id holder = {});
     /// Null: it is not at this peer.
@@ -156,6 +162,7 @@ private:
     const peer_id m_here;
     const std::uint64_t m_sender;
     std::atomic<std::uint64_t> m_call_numbers{0};
+    std::atomic<std::uint64_t> m_unanswered_tells{0};
     std::shared_ptr<actors> m_actors;      // null: it has had none with a name
     std::atomic<std::uint64_t> m_view{0};  // the number of that from which these are
     std::vector<peer_id> m_members;        // that can have actors of this program, this peer too; in ascending order

@@ -24,6 +24,8 @@ COVEY_INLINE actor_call& actor_call::operator=(actor_call&& other) noexcept {
     m_actor.swap(other.m_actor);
     m_place.swap(other.m_place);
     m_refusal.swap(other.m_refusal);
+    m_own_gate.swap(other.m_own_gate);
+    std::swap(m_gate, other.m_gate);
     std::swap(m_has_begun, other.m_has_begun);
     return *this;
 }
@@ -35,6 +37,13 @@ COVEY_INLINE actor_call::~actor_call() {
     } else {
         m_actor->leave();
     }
+}
+
+COVEY_INLINE order_ticket* actor_call::order_by(const void* target) {
+    m_own_gate = std::make_unique<order_gate>();
+    m_gate = m_own_gate.get();
+    m_gate->ticket().set_target(target);
+    return &m_gate->ticket();
 }
 
 COVEY_INLINE std::uint32_t actor_call::links_lost() {
@@ -51,9 +60,11 @@ COVEY_INLINE void actor_call::arrive(std::uint32_t links_lost) {
     }
     const auto refuse = [&](errc code, const std::string& why) { m_refusal = std::make_unique<const refusal>(code, why, calls->self()); };
     std::shared_ptr<actor_state> to = actors_of(*calls)->find(m_number);
-    if (to == nullptr)
+    if (to == nullptr) {
+        actors_of(*calls)->note_dropped();
         return refuse(errc::actor_lost,
                       concat({"actor ", m_number, " of peer ", to_string(calls->self()), " does not exist or has ended"}));
+    }
     if (!all_at(to->home()).is_in_time(links_lost)) return refuse(errc::link_lost, "an actor call arrived out of order over a lost link");
     m_place = to->enter_call();
     m_actor = std::move(to);
@@ -102,6 +113,7 @@ COVEY_INLINE actor_state& actor_call::begin(const std::type_info& type) {
     if (m_refusal != nullptr) throw refusal(*m_refusal);
     if (m_actor->type() != type)
         throw refusal(errc::bad_message, concat({"the handle's type does not match the actor ", m_actor->name()}), m_actor->home().self());
+    if (m_actor->discards()) m_actor->throw_discarded();
     m_has_begun = true;
     return *m_actor;
 }

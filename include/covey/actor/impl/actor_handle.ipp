@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
 #include <covey/call/detail/exception_table.hpp>
 
@@ -40,11 +41,18 @@ inline task<void> run_named_attempt(untyped_task attempt, std::shared_ptr<attemp
 inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, std::unique_ptr<named_request> request) {
     const task_context& caller = co_await get_context();
     const actor_turn* const turn = caller.turn;
+    order_gate& gate = request->gate();
+    if (!gate.try_start()) co_await gate.wait_within(call.time_limit());
+    throw_if_stopped(caller);
     for (;;) {
         const call_options options = co_await call.next();
         try {
+            // The number decides the order. Sending in that order keeps later calls from taking all of the link's slots.
+            actor_call sent = call.travelling(turn);
+            sent.use_gate(gate);
+            if (call.is_asked_here()) gate.ticket().leave();
             std::unique_ptr<attempt_result> allocated;
-            untyped_task attempt = request->attempt(options, call.travelling(turn), allocated);
+            untyped_task attempt = request->attempt(options, std::move(sent), allocated);
             const std::shared_ptr<attempt_result> result = std::move(allocated);
             task<void> running = call.limit(run_named_attempt(std::move(attempt), result), options.deadline);
             co_await std::move(running);
@@ -57,6 +65,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
             call.is_answered();
             throw;
         } catch (const error& e) {
+            gate.ticket().leave();
             if (!request->can_repeat()) throw;
             call.failed(e);
         }
@@ -65,21 +74,49 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
 
 inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique_ptr<named_request> request) {
     request->unshare();
+    order_gate& gate = request->gate();
+    if (!gate.try_start()) co_await gate.wait();
     co_await room_of(*to).acquire();
     named_call call(to, {});
     call.begin();
+    gate.ticket().leave();
     run_told(to, repeat_named_call(std::move(call), std::move(request)));
 }
 
 COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
                                                               std::unique_ptr<named_request> request) {
     if (to.named == nullptr) return refuse_empty_handle<std::shared_ptr<attempt_result>>();
-    return repeat_named_call(named_call(to.named, options), std::move(request));
+    order_ticket& ticket = request->gate().ticket();
+    ticket.set_target(to.named.get());
+    return as_ordered(repeat_named_call(named_call(to.named, options), std::move(request)), &ticket);
 }
 
 COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request) {
     if (to.named == nullptr) return refuse_empty_handle<void>();
-    return queue_named_call(to.named, std::move(request));
+    order_ticket& ticket = request->gate().ticket();
+    ticket.set_target(to.named.get());
+    return as_ordered(queue_named_call(to.named, std::move(request)), &ticket);
+}
+
+/// Later calls do not wait for it, because the methods that it waits for may depend on them.
+inline task<void> stop_in_order(order_ticket ticket, task<void> stopping) {
+    const task_context& caller = co_await get_context();
+    if (!ticket.try_start(caller.turn)) co_await ticket.wait();
+    ticket.leave();
+    co_await std::move(stopping);
+}
+
+COVEY_INLINE task<void> stop_actor(const actor_handle& actor) {
+    order_ticket* ticket = nullptr;
+    task<void> stopping;
+    if (actor.named != nullptr) {
+        stopping = stop_in_order(order_ticket(actor.named.get(), &ticket), end_named(actor.named));
+    } else if (actor.local != nullptr) {
+        stopping = stop_in_order(order_ticket(actor.local.get(), &ticket), stop_here(actor.local));
+    } else {
+        stopping = stop_in_order(order_ticket(actor.remote.get(), &ticket), stop_there(actor.remote));
+    }
+    return as_ordered(std::move(stopping), ticket);
 }
 
 }  // namespace covey::detail

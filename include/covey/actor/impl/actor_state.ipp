@@ -74,6 +74,21 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
     }
 }
 
+COVEY_INLINE std::uint64_t actors::pending_stops() const noexcept {
+    std::uint64_t released = 0;
+    const std::lock_guard lock(m_lock);
+    for (const actor_state* each = m_first; each != nullptr; each = each->m_link.next) {
+        if (each->awaits_stop() && each->weak_from_this().expired()) ++released;
+    }
+    return released + m_pending_stops;
+}
+
+COVEY_INLINE pending_stop::pending_stop(std::shared_ptr<actors> home) noexcept : m_home(std::move(home)) { ++m_home->m_pending_stops; }
+
+COVEY_INLINE pending_stop::~pending_stop() {
+    if (m_home != nullptr) --m_home->m_pending_stops;
+}
+
 COVEY_INLINE bool actors::is_newest(peer_id sender, std::uint32_t links_lost) const {
     const std::lock_guard lock(m_mutex);
     m_has_seen_losses.store(true, std::memory_order_relaxed);
@@ -145,7 +160,28 @@ COVEY_INLINE void actor_state::tell_end() noexcept { all_at(*m_home).tell_end(*t
 
 COVEY_INLINE std::string actor_state::name() const { return concat({demangle(m_type.name()), " of peer ", to_string(m_home->self())}); }
 
-COVEY_INLINE void actor_state::throw_ended() const { throw refusal(errc::actor_lost, concat({name(), " has ended"}), m_home->self()); }
+COVEY_INLINE void actor_state::throw_ended() const {
+    if (!has_name()) all_at(*m_home).note_dropped();  // the sender counts those of a named actor
+    throw refusal(errc::actor_lost, concat({name(), " has ended"}), m_home->self());
+}
+
+COVEY_INLINE void actor_state::throw_discarded() const {
+    if (!has_name()) all_at(*m_home).note_dropped();
+    throw refusal(errc::actor_lost, concat({name(), " takes no more calls, because its job has ended"}), m_home->self());
+}
+
+COVEY_INLINE void actor_state::set_has_stop_hook() noexcept {
+    const auto now = std::chrono::duration_cast<std::chrono::nanoseconds>(std::chrono::system_clock::now().time_since_epoch());
+    if (created_at() == 0) m_created_at.store(now.count(), std::memory_order_relaxed);
+}
+
+COVEY_INLINE bool actor_state::awaits_stop() const noexcept {
+    const std::uint8_t marks = m_marks.load(std::memory_order_relaxed);
+    const bool may_run_again = (marks & ended) == 0 || (marks & named) != 0;  // a named one stays marked when it restarts or wakes
+    return created_at() != 0 && may_run_again && (marks & stopping) == 0;
+}
+
+COVEY_INLINE pending_stop actor_state::count_stop() const noexcept { return pending_stop(std::static_pointer_cast<actors>(m_home)); }
 
 COVEY_INLINE std::vector<turn_mark> marks_of(const actor_turn* innermost) {
     std::vector<turn_mark> marks;
@@ -239,7 +275,10 @@ COVEY_INLINE task<void> actor_state::wait_for_room() {
 
 COVEY_INLINE void actor_state::work(letter* first) noexcept {
     try {
-        if (call_service* const calls = m_home->calls()) return calls->run_detached(run(shared_from_this(), first), calls->root_context());
+        if (call_service* const calls = m_home->calls()) {
+            calls->records().note_actor_traffic();
+            return calls->run_detached(run(shared_from_this(), first), calls->root_context());
+        }
     } catch (const std::bad_alloc&) {
         // As if the messages had been lost.
     }
@@ -255,7 +294,9 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
     if (self->m_job != 0) context.job = self->m_job;
     if (next == nullptr) next = self->m_box.next(self->m_reader);
     for (unsigned n = 1; next != nullptr; next = self->m_box.next(self->m_reader), ++n) {
-        const bool is_over = self->has_ended() || context.stop.stop_requested();
+        const bool is_dropped = self->has_ended() || self->discards();
+        if (is_dropped) self->note_dropped();
+        const bool is_over = is_dropped || context.stop.stop_requested();
         try {
             if (task<void> rest = next->open(*next, is_over ? nullptr : self.get())) {
                 turn.number = self->begin_turn();
@@ -267,6 +308,14 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
             self->told_failed();
         }
     }
+}
+
+COVEY_INLINE void actor_state::note_dropped() const noexcept {
+    actors& home = all_at(*m_home);
+    home.note_dropped();
+    call_service* const calls = home.calls();
+    if (calls == nullptr || home.is_job_ending()) return;  // one warning then counts them all
+    calls->records().told.add(calls->env(), "a caller", concat({"a method of ", demangle(m_type.name())}), {}, "the actor has ended");
 }
 
 COVEY_INLINE void actor_state::told_failed() const noexcept {

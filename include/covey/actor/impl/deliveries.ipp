@@ -4,6 +4,7 @@
 #include <covey/core/detail/process_limits.hpp>
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 
 namespace covey::detail {
@@ -32,7 +33,7 @@ COVEY_INLINE deliveries::conversation& deliveries::find(const delivery_number& c
 COVEY_INLINE deliveries::verdict deliveries::arrive(const delivery_number& call, time_point now) {
     conversation& c = find(call, now);
     c.heard = now;
-    std::erase_if(c.begun, [&](const auto& each) { return each.first < call.first_open && each.second; });
+    for (auto at = c.begun.begin(); at != c.begun.end() && at->first < call.first_open;) at = at->second ? c.begun.erase(at) : std::next(at);
     c.next = std::max(c.next, call.first_open);
     while (c.begun.contains(c.next)) ++c.next;
     const auto at = c.begun.find(call.number);
@@ -47,8 +48,19 @@ COVEY_INLINE deliveries::verdict deliveries::arrive(const delivery_number& call,
 COVEY_INLINE void deliveries::finish(const delivery_number& call, method_outcome how) {
     const auto known = m_all.find(call.sender);
     if (known == m_all.end()) return;
+    known->second.abandoned.erase(call.number);
     const auto at = known->second.begun.find(call.number);
     if (at != known->second.begun.end()) at->second = std::move(how);
+}
+
+COVEY_INLINE std::uint64_t deliveries::next_of(std::uint64_t sender) const noexcept {
+    const auto known = m_all.find(sender);
+    return known != m_all.end() ? known->second.next : 0;
+}
+
+COVEY_INLINE bool deliveries::is_abandoned(const delivery_number& call) const noexcept {
+    const auto known = m_all.find(call.sender);
+    return known != m_all.end() && known->second.abandoned.contains(call.number);
 }
 
 COVEY_INLINE const method_outcome* deliveries::answer(const delivery_number& call) const noexcept {

@@ -4,6 +4,7 @@
 #include <covey/sched/detail/processor.hpp>
 
 #include <algorithm>
+#include <mutex>
 
 namespace covey::detail {
 
@@ -43,7 +44,10 @@ COVEY_INLINE letter* actor_mailbox::next(letter_reader& reader) noexcept {
         auto& found = *reinterpret_cast<letter*>(reader.from->at(reader.at));
         reader.at += found.bytes;
         ++reader.count;
-        if (found.open != nullptr) return &found;
+        if (found.open != nullptr) {
+            reader.unread.store(reader.unread.load(std::memory_order_relaxed) - 1, std::memory_order_relaxed);
+            return &found;
+        }
         if (written_letter<std::shared_ptr<actor_place>>::take(found)->grant()) return nullptr;
     }
 }
@@ -57,6 +61,16 @@ COVEY_INLINE void actor_mailbox::gather(const letter_reader& reader) noexcept {
     for (int i = 0; i < pauses; ++i) pause();
 }
 
+COVEY_INLINE bool actor_mailbox::is_taken() noexcept {
+    const std::lock_guard lock(m_lock);
+    return m_is_taken;
+}
+
+COVEY_INLINE std::size_t actor_mailbox::backlog(const letter_reader& reader) noexcept {
+    const std::lock_guard lock(m_lock);
+    return std::size_t{m_letters} + reader.unread.load(std::memory_order_relaxed);
+}
+
 COVEY_INLINE bool actor_mailbox::take_all(letter_reader& reader) noexcept {
     m_lock.lock();
     letter_block* const all = std::exchange(m_first, nullptr);
@@ -64,7 +78,12 @@ COVEY_INLINE bool actor_mailbox::take_all(letter_reader& reader) noexcept {
     m_last = nullptr;
     m_is_taken = all != nullptr;
     // Others may have the turn as soon as this is unlocked.
-    if (all != nullptr) reader = {all, sizeof(letter_block), 0};
+    if (all != nullptr) {
+        reader.from = all;
+        reader.at = sizeof(letter_block);
+        reader.count = 0;
+        reader.unread.store(letters, std::memory_order_relaxed);
+    }
     m_lock.unlock();
     if (letters != 0) m_room.release(letters);
     return all != nullptr;

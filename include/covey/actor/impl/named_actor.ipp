@@ -64,11 +64,26 @@ COVEY_INLINE std::shared_ptr<event> named_actor::next_change() {
 
 COVEY_INLINE void named_actor::has_changed() noexcept {
     std::shared_ptr<event> change;
+    decltype(m_early) early;
     {
         const std::lock_guard lock(m_mutex);
         change.swap(m_change);
+        early.swap(m_early);
     }
     if (change != nullptr) change->set();
+    for (const auto& each : early) each.second->set();
+}
+
+COVEY_INLINE void named_actor::wake_next_call(std::uint64_t sender) noexcept {
+    std::shared_ptr<event> change;
+    decltype(m_early)::node_type next;
+    {
+        const std::lock_guard lock(m_mutex);
+        change.swap(m_change);
+        next = m_early.extract(std::pair(sender, m_calls.next_of(sender)));
+    }
+    if (change != nullptr) change->set();
+    if (next) next.mapped()->set();
 }
 
 template <class Edit>
@@ -282,6 +297,12 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         check_held();
         if (m_record->plan.replicas != 0) check_generation(generation);
         check_lease();
+        if (m_instance->discards()) m_instance->throw_discarded();
+        if (m_calls.is_abandoned(call)) {
+            how = {method_outcome::outcome::refusal, static_cast<std::uint16_t>(errc::link_lost), "its caller has abandoned the call", {}};
+            m_calls.finish(call, how);
+            co_return;
+        }
         fails = m_record->plan.fails_on_exception && has_own_turn && kind != method_kind::reads_beside;
         m_used = now;
     }
@@ -377,6 +398,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             is_out_of_order = is_ready && is == verdict::early;
             if (is == verdict::given_up)
                 throw refusal(errc::link_lost, "an actor call arrived after its caller had abandoned it", m_record->held.holder);
+            // A message without a method takes the place of a cancelled call. If that call is still queued, it does not run.
+            if (is == verdict::runs && type == nullptr) m_calls.abandon(call);
             if (is == verdict::answered && kind == method_kind::changes) {
                 how = *m_calls.answer(call);
                 break;
@@ -385,6 +408,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             generation = m_generation;
             if (runs) {
                 place = m_instance->enter();
+            } else if (is_out_of_order) {
+                change = m_early.try_emplace(std::pair(call.sender, call.number), std::make_shared<event>()).first->second;
             } else {
                 change = next_change();
             }
@@ -399,7 +424,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
         }
     }
     if (runs) {
-        has_changed();  // who comes next may stand in line
+        wake_next_call(call.sender);
         try {
             if (place != nullptr) has_own_turn = co_await m_instance->wait(std::move(place), true);
         } catch (const refusal& e) {

@@ -42,6 +42,11 @@ COVEY_INLINE std::uint64_t named_handle::begin() {
     return m_next++;
 }
 
+COVEY_INLINE std::uint64_t named_handle::next_number() const {
+    const std::lock_guard lock(m_mutex);
+    return m_next;
+}
+
 COVEY_INLINE void named_handle::close(std::uint64_t number) {
     const std::lock_guard lock(m_mutex);
     m_open.erase(number);
@@ -191,20 +196,25 @@ COVEY_INLINE task<void> named_call::fill_gap(named_call call) {
 inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> call) {
     std::string why;
     std::string type;
+    call_service& calls = calls_of(co_await get_context());
     try {
         co_await std::move(call);
     } catch (const std::exception& e) {
         why = e.what();
         type = current_exception_type();
+        if (dynamic_cast<const error*>(&e) != nullptr) actors_of(calls)->note_dropped();  // it is not the method's exception
     } catch (const stopped&) {}
+    calls.records().note_actor_traffic();
+    to->home()->end_tell();
     to->room().release();
     if (why.empty()) co_return;
-    call_service& calls = calls_of(co_await get_context());
     calls.records().told.add(calls.env(), "this peer", concat({"a method of the actor \"", to->name(), "\""}), type, why);
 }
 
 COVEY_INLINE void run_told(const std::shared_ptr<named_handle>& to, task<void> call) {
-    run_beside(*to, run_told_here(to, std::move(call)));
+    task<void> running = run_told_here(to, std::move(call));
+    to->home()->begin_tell();
+    run_beside(*to, std::move(running));
 }
 
 COVEY_INLINE std::shared_ptr<named_handle> read_named(const std::string& name) {
@@ -220,7 +230,19 @@ COVEY_INLINE semaphore& room_of(named_handle& to) noexcept { return to.room(); }
 COVEY_INLINE void run_beside(named_handle& to, task<void> t) {
     if (!to.home()->run(std::move(t))) throw error(errc::shut_down, "this peer has left the mesh");
 }
-COVEY_INLINE task<void> end_named(std::shared_ptr<named_handle> to) { return names::end(to->home(), to->name()); }
+COVEY_INLINE task<void> end_named(std::shared_ptr<named_handle> to) {
+    const task_context& caller = co_await get_context();
+    // A stop has no number, and would overtake the one-way messages. A method of the actor cannot wait for those behind it.
+    if (caller.turn == nullptr) {
+        const time_point limit = after(calls_of(caller).env().now(), named_handle::patience);
+        const std::uint64_t number = to->next_number();
+        const auto has_earlier_tells = [&] {
+            return to->room().available() < named_handle::told_most && to->number_of(number).first_open < number;
+        };
+        while (has_earlier_tells() && caller.scheduler->now() < limit) co_await schedule_after(std::chrono::milliseconds(1));
+    }
+    co_await names::end(to->home(), to->name());
+}
 COVEY_INLINE bool named_call::is_asked_here() const noexcept { return m_asked == m_to->home()->self(); }
 
 }  // namespace covey::detail

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/actor/detail/actors.hpp>
 #include <covey/actor/detail/pool_driver.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/crash.hpp>
@@ -313,6 +314,8 @@ COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, ins
         m_changed.set();
     }
     const actor_end end = co_await state->actor->terminated();
+    const task_context& here = co_await get_context();
+    if (actors_of(calls_of(here))->is_job_ending()) co_await state->retired.wait();  // the job has stopped it: start no replacement
     const std::lock_guard lock(m_mutex);
     state->has_ended = end.why != actor_end::reason::unreachable;
     note_loss(*state);

@@ -85,6 +85,8 @@ public:
             look(call.m_function, call.m_begun, false);
         });
     }
+    /// Returns the number of one-way messages to actors that were sent and have not finished.
+    std::size_t unanswered_ordered_tells() const noexcept;
     /// Sends waiting calls while there are slots and room.
     void pump() noexcept;
 
@@ -97,6 +99,7 @@ private:
     struct slot {
         std::uint32_t generation = 0;
         bool taken = false;
+        bool is_ordered_tell = false;
         outgoing_call* call = nullptr;  // null while taken: nobody waits any more, but it is not answered yet
     };
     /// Large values that are coming: of a call that was made, or of an answer to one.
@@ -162,7 +165,7 @@ private:
     bool send(outgoing_call& call, std::uint32_t index, std::uint32_t generation);
     void sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation);
     /// The end of a call that was told, once it is sent. False: it has ended otherwise.
-    bool end_told(outgoing_call& call, std::uint32_t index);
+    bool end_told(outgoing_call& call, std::uint32_t index, bool is_ordered);
     void not_sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation, std::exception_ptr why) noexcept;
     // Large values (impl/channel_parts.ipp), for the reading thread.
     std::uint64_t take_parted_bytes(const wire::frame_header& h, bytes_view& body);

@@ -28,6 +28,7 @@ struct call_records {
     serving_count serving;
     std::atomic<bool> refuses{false};       ///< all calls of others from now on, for this peer is about to end
     std::atomic<bool> leaves{false};        ///< this peer hands over what it has, and begins nothing that lasts
+    std::atomic<bool> has_actor_traffic{false};  ///< a one-way message to an actor was sent or begun since this was cleared
     std::atomic<std::size_t> asked_for{0};  ///< of those, calls that this peer has asked for
     std::atomic<std::uint64_t> retries{0};  ///< attempts after the first, of calls made here
     call_scheduler* placement = nullptr;    ///< the peer's own; it lives as long as it serves anything
@@ -45,6 +46,9 @@ struct call_records {
     std::atomic<time_point> leave_by{never};  ///< when the drain hooks must have ended
     stop_source eviction;                     ///< requested when this peer is leaving and has no more time for calls
 
+    void note_actor_traffic() noexcept {
+        if (!has_actor_traffic.load()) has_actor_traffic.store(true);
+    }
     /// The span of a call within another; without one, the first of a trace if spans are kept, else none.
     trace_context span_within(const trace_context* parent, scheduler& random) const noexcept {
         if (parent != nullptr) return parent->child(random);

@@ -13,6 +13,8 @@ public:
     virtual bool try_start() noexcept = 0;
     /// Ends when the call may be queued again. The gate must outlive the task.
     virtual task<void> wait() = 0;
+    /// Called when the call is in a link's buffer, also for calls with a target. Must not block.
+    virtual void on_sent() noexcept {}
 
 protected:
     ~start_gate() = default;

@@ -105,15 +105,23 @@ COVEY_INLINE std::uint32_t call_channel::take_slot(outgoing_call& call) noexcept
 
 COVEY_INLINE bool call_channel::send_in_slot(outgoing_call& call, std::uint32_t index, std::uint32_t generation) {
     if (!send(call, index, generation)) return false;
-    if (!call.m_is_told || !end_told(call, index)) sent(call, index, generation);
+    const bool is_ordered = call.on_sent();
+    if (is_ordered && call.m_is_told) m_records->note_actor_traffic();
+    if (!call.m_is_told || !end_told(call, index, is_ordered)) sent(call, index, generation);
     return true;
 }
 
-COVEY_INLINE bool call_channel::end_told(outgoing_call& call, std::uint32_t index) {
+COVEY_INLINE std::size_t call_channel::unanswered_ordered_tells() const noexcept {
+    const std::lock_guard lock(m_mutex);
+    return static_cast<std::size_t>(std::count_if(m_slots.begin(), m_slots.end(), [](const slot& s) { return s.is_ordered_tell; }));
+}
+
+COVEY_INLINE bool call_channel::end_told(outgoing_call& call, std::uint32_t index, bool is_ordered) {
     {
         const std::lock_guard lock(m_mutex);
         if (call.m_phase.exchange(outgoing_call::phase::done, std::memory_order_relaxed) == outgoing_call::phase::done) return false;
         m_slots[index].call = nullptr;  // and taken until it is answered
+        m_slots[index].is_ordered_tell = is_ordered;
     }
     call.complete();
     return true;
@@ -159,6 +167,7 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
 
 COVEY_INLINE void call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
+    m_slots[index].is_ordered_tell = false;
     m_slots[index].call = nullptr;
     (index < m_credit ? m_free : m_free_control).push_back(index);
 }

@@ -185,6 +185,13 @@ COVEY_INLINE void call_service::close(const std::string& text) {
     if (m_state->records->placement != nullptr) m_state->records->placement->close();
 }
 
+COVEY_INLINE std::size_t call_service::unanswered_ordered_tells() const {
+    const std::lock_guard lock(m_state->mutex);
+    std::size_t count = 0;
+    for (const auto& channel : m_state->channels) count += channel->unanswered_ordered_tells();
+    return count;
+}
+
 COVEY_INLINE bool call_service::wait_served(duration limit) { return m_state->records->serving.wait_none(limit); }
 
 COVEY_INLINE void call_service::keep_spans(std::string name, std::size_t spans_max) {

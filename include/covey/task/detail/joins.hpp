@@ -1,6 +1,7 @@
 // Joins of tasks: of a fixed number of any types, or of any number of one type.
 #pragma once
 
+#include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/task.hpp>
 
 #include <array>
@@ -38,7 +39,7 @@ private:
 template <class... Ts>
 class tuple_join {
 public:
-    explicit tuple_join(task<Ts>&&... tasks) noexcept : m_children{tasks.release().address()...} {}
+    explicit tuple_join(task<Ts>&&... tasks) noexcept : m_children{tasks.release_marked()...} {}
     tuple_join(tuple_join&& other) noexcept : m_children(std::exchange(other.m_children, {})) {}
 
     bool await_ready() const noexcept { return false; }
@@ -63,10 +64,16 @@ private:
     // Part of the coroutine, where all it writes to lies at constant distances from the frame.
     [[gnu::always_inline]] std::coroutine_handle<> run(std::coroutine_handle<> parent, const task_context& context,
                                                        std::uint32_t flags) noexcept {
+        if (has_ordered_child(std::make_integer_sequence<std::uint32_t, count>())) [[unlikely]]
+            submit_frames(m_children.data(), count, context);
         m_join.make(m_children.data(), count, count, parent, context);
         adopt_all(std::make_integer_sequence<std::uint32_t, count>(), parent, flags);
         m_join->start(count);
         return std::coroutine_handle<>::from_address(std::exchange(m_children[0], nullptr));  // they own themselves now
+    }
+    template <std::uint32_t... I>
+    [[gnu::always_inline]] bool has_ordered_child(std::integer_sequence<std::uint32_t, I...>) const noexcept {
+        return has_order_mark(reinterpret_cast<void*>((reinterpret_cast<std::uintptr_t>(m_children[I]) | ...)));
     }
     template <std::uint32_t... I>
     [[gnu::always_inline]] void adopt_all(std::integer_sequence<std::uint32_t, I...>, std::coroutine_handle<> parent,
@@ -75,7 +82,7 @@ private:
         (m_join->adopt(order[I], I, I + 1 == count, order[I + 1], &std::get<I>(m_values), flags), ...);
     }
     COVEY_NOINLINE void destroy() noexcept {
-        for (void* child : m_children) std::coroutine_handle<>::from_address(child).destroy();
+        for (void* child : m_children) std::coroutine_handle<>::from_address(without_order_mark(child)).destroy();
     }
 
     std::array<void*, count> m_children;  // frames; the first is null once they have been awaited
@@ -163,6 +170,13 @@ private:
         void* const* const children = reinterpret_cast<void* const*>(m_tasks.data());
         const auto count = static_cast<std::uint32_t>(m_tasks.size());
         m_values.resize(count);
+        for (task<T>& each : m_tasks) {
+            if (!has_order_mark(each.marked_frame())) [[likely]]
+                continue;
+            void* frame = each.release_marked();
+            submit_frames(&frame, 1, context);
+            each = task<T>(task<T>::handle_type::from_address(frame));
+        }
         m_join.make(children, count, count, parent, context);
         const std::uint32_t last = count - 1;
         for (std::uint32_t i = 0; i < last; ++i) m_join->adopt(children[i], i, false, children[i + 1], m_values.place(i), flags);

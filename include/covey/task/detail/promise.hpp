@@ -17,6 +17,17 @@
 namespace covey::detail {
 
 class join;
+class order_ticket;
+
+// NOLINTBEGIN(performance-no-int-to-ptr)
+/// A task marks the address of its frame if it has an order_ticket, so that other tasks need no field for that. @{
+inline bool has_order_mark(const void* frame) noexcept { return (reinterpret_cast<std::uintptr_t>(frame) & 1) != 0; }
+inline void* with_order_mark(void* frame) noexcept { return reinterpret_cast<void*>(reinterpret_cast<std::uintptr_t>(frame) | 1); }
+inline void* without_order_mark(void* frame) noexcept {
+    return reinterpret_cast<void*>(reinterpret_cast<std::uintptr_t>(frame) & ~std::uintptr_t{1});
+}
+/// @}
+// NOLINTEND(performance-no-int-to-ptr)
 
 /// The part of a task's promise that does not depend on its type.
 ///
@@ -57,6 +68,11 @@ public:
         m_value = value;
         m_index_and_flags = flags;
     }
+
+    /// Only before it starts, and only if its task has the order mark. @{
+    void set_ticket(order_ticket* ticket) noexcept { m_value = ticket; }
+    order_ticket* ticket() const noexcept { return static_cast<order_ticket*>(m_value); }
+    /// @}
 
     /// Resumed by code that expects to be returned to only afterwards: the loop of resume_work is below that on the stack.
     static constexpr std::uint32_t foreign_caller = 16;

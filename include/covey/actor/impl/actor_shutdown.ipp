@@ -1,0 +1,71 @@
+// One peer's part in finishing the actors at the end of a job.
+#pragma once
+
+#include <covey/actor/detail/actor_home.hpp>
+#include <covey/actor/detail/actor_state.hpp>
+#include <covey/actor/detail/actors.hpp>
+#include <covey/actor/detail/name_calls.hpp>
+#include <covey/actor/detail/named_actor.hpp>
+#include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/records.hpp>
+
+#include <memory>
+#include <string>
+#include <utility>
+
+namespace covey::detail {
+
+/// `name` is empty for an actor without one.
+inline task<void> stop_at_job_end(std::shared_ptr<actor_state> actor, std::string name, pending_stop pending) {
+    static_cast<void>(pending);
+    if (name.empty()) {
+        co_await stop_here(std::move(actor));
+    } else {
+        static_cast<void>(co_await end_held(std::move(name)));
+    }
+}
+
+inline shutdown_report apply_to_actor(call_service& calls, const shutdown_step& step, const std::shared_ptr<actor_state>& actor,
+                                      const std::string& name) {
+    if (step.discards) actor->discard_messages();
+    if (actor->awaits_stop() && step.stop_class == actor->type().name()) {
+        actor->set_stopping();
+        calls.services().spawn(stop_at_job_end(actor, name, pending_stop(actors_of(calls))));
+    }
+    shutdown_report state;
+    state.running = actor->is_busy() ? 1 : 0;
+    state.queued = actor->backlog();
+    if (actor->awaits_stop()) {
+        state.unstopped = 1;
+        state.newest_time = actor->created_at();
+        state.newest_class = actor->type().name();
+    }
+    return state;
+}
+
+COVEY_INLINE shutdown_report apply_shutdown_step(call_service& calls, const shutdown_step& step) {
+    actors& local = *actors_of(calls);
+    const names& named = *names::of(calls);
+    local.begin_job_end();
+    shutdown_report report;
+    for (const std::shared_ptr<actor_state>& each : local.all()) {
+        if (!each->has_name()) report.add(apply_to_actor(calls, step, each, {}));
+    }
+    for (const std::shared_ptr<named_actor>& each : named.all_here()) {
+        const std::shared_ptr<const name_record> record = each->record();
+        if (each->is_over() || (step.has_survivors && record->plan.restarts != 0)) continue;
+        if (const std::shared_ptr<actor_state> instance = each->instance()) {
+            report.add(apply_to_actor(calls, step, instance, record->name));
+        } else {
+            ++report.running;  // it is starting
+        }
+    }
+    report.stopping = local.pending_stops();
+    report.queued += named.unanswered_tells() + calls.unanswered_ordered_tells();
+    report.dropped = local.dropped();
+    // Last, so that it covers what an actor did just before it was seen idle.
+    report.was_active = calls.records().has_actor_traffic.exchange(false);
+    return report;
+}
+
+}  // namespace covey::detail

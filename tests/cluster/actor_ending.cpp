@@ -1,0 +1,73 @@
+// What becomes of actors' messages and on_stop when a job of real processes ends.
+#include <cluster/process.hpp>
+
+#include <catch2/catch.hpp>
+
+#include <string>
+#include <utility>
+
+namespace covey_test_cluster_actor_ending {
+
+using covey_test::has;
+using covey_test::process;
+
+process finished_job(const std::string& mode, const std::string& where, const std::string& kind, const std::string& limit = "60s") {
+    process job = covey_test::peerd({"run", "-n", "3", "--threads", "2", covey_test::program("cluster_actor_ending"), mode, where, kind},
+                                    {"COVEY_ACTOR_END_TIMEOUT=" + limit});
+    CHECK(job.wait(covey_test::limit(std::chrono::seconds(30))) == 0);
+    return job;
+}
+
+/// Returns the number that follows `label`, or -1.
+int number_after(const std::string& text, const std::string& label) {
+    const std::size_t at = text.find(label);
+    return at == std::string::npos ? -1 : std::stoi(text.substr(at + label.size()));
+}
+
+int occurrences(const std::string& text, const std::string& part) {
+    int count = 0;
+    for (std::size_t at = text.find(part); at != std::string::npos; at = text.find(part, at + 1)) ++count;
+    return count;
+}
+
+TEST_CASE("at the end of a job, actors finish their messages and run on_stop once", "[cluster][actor]") {
+    const std::string mode = GENERATE("released", "held", "relay", "restartable", "stopped");
+    const std::string where = GENERATE("main", "worker");
+    const std::string kind = GENERATE("plain", "named");
+    const process job = finished_job(mode, where, kind);
+    CAPTURE(mode, where, kind, job.out(), job.err());
+    CHECK(number_after(job.out(), "sink stopped after ") == 100);
+    CHECK(occurrences(job.out(), "sink stopped") == 1);
+    CHECK(!has(job.err(), "warning"));
+}
+
+TEST_CASE("at the end of a job, a pool's instances stop and are not replaced", "[cluster][actor]") {
+    const process job = finished_job("pool", "main", "plain");
+    CAPTURE(job.out(), job.err());
+    CHECK(occurrences(job.out(), "sink stopped after 1\n") == 3);
+    CHECK(occurrences(job.out(), "sink stopped") == 3);
+    CHECK(!has(job.err(), "warning"));
+}
+
+TEST_CASE("messages that do not run before a job's time limit are counted", "[cluster][actor]") {
+    const std::string where = GENERATE("main", "worker");
+    const std::string kind = GENERATE("plain", "named");
+    const process job = finished_job("slow", where, kind, "2s");
+    CAPTURE(where, kind, job.out(), job.err());
+    const int ran = number_after(job.out(), "sink stopped after ");
+    CHECK(ran > 0);
+    CHECK(ran + number_after(job.err(), "messages dropped: ") == 100);
+}
+
+TEST_CASE("a method that never returns does not keep its job alive", "[cluster][actor]") {
+    const std::string where = GENERATE("main", "worker");
+    const std::string kind = GENERATE("plain", "named");
+    const process job = finished_job("stuck", where, kind, "500ms");
+    CAPTURE(where, kind, job.out(), job.err());
+    const int dropped = number_after(job.err(), "messages dropped: ");
+    CHECK(dropped == (where == "main" && kind == "plain" ? 100 : 101));  // a sender cannot tell that its first message has begun
+    CHECK(number_after(job.err(), "actors still in a method: ") == 1);
+    CHECK(number_after(job.err(), "actors that did not finish on_stop: ") == 1);
+}
+
+}  // namespace covey_test_cluster_actor_ending

@@ -1,0 +1,77 @@
+// A job that ends while its actors have work: `actor_ending MODE main|worker plain|named`. Each line of output is one thing that ran.
+#include <covey/actor/pool.hpp>
+#include <covey/actor/spawn_actor.hpp>
+#include <covey/run.hpp>
+
+#include <cstdio>
+#include <optional>
+#include <string>
+
+namespace {
+
+using covey::task;
+using namespace std::chrono_literals;
+
+void say(const std::string& line) {
+    std::puts(line.c_str());
+    std::fflush(stdout);
+}
+
+}  // namespace
+
+struct sink {
+    task<void> write(int milliseconds) {
+        co_await covey::schedule_after(std::chrono::milliseconds(milliseconds));
+        ++count;
+    }
+    void on_stop() const { say("sink stopped after " + std::to_string(count)); }
+    int count = 0;
+};
+
+struct relay {
+    explicit relay(covey::actor<sink> to) : next(std::move(to)) {}
+    task<void> pass(int milliseconds) const {
+        co_await covey::schedule_after(std::chrono::milliseconds(milliseconds));
+        co_await next.tell<&sink::write>(milliseconds);
+    }
+    task<void> on_stop() const { return pass(20); }
+    covey::actor<sink> next;
+};
+
+namespace {
+
+task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kept_pool, covey::actor<sink>* kept) {
+    const std::string mode = self.args()[1];
+    const bool is_on_main = self.args()[2] == "main";
+    covey::actor_options options;
+    options.target = is_on_main ? self.id() : self.members().back().id();
+    if (self.args()[3] == "named") options.name = "sink";
+    if (mode == "pool") {
+        covey::actor_pool_options sizes;
+        sizes.min_instances = sizes.max_instances = 3;
+        *kept_pool = co_await covey::spawn_pool<sink>(sizes);
+        for (const covey::actor<sink>& each : (*kept_pool)->instances()) co_await each.tell<&sink::write>(50);
+        co_return 0;
+    }
+    if (mode == "restartable") options.restarts = 1;
+    const covey::actor<sink> last = co_await covey::spawn_actor<sink>(options);
+    if (mode == "relay") {
+        const covey::peer_id other = is_on_main ? self.members().back().id() : self.id();
+        const covey::actor<relay> first = co_await covey::spawn_actor<relay>(covey::on(other), last);
+        for (int i = 0; i < 99; ++i) co_await first.tell<&relay::pass>(1);
+        co_return 0;
+    }
+    if (mode == "held") *kept = last;
+    if (mode == "stuck") co_await last.tell<&sink::write>(3'600'000);
+    for (int i = 0; i < 100; ++i) co_await last.tell<&sink::write>(mode == "slow" ? 100 : 2);
+    if (mode == "stopped") co_await last.stop();
+    co_return 0;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+    std::optional<covey::actor_pool<sink>> kept_pool;
+    covey::actor<sink> kept;
+    return covey::run(argc, argv, [&](covey::peer& self) { return run_job(self, &kept_pool, &kept); });
+}
