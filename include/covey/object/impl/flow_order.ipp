@@ -8,6 +8,7 @@
 #include <covey/object/detail/flow_order.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <map>
@@ -75,6 +76,7 @@ struct flow_lane {
     held_calls wanted, others;
     std::size_t members = 0;
     std::size_t queued = 0;     // released and not started; with a target, not finished
+    std::size_t computing = 0;  // calls with is_computing
     std::size_t producers = 0;  // released calls that may store
     std::uint64_t expected_bytes = 0;
     std::uint64_t released_sources = 0;
@@ -124,6 +126,7 @@ private:
     void make_ready(flow_node& node);
     void release(flow_node& node);
     void leave_lane(flow_node& node) noexcept;
+    void set_computing(flow_node& node, bool is_computing) noexcept;
     void release_all();
     void release_next(flow_lane& lane);
     void prefer_siblings(const flow_node& of);
@@ -163,6 +166,9 @@ inline std::size_t flow_order::queue_limit(const flow_lane& lane, const flow_nod
 
 inline bool flow_order::has_room(const flow_lane& lane, const flow_node& node) const noexcept {
     if (lane.queued >= queue_limit(lane, node)) return false;
+    // A call that fetches an input or stores its result leaves its worker free to start the next one. Without a bound, one slow fetch
+    // would start them all, and their results would appear together when it ends.
+    if (lane.computing >= 2 * queue_limit(lane, node)) return false;
     // Local workers take the newest call, so refilling the queue at once would keep the oldest, and its consumers, waiting.
     if (!node.reads_objects && !lane.queued_sources.empty() &&
         lane.released_sources - *lane.queued_sources.begin() >= 2 * queue_limit(lane, node))
@@ -281,6 +287,18 @@ inline void flow_order::make_ready(flow_node& node) {
     ++m_held;
 }
 
+inline void flow_order::set_computing(flow_node& node, bool is_computing) noexcept {
+    if (std::exchange(node.is_computing, is_computing) == is_computing) return;
+    if (is_computing) {
+        ++m_computing;
+        ++node.lane->computing;
+    } else {
+        COVEY_ASSERT(m_computing != 0 && node.lane->computing != 0);
+        --m_computing;
+        --node.lane->computing;
+    }
+}
+
 inline void flow_order::release(flow_node& node) {
     if (node.at == state::held) m_held -= node.lane->list_of(node).erase(&node);
     node.at = state::queued;
@@ -288,8 +306,7 @@ inline void flow_order::release(flow_node& node) {
     if (node.lane == nullptr) return;
     node.counts_as_queued = !(node.traits.target && node.traits.is_coroutine);  // that one may wait for anything, for any time
     node.lane->queued += node.counts_as_queued ? 1 : 0;
-    node.is_computing = node.traits.target && !node.traits.is_coroutine;
-    m_computing += node.is_computing ? 1 : 0;
+    set_computing(node, node.traits.target && !node.traits.is_coroutine);
     m_active_consumers += node.reads_objects ? 1 : 0;
     if (!node.traits.may_store) return;
     if (!node.reads_objects && !node.traits.target) node.lane->queued_sources.insert(node.source_number = ++node.lane->released_sources);
@@ -303,7 +320,7 @@ inline void flow_order::release(flow_node& node) {
 /// Undoes `release`.
 inline void flow_order::leave_lane(flow_node& node) noexcept {
     node.lane->leave_queue(node);
-    m_computing -= std::exchange(node.is_computing, false) ? 1 : 0;
+    set_computing(node, false);
     m_active_consumers -= node.reads_objects ? 1 : 0;
     node.lane->producers -= node.traits.may_store ? 1 : 0;
     node.lane->expected_bytes -= node.expected_bytes;
@@ -398,7 +415,7 @@ inline bool flow_order::try_start(flow_node& node) noexcept {
     } else {
         node.lane->leave_queue(node);
         node.at = state::running;
-        if (!node.traits.is_coroutine && !std::exchange(node.is_computing, true)) ++m_computing;
+        set_computing(node, !node.traits.is_coroutine);
         m_idle_ticks = 0;
     }
     update(lock);
