@@ -145,6 +145,7 @@ set_target_properties(cluster_stale_price PROPERTIES OUTPUT_NAME cluster_price L
 target_link_libraries(cluster_surroundings PRIVATE cluster_price ${CMAKE_DL_LIBS})
 target_link_options(cluster_surroundings PRIVATE LINKER:--enable-new-dtags)  # so that LD_LIBRARY_PATH comes first
 add_dependencies(cluster_surroundings cluster_stale_price)
+include(cluster/libraries/factor.cmake)
 include(wire/libraries/libraries.cmake)
 include(serve/processes/processes.cmake)
 include(peerd/peerd.cmake)

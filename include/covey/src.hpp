@@ -60,6 +60,7 @@
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/left_out_peers.ipp>
 #include <covey/call/impl/link_room.ipp>
+#include <covey/call/impl/loaded_object.ipp>
 #include <covey/call/impl/local_call.ipp>
 #include <covey/call/impl/map.ipp>
 #include <covey/call/impl/map_driver.ipp>

@@ -4,98 +4,102 @@
 #include <covey/call/build.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/call/impl/build.ipp>
+#include <covey/call/impl/loaded_object.ipp>
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <mutex>
 #include <span>
 #include <vector>
 
-#include <link.h>
-#include <sys/stat.h>
+#include <sys/auxv.h>
 
 namespace covey::detail {
 
-/// An executable or shared library in this process.
-class loaded_object {
-public:
-    explicit loaded_object(const dl_phdr_info& info) noexcept : m_info(info) {}
-
-    std::string_view file_name() const noexcept { return without_folder(m_info.dlpi_name); }
-
-    bool contains(const void* address) const noexcept {
-        const auto offset = reinterpret_cast<std::uintptr_t>(address) - m_info.dlpi_addr;
-        return std::ranges::any_of(segments(),
-                                   [offset](const auto& each) { return each.p_type == PT_LOAD && offset - each.p_vaddr < each.p_memsz; });
-    }
-
-    /// Returns the file names of the libraries that it is linked to.
-    std::vector<std::string_view> needed() const {
-        const auto dynamic = std::ranges::find_if(segments(), [](const auto& each) { return each.p_type == PT_DYNAMIC; });
-        if (dynamic == segments().end()) return {};
-        // NOLINTBEGIN(performance-no-int-to-ptr): the loader gives addresses as numbers
-        const auto* const entries = reinterpret_cast<const ElfW(Dyn)*>(m_info.dlpi_addr + dynamic->p_vaddr);
-        std::uintptr_t strings = 0;
-        for (const auto* each = entries; each->d_tag != DT_NULL; ++each) {
-            if (each->d_tag == DT_STRTAB) strings = each->d_un.d_ptr;
-        }
-        if (strings < m_info.dlpi_addr) strings += m_info.dlpi_addr;  // not every loader relocates it
-        std::vector<std::string_view> names;
-        for (const auto* each = entries; each->d_tag != DT_NULL; ++each) {
-            if (each->d_tag == DT_NEEDED) names.push_back(without_folder(reinterpret_cast<const char*>(strings + each->d_un.d_val)));
-        }
-        // NOLINTEND(performance-no-int-to-ptr)
-        return names;
-    }
-
-    /// Returns its build id. Without one, a hash of the file, or only the size of a file that would delay the start.
-    std::string version() const {
-        constexpr off_t max_hashed_bytes = 32 << 20;
-        std::string id;
-        dl_phdr_info info = m_info;
-        read_build_id(&info, sizeof info, &id);
-        struct stat file{};
-        if (!id.empty() || ::stat(m_info.dlpi_name, &file) != 0) return id;
-        return file.st_size > max_hashed_bytes ? std::to_string(file.st_size) : hash_file(m_info.dlpi_name);
-    }
-
-private:
-    static std::string_view without_folder(std::string_view path) noexcept { return path.substr(path.rfind('/') + 1); }
-    std::span<const ElfW(Phdr)> segments() const noexcept { return {m_info.dlpi_phdr, m_info.dlpi_phnum}; }
-
-    dl_phdr_info m_info;
+/// A library that each host updates by itself, and that keeps its behaviour when it does.
+struct host_library {
+    std::string_view stem;       // its name up to ".so"
+    std::string_view version{};  // the start of a symbol version that it defines, which tells it from a user's library of that name
 };
+// clang-format off
+inline constexpr auto host_libraries = std::to_array<host_library>({
+    {"libc", "GLIBC_"}, {"libm", "GLIBC_"}, {"libmvec", "GLIBC_"}, {"libdl", "GLIBC_"}, {"librt", "GLIBC_"}, {"libpthread", "GLIBC_"},
+    {"libresolv", "GLIBC_"}, {"libutil", "GLIBC_"}, {"libanl", "GLIBC_"}, {"libnsl", "GLIBC_"},
+    {"libstdc++", "GLIBCXX_"}, {"libgcc_s", "GCC_"}, {"libatomic", "LIBATOMIC_"}, {"libgomp", "GOMP_"}, {"libc++"}, {"libc++abi"},
+    {"libssl", "OPENSSL_"}, {"libcrypto", "OPENSSL_"},
+    {"libcuda"}, {"libcudadebugger"}, {"libnvcuvid"}, {"libnvoptix"}, {"libnvidia-ml"}, {"libnvidia-cfg"}, {"libnvidia-encode"},
+    {"libnvidia-fbc"}, {"libnvidia-nvvm"}, {"libnvidia-opticalflow"}, {"libnvidia-ptxjitcompiler"}, {"libdrm"}, {"libdrm_amdgpu"},
+    {"libibverbs", "IBVERBS_"}, {"librdmacm", "RDMACM_"}, {"libmlx4", "MLX4_"}, {"libmlx5", "MLX5_"}, {"libefa", "EFA_"},
+    {"libfabric", "FABRIC_"}});
+// clang-format on
 
-/// A library belongs to the program if it has remote functions, or if the program links to it by a name without a version. Versioned
-/// ones such as libc.so.6 differ between hosts that are updated at different times, and keep their behaviour.
-inline std::uint64_t hash_program() {
-    std::vector<loaded_object> objects;
-    const auto add = [](dl_phdr_info* info, std::size_t, void* all) {
-        static_cast<std::vector<loaded_object>*>(all)->emplace_back(*info);
-        return 0;
-    };
-    ::dl_iterate_phdr(add, &objects);
+/// The folder does not matter: peerd ships copies of system libraries, and users install their own in system folders.
+inline bool is_host_library(const loaded_object& library) {
+    // The loader, which in musl is also the C library, and the code that the kernel maps.
+    if (library.contains(::getauxval(AT_BASE)) || library.contains(::getauxval(AT_SYSINFO_EHDR))) return true;
+    if (library.name().starts_with("ld") && library.defines_version("GLIBC_")) return true;  // AT_BASE is 0 if it was run as a program
+    const std::string_view stem = library.name().substr(0, library.name().find(".so"));
+    return std::ranges::any_of(host_libraries, [&](const host_library& each) {
+        return each.stem == stem && (each.version.empty() || library.defines_version(each.version));
+    });
+}
 
-    std::vector<const loaded_object*> own{&objects.front()};
-    const auto include_if = [&](auto is_own) {
-        const auto found = std::ranges::find_if(objects, is_own);
-        if (found != objects.end() && std::ranges::find(own, &*found) == own.end()) own.push_back(&*found);
-    };
+/// Returns true for what a library loads by itself according to the host's hardware or configuration: name services, character sets,
+/// OpenSSL and RDMA providers, parts of the GPU driver, and MKL's code for one kind of processor.
+inline bool is_host_plugin(const loaded_object& library) {
+    for (const std::string_view prefix : {"libnss_", "libnvidia-", "libmkl_"}) {
+        if (library.name().starts_with(prefix)) return true;
+    }
+    for (const std::string_view symbol : {"gconv_init", "OSSL_provider_init", "bind_engine", "fi_prov_ini"}) {
+        if (library.has_symbol(symbol)) return true;
+    }
+    return library.name().find("-rdmav") != std::string_view::npos;
+}
+
+/// Adds to `chosen` what they are linked to, directly or not, without passing through those for which `is_barred` holds.
+template <class Predicate>
+void add_linked_objects(std::vector<const loaded_object*>& chosen, const std::vector<loaded_object>& objects, Predicate is_barred) {
+    for (std::size_t i = 0; i < chosen.size(); ++i) {
+        for (const loaded_object& each : objects) {
+            if (chosen[i]->needs(each) && std::ranges::find(chosen, &each) == chosen.end() && !is_barred(each)) chosen.push_back(&each);
+        }
+    }
+}
+
+inline bool has_remote_function(const loaded_object& object) {
     const function_table& table = function_table::instance();
     for (std::uint32_t i = 0; i < table.size(); ++i) {
         const function_entry* const entry = table.at(i);
-        for (const void* const address : {static_cast<const void*>(entry), reinterpret_cast<const void*>(entry->address)})
-            include_if([address](const loaded_object& each) { return each.contains(address); });
+        if (object.contains(reinterpret_cast<std::uintptr_t>(entry)) || object.contains(reinterpret_cast<std::uintptr_t>(entry->address)))
+            return true;
     }
-    for (std::size_t i = 0; i < own.size(); ++i) {  // NOLINT(modernize-loop-convert): it grows
-        for (const std::string_view name : own[i]->needed()) {
-            if (name.ends_with(".so")) include_if([name](const loaded_object& each) { return each.file_name() == name; });
-        }
+    return false;
+}
+
+/// All loaded code belongs to the program, whether it is linked, preloaded or opened with dlopen, except the host's libraries and what
+/// only they use.
+inline std::uint64_t hash_program() {
+    const std::vector<loaded_object> objects = loaded_object::all();
+    std::vector<const loaded_object*> of_host, own{&objects.front()};
+    for (const loaded_object& each : std::span(objects).subspan(1)) {
+        if (is_host_library(each) || is_host_plugin(each)) of_host.push_back(&each);
     }
+    add_linked_objects(of_host, objects, [](const loaded_object&) { return false; });
+    for (const loaded_object& each : std::span(objects).subspan(1)) {
+        if (std::ranges::find(of_host, &each) == of_host.end() || has_remote_function(each)) own.push_back(&each);
+    }
+    add_linked_objects(own, objects, is_host_library);
+
     std::uint64_t hash = fnv1a(build_id());
-    for (const loaded_object* const library : std::span(own).subspan(1)) hash += fnv1a(library->version());
+    for (const loaded_object* const library : std::span(own).subspan(1)) hash += mix64(library->identity());
+    return hash;
+}
+
+inline std::uint64_t program_hash() {
+    static const std::uint64_t hash = hash_program();
     return hash;
 }
 
@@ -108,8 +112,7 @@ inline constinit build_claims all_build_claims;
 
 COVEY_INLINE build_claim::build_claim(std::string_view tag) {
     function_table::instance().freeze();
-    static const std::uint64_t program = hash_program();
-    const std::uint64_t hash = tag.empty() ? program : fnv1a(tag);
+    const std::uint64_t hash = tag.empty() ? program_hash() : fnv1a(tag);
     const std::lock_guard lock(all_build_claims.mutex);
     if (all_build_claims.count != 0 && hash != current())
         throw error(errc::bad_argument, "another peer of this process has a different build_tag; give all of them the same");
