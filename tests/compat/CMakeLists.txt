@@ -24,3 +24,9 @@ endfunction()
 covey_compat_test(hello covey::covey "hello from.*hello from.*hello from")
 covey_compat_test(counter covey::compiled "3000")
 covey_compat_test(failures covey "1 - 4.*100 answers, the last is 42")
+
+# Frozen at commit b5e6f32. GCC 12 warns of their arguments.
+covey_compat_test(temporaries covey::covey "forms, 0 wrong")
+if(TARGET covey::durable)
+  covey_compat_test(durable_temporaries covey::durable "results: 1 2 3 4 5 0 6 1 1 0 9 10 11 12 13 14 15 ")
+endif()

@@ -141,7 +141,7 @@ private:
                           (detail::is_stored_input<std::decay_t<Args>> || ...),
                       "covey: an argument does not convert to the parameter type of the actor's method");
         static_assert(method::signature::check());
-        static_assert(detail::are_not_braced<Args...>());
+        static_assert(require_safe_arguments<Args...>());
     };
 
     template <auto M>

@@ -91,7 +91,7 @@ public:
     template <auto M, class... Args>
         requires(method<M>::signature::template accepts<Args && ...>)
     auto call_with(call_options options, Args&&... args) const {
-        static_assert(detail::are_not_braced<Args...>());
+        static_assert(require_safe_arguments<Args...>());
         method<M>::signature::refuse_sliced(args...);
         auto values = detail::with_own_elements(typename method<M>::values(std::forward<Args>(args)...));
         const bool has_limit = options.deadline > duration::zero();
@@ -109,7 +109,7 @@ public:
         requires(!method<M>::signature::template accepts<Args && ...>)
     typename method<M>::call_type call_with([[maybe_unused]] call_options options, Args&&... args) const {
         if constexpr (detail::needs_futures<typename method<M>::signature, Args...>) {
-            static_assert(detail::are_not_braced<Args...>());
+            static_assert(require_safe_arguments<Args...>());
             auto send = [self = *this, options](auto&&... each) {
                 return self.template call_with<M>(options, std::forward<decltype(each)>(each)...);
             };
@@ -214,7 +214,7 @@ template <class T, class... Args>
     requires std::constructible_from<T, detail::constructor_argument<Args>...> &&
              (std::copy_constructible<detail::constructor_argument<Args>> && ...)
 task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
-    static_assert(detail::are_not_braced<Args...>());
+    static_assert(require_safe_arguments<Args...>());
     (wire::detail::refuse_sliced<detail::constructor_argument<Args>>(args), ...);
     auto make = detail::pooled<T>::factory(detail::constructor_argument<Args>(std::forward<Args>(args))...);
     return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));

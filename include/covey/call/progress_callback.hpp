@@ -73,7 +73,7 @@ public:
         requires(std::is_object_v<F> && !detail::stored_callback<F> && !std::is_same_v<std::remove_cv_t<F>, progress_callback> &&
                  std::is_invocable_v<F&, std::size_t>)
     progress_callback(F&& f, const detail::expression_lifetime& lifetime = detail::expression_lifetime()) noexcept {
-        static_assert(detail::callback_survives<F>(), "covey: name this closure first: GCC 12 destroys it twice");
+        static_assert(detail::is_not_temporary_closure<F, detail::callback_survives<F>()>());
         store([g = &f, id = lifetime.id](std::size_t done) {
             detail::expression_lifetime::require(id);
             (*g)(done);

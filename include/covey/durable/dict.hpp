@@ -33,29 +33,56 @@ public:
     }
 
     /// Returns the value, or nothing if the key is absent.
-    task<std::optional<Value>> get(checked_argument<Key> key) const {
-        return value_of(call({.what = op::get, .key = detail::encode<Key>(key)}));
-    }
+    task<std::optional<Value>> get(const Key& key) const { return value_of(call({.what = op::get, .key = detail::encode<Key>(key)})); }
     /// Sets the value, replacing any other.
-    task<void> put(checked_argument<Key> key, checked_argument<Value> value) const {
-        return detail::reply_ignored(write(op::put, key, value, std::nullopt));
-    }
+    task<void> put(const Key& key, const Value& value) const { return detail::reply_ignored(write(op::put, key, value, std::nullopt)); }
     /// Sets the value if the key is absent, and returns whether it did.
-    task<bool> insert(checked_argument<Key> key, checked_argument<Value> value) const {
-        return detail::reply_ok(write(op::exchange, key, value, std::nullopt));
-    }
+    task<bool> insert(const Key& key, const Value& value) const { return detail::reply_ok(write(op::exchange, key, value, std::nullopt)); }
     /// Sets the value if it is `expected`, and returns whether it did.
-    task<bool> replace(checked_argument<Key> key, checked_argument<Value> expected, checked_argument<Value> value) const {
+    task<bool> replace(const Key& key, const Value& expected, const Value& value) const {
         return detail::reply_ok(write(op::exchange, key, value, detail::encode<Value>(expected)));
     }
     /// Removes the key, and returns whether it was present.
-    task<bool> erase(checked_argument<Key> key) const {
-        return detail::reply_ok(call({.what = op::erase, .key = detail::encode<Key>(key)}));
-    }
+    task<bool> erase(const Key& key) const { return detail::reply_ok(call({.what = op::erase, .key = detail::encode<Key>(key)})); }
     /// Returns the number of keys.
     task<std::uint64_t> size() const { return detail::reply_number(m_items.call({.what = op::size})); }
     /// Returns all entries, in no particular order. They are read in pages of 1 MiB, between which other operations may run.
     task<std::vector<std::pair<Key, Value>>> items() const { return read_all(m_items); }
+
+    /// The operations above, with a warning of a temporary that GCC 12 may destroy twice. @{
+    template <std::convertible_to<const Key&> K = Key>
+        requires any_unsafe_argument<K> task<std::optional<Value>> get(K&& key)
+    const {
+        static_assert(check_arguments<K>());
+        return get(static_cast<const Key&>(std::forward<K>(key)));
+    }
+    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> V = Value>
+        requires any_unsafe_argument<K, V> task<void> put(K&& key, V&& value)
+    const {
+        static_assert(check_arguments<K, V>());
+        return put(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<V>(value)));
+    }
+    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> V = Value>
+        requires any_unsafe_argument<K, V> task<bool> insert(K&& key, V&& value)
+    const {
+        static_assert(check_arguments<K, V>());
+        return insert(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<V>(value)));
+    }
+    template <std::convertible_to<const Key&> K = Key, std::convertible_to<const Value&> E = Value,
+              std::convertible_to<const Value&> V = Value>
+        requires any_unsafe_argument<K, E, V> task<bool> replace(K&& key, E&& expected, V&& value)
+    const {
+        static_assert(check_arguments<K, E, V>());
+        return replace(static_cast<const Key&>(std::forward<K>(key)), static_cast<const Value&>(std::forward<E>(expected)),
+                       static_cast<const Value&>(std::forward<V>(value)));
+    }
+    template <std::convertible_to<const Key&> K = Key>
+        requires any_unsafe_argument<K> task<bool> erase(K&& key)
+    const {
+        static_assert(check_arguments<K>());
+        return erase(static_cast<const Key&>(std::forward<K>(key)));
+    }
+    /// @}
 
     /// Makes it serializable.
     template <class Archive>

@@ -59,15 +59,20 @@ public:
 
     /// Runs a step for each input, on all peers, and returns the results in order. Each result is recorded by itself.
     template <class Range, named_function Fn>
-        requires requires(const std::remove_reference_t<Range>& inputs) { inputs.begin() != inputs.end(); }
-    task<map_result<Fn>> map(std::string_view name, Range&& inputs,  // NOLINT(*-missing-std-forward)
-                             Fn /*function*/, const step_options& options = {}) const {
-        static_assert(check_arguments<Range>());
+        requires requires(const Range& inputs) { inputs.begin() != inputs.end(); }
+    task<map_result<Fn>> map(std::string_view name, const Range& inputs, Fn /*function*/, const step_options& options = {}) const {
         using function = detail::step_function<Fn::function>;
         static_assert(function::arity == 1, "covey: the function of a map takes one input");
         detail::step_request request = function::request(name, options);
-        for (const auto& input : std::as_const(inputs)) request.inputs.push_back(function::encode_arguments(input));
+        for (const auto& input : inputs) request.inputs.push_back(function::encode_arguments(input));
         return run_map<Fn>(m_steps, std::move(request));
+    }
+    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
+    template <any_unsafe_argument Range, named_function Fn>
+    task<map_result<Fn>> map(std::string_view name, Range&& inputs,  // NOLINT(*-missing-std-forward)
+                             Fn function, const step_options& options = {}) const {
+        static_assert(check_arguments<Range>());
+        return map(name, std::as_const(inputs), function, options);
     }
 
     /// Waits until `length` after the first run reached this step, by the system clock.
@@ -109,8 +114,18 @@ task<int> exit_code_of(task<void> body);
 /// Opens a workflow and awaits `body(workflow, args...)`, which returns task<void> or task<int>. Returns the exit code for main: 0 or the
 /// result of the body, or `exit_suspended` after printing why the job is suspended. Other exceptions pass through.
 template <class Body, class... Args>
-    requires std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...>
-task<int> run(const open_options& options, Body&& body, Args&&... args) {
+    requires(!(forwarded_argument<Args> || ...))
+&&std::invocable<std::decay_t<Body>&, workflow&, Args&...> task<int> run(const open_options& options, Body&& body, Args... args) {
+    static_assert(check_closure<Body>());
+    return workflow::supervise(workflow::open(options), [body = std::forward<Body>(body), ... args = std::move(args)](workflow& w) mutable {
+        return detail::exit_code_of(body(w, args...));
+    });
+}
+/// The same for `moved(x)`, and for a struct that GCC 12 may destroy twice.
+template <class Body, class... Args>
+    requires(forwarded_argument<Args> || ...)
+&&std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...> task<int> run(const open_options& options,
+                                                                                                       Body&& body, Args&&... args) {
     static_assert(check_closure<Body>() && check_arguments<Args...>());
     return workflow::supervise(workflow::open(options),
                                [body = std::forward<Body>(body), ... args = argument_value<std::decay_t<Args>>(std::forward<Args>(args))](

@@ -35,7 +35,7 @@ public:
     /// Runs the graph once. Throws the first error of any stage, as `actor::call` would, and cancels the rest of that run.
     template <std::convertible_to<In> Value = In>
     task<result_type> call(Value&& value) const {
-        static_assert(check_arguments<Value>());
+        static_assert(require_safe_arguments<Value>());
         wire::detail::refuse_sliced<In>(value);
         return run(checked(), std::optional<In>(std::in_place, std::forward<Value>(value)));
     }

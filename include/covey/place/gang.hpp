@@ -89,13 +89,19 @@ task<result<R>> result_of(task<R> t) {
 /// `std::vector<result<R>> each = co_await on_every(g, f, args...)`: calls f once at each place, all at the same time. Who
 /// fails hurts nobody else. Where f is to know its place: `remote(g.at(i), f, i, args...)`.
 template <class F, class... Args>
-auto on_every(const gang& g, const F& f, Args&&... args) {
-    static_assert(detail::are_not_braced<Args...>());
+auto on_every(const gang& g, const F& f, const Args&... args) {
     using value = remote_result<F, argument_value<Args>...>;
     std::vector<task<result<value>>> calls;
     for (std::size_t i = 0; i < g.size(); ++i)
         calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...)));
     return when_all(std::move(calls));
+}
+/// The same, with a warning of a temporary that GCC 12 may destroy twice.
+template <class F, class... Args>
+    requires any_unsafe_argument<Args...>
+auto on_every(const gang& g, const F& f, Args&&... args) {
+    static_assert(check_arguments<Args...>());
+    return covey::on_every(g, f, std::as_const(args)...);
 }
 
 }  // namespace covey

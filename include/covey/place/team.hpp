@@ -126,14 +126,19 @@ public:
     /// same time; only rank 0's state is looked at. Both must stay until this is awaited. If others are to take part, it throws errc::group_broken at all
     /// ranks, which the function should not catch: then it is called again, with them.
     template <class Group, class T>
-    task<void> commit(const Group& peers, T&& state) {
-        static_assert(detail::are_not_braced<T>());
+    task<void> commit(const Group& peers, const T& state) {
         const argument_value<T>& value = state;
         if constexpr (requires { peers.host(); }) {
             return commit_with(peers.host(), value);
         } else {
             return commit_with(peers, value);
         }
+    }
+    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
+    template <class Group, any_unsafe_argument T>
+    task<void> commit(const Group& peers, T&& state) {
+        static_assert(check_arguments<T>());
+        return commit(peers, std::as_const(state));
     }
 
 private:

@@ -1,6 +1,8 @@
 // What GCC 12 may be given in the expression of a co_await or co_yield, and moved(), which it may.
 #pragma once
 
+#include <covey/task/detail/argument_warnings.hpp>
+
 #include <type_traits>
 #include <utility>
 
@@ -8,8 +10,8 @@ namespace covey {
 
 namespace detail {
 
-// There it destroys the members of a braced closure or struct twice. No template can tell a braced temporary from what was moved, or a function's
-// result, which would be fine: all of them are refused, for an error says what to do and a string that is freed twice does not.
+// There it destroys the members of a braced closure or struct twice. No template can tell a braced temporary from a moved value or a
+// function's result, which are safe, so the checks report all of them.
 #if defined(__GNUC__) && !defined(__clang__) && __GNUC__ < 13 && !defined(COVEY_NO_ARGUMENT_CHECKS)
 /// `F` as a forwarding reference has it.
 template <class F>
@@ -25,12 +27,17 @@ template <class T>
 inline constexpr bool value_survives = true;
 #endif
 
-/// For the arguments of what is awaited, as forwarding references have them.
+/// Warns of arguments that GCC 12 may destroy twice, and returns true. `Args` are as forwarding references have them.
 template <class... Args>
 constexpr bool are_not_braced() noexcept {
-    static_assert((value_survives<Args> && ...),
-                  "covey: name this struct first: GCC 12 destroys a braced one twice. If it is named and large, "
-                  "write moved(x) for std::move(x)");
+    if constexpr (!(value_survives<Args> && ...)) warn_of_temporary_struct<Args...>();
+    return true;
+}
+
+/// Warns of the function object `F` unless it survives, and returns true.
+template <class F, bool Survives>
+constexpr bool is_not_temporary_closure() noexcept {
+    if constexpr (!Survives) warn_of_temporary_closure<F>();
     return true;
 }
 
@@ -55,7 +62,7 @@ struct unmoved<moved_value<T>> {
     using type = T;
 };
 
-/// A `const T&` parameter that refuses temporaries. The name shows in the compiler's message for a braced list.
+/// A `const T&` parameter that warns of temporaries. The name shows in the compiler's message for a braced list.
 template <class T>
 class name_this_struct_first {
 public:
@@ -78,26 +85,45 @@ constexpr detail::moved_value<T> moved(T& value) noexcept {
     return detail::moved_value<T>(value);
 }
 
-/// For a function whose result is awaited and that takes `Args&&...`: `static_assert(check_arguments<Args...>())` refuses the
-/// temporaries that GCC 12 would destroy twice, with a message that names `moved`.
+/// For a function whose result is awaited and that takes `Args&&...`: `static_assert(check_arguments<Args...>())` warns of the
+/// temporaries that GCC 12 may destroy twice, with a message that names `moved`.
 template <class... Args>
 constexpr bool check_arguments() noexcept {
     return detail::are_not_braced<Args...>();
 }
 
-/// The same for a function object that is taken as `F&&`.
-template <class F>
-constexpr bool check_closure() noexcept {
-    static_assert(detail::closure_survives<F>, "name this closure first: GCC 12 destroys it twice");
+/// As `check_arguments`, with an error instead of the warning. Adding it to a released function breaks correct programs.
+template <class... Args>
+constexpr bool require_safe_arguments() noexcept {
+    static_assert((detail::value_survives<Args> && ...),
+                  "covey: name this struct first: GCC 12 destroys a braced one twice. If it is named and large, "
+                  "write moved(x) for std::move(x)");
     return true;
 }
 
-/// The same for a parameter of a known type: it is `const T&`, or converts to it and refuses those temporaries.
+/// As `check_arguments`, for a function object that is taken as `F&&`.
+template <class F>
+constexpr bool check_closure() noexcept {
+    return detail::is_not_temporary_closure<F, detail::closure_survives<F>>();
+}
+
+/// The same for a parameter of a known type: it is `const T&`, or converts to it. On GCC 12 it may refuse a braced list.
 template <class T>
 using checked_argument = std::conditional_t<detail::value_survives<T>, const T&, detail::name_this_struct_first<T>>;
 
 /// The type that an argument `Arg&&` stands for, also if it is `moved(x)`.
 template <class Arg>
 using argument_value = typename detail::unmoved<std::remove_cvref_t<Arg>>::type;
+
+/// Holds if `check_arguments` would warn. It constrains an overload that takes `Args&&...` only to warn, so that the overload with
+/// `const T&` parameters still gets everything else, such as bit-fields and conversions.
+template <class... Args>
+concept any_unsafe_argument = !(detail::value_survives<Args> && ...);
+
+/// Holds if a by-value parameter would hide a temporary from `check_arguments`, or would not unwrap `moved(x)`. It separates an overload
+/// that takes `Arg&&` from one that takes a value.
+template <class Arg>
+concept forwarded_argument =
+    any_unsafe_argument<std::decay_t<Arg>> || !std::is_same_v<argument_value<std::decay_t<Arg>>, std::decay_t<Arg>>;
 
 }  // namespace covey
