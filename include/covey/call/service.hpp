@@ -218,6 +218,8 @@ public:
     std::size_t places_for(const call_options& options) const;
     std::size_t places_for(const detail::resource_request& what) const;
     /// @}
+    /// Returns the GPUs of this peer that the call or actor around a coroutine holds, as `context::gpus` does.
+    std::uint64_t gpus_held_by(const task_context& here);
     /// Threads of all members that `choose` would consider.
     std::size_t threads_in_reach(std::span<const peer_id> among = {}) const;
 

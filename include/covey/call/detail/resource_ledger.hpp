@@ -123,6 +123,8 @@ public:
     void remove_spawn(std::uint64_t id) noexcept;
     /// Returns the id and parent of each spawned call that is being awaited.
     std::vector<std::pair<std::uint64_t, std::uint64_t>> awaited_spawns() const;
+    /// Returns the GPUs of this holder, or of the nearest one on this peer that encloses it and has any, as bits.
+    std::uint64_t devices_within(std::uint64_t holder) const;
     /// As much as it has, free or not.
     bool has(const quantities& what) const;
     /// Returns what is free; for a nested call that includes the cores that are lent.

@@ -191,6 +191,17 @@ COVEY_INLINE std::vector<std::pair<std::uint64_t, std::uint64_t>> resource_ledge
     return all;
 }
 
+COVEY_INLINE std::uint64_t resource_ledger::devices_within(std::uint64_t holder) const {
+    const std::lock_guard lock(m_mutex);
+    for (std::size_t left = m_taken.size() + m_spawns.size(); holder != 0 && left != 0; --left) {
+        const auto at = std::find_if(m_taken.begin(), m_taken.end(), [holder](const resource_place* each) { return each->m_id == holder; });
+        if (at != m_taken.end() && (*at)->m_devices != 0) return (*at)->m_devices;
+        const auto spawned = m_spawns.find(holder);
+        holder = at != m_taken.end() ? (*at)->m_parent : spawned != m_spawns.end() ? spawned->second.first : 0;
+    }
+    return 0;
+}
+
 COVEY_INLINE void resource_ledger::fail_waiters_of(std::uint64_t parent, const quantities& needs) noexcept {
     resource_place* failed = nullptr;
     {

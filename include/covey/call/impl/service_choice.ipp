@@ -158,6 +158,10 @@ COVEY_INLINE bool call_service::should_wait_for(const detail::resource_request& 
     return what.may_come(all) || crashes.expects_replacement(what, m_env.now()) || (is_alone && !crashes.has_given_up());
 }
 
+COVEY_INLINE std::uint64_t call_service::gpus_held_by(const task_context& here) {
+    return records().resources.devices_within(here.ancestry.holder());
+}
+
 COVEY_INLINE std::size_t call_service::places_for(const call_options& options) const {
     const detail::request_ptr what = detail::request_of(options);
     return what == nullptr || what->needs.empty() ? 0 : places_for(*what);

@@ -31,6 +31,8 @@ private:
 
 /// Returns the printable name of a command's program.
 std::string name_of(const command_spec& spec);
+/// Sets CUDA_VISIBLE_DEVICES to the GPUs that the enclosing call holds, unless it holds none or the command sets that variable.
+void show_held_gpus(command_spec& spec, const task_context& here);
 /// Builds the image, if there is one, and returns how to start the command on this host.
 task<launch> prepare_launch(command_spec spec);
 /// Calls prepare_image without holding a worker. The caller's cancellation ends the build.

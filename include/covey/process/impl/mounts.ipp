@@ -123,6 +123,7 @@ task<prepared_image> await_image(image description) {
 }
 
 task<launch> prepare_launch(command_spec spec) {
+    show_held_gpus(spec, co_await get_context());
     if (spec.environment.empty()) co_return launch_of(std::move(spec), host_variables());
     check(spec);  // before the build
     const prepared_image prepared = co_await await_image(spec.environment);

@@ -49,21 +49,6 @@ task<void> hold([[maybe_unused]] std::shared_ptr<const void> resources, std::sha
     co_await on_io_thread(running->wait());
 }
 
-/// The call's GPUs are numbered among those that this peer sees.
-command with_gpus(command what, std::uint64_t gpus) {
-    constexpr const char* name = "CUDA_VISIBLE_DEVICES";
-    if (gpus == 0 || what.spec().variables.contains(name)) return what;
-    const char* const own = std::getenv(name);
-    std::string_view visible = own != nullptr ? own : "";
-    std::string chosen;
-    for (unsigned i = 0; i < 64; ++i) {
-        const std::string_view device = visible.substr(0, visible.find(','));
-        visible.remove_prefix(std::min(device.size() + 1, visible.size()));
-        if (((gpus >> i) & 1) != 0) chosen += (chosen.empty() ? "" : ",") + (device.empty() ? std::to_string(i) : std::string(device));
-    }
-    return what.variable(name, chosen);
-}
-
 }  // namespace
 
 void require_member(const context& call) {
@@ -73,13 +58,13 @@ void require_member(const context& call) {
 
 task<command_result> run_for_caller(context& call, command what) {
     require_member(call);
-    return process::try_run(with_gpus(std::move(what), call.gpus()));
+    return process::try_run(std::move(what));
 }
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<actor<process_actor>> start_for_caller(context& call, command what) {
     require_member(call);
-    task<launch> preparing = prepare_launch(with_gpus(std::move(what), call.gpus()).spec());
+    task<launch> preparing = prepare_launch(what.spec());
     launch prepared = co_await std::move(preparing);
     prepared.has_open_input = true;
     std::shared_ptr<child> started;
