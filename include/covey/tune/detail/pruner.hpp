@@ -3,6 +3,7 @@
 
 #include <covey/tune/detail/space.hpp>
 
+#include <deque>
 #include <functional>
 #include <limits>
 #include <queue>
@@ -43,12 +44,20 @@ public:
 private:
     bool fails_rung(progress& trial, std::int64_t step, double loss, bool has_survived);
     bool is_below_median(const progress& trial, std::int64_t step) const;
+    /// Returns true if the complete trials share so few steps that a median by exact step would be of few trials, or of none.
+    bool are_steps_irregular() const noexcept { return m_steps.size() >= 2 * m_longest_curve; }
+    /// Returns the median of the latest losses at or before a step, or NaN if fewer than half of the curves have begun by then.
+    double median_until(std::int64_t step) const;
+
+    static constexpr std::size_t max_curves = 256;
 
     scheduler m_how;
     direction m_goal;
     std::vector<order_statistic> m_rungs;
     std::unordered_map<std::int64_t, order_statistic> m_steps;
     std::size_t m_complete = 0;
+    std::deque<std::vector<measurement>> m_curves;  // the losses of the latest complete trials
+    std::size_t m_longest_curve = 0;
 };
 
 }  // namespace covey::tune::detail

@@ -42,20 +42,37 @@ bool pruner::fails_rung(progress& trial, std::int64_t step, double loss, bool ha
 bool pruner::is_below_median(const progress& trial, std::int64_t step) const {
     if (m_complete == 0 || m_complete < m_how.startup_trials || step < m_how.first_step) return false;
     if (std::isnan(trial.best_loss)) return true;
+    if (are_steps_irregular()) return trial.best_loss > median_until(step);
     const auto found = m_steps.find(step);
     if (found == m_steps.end()) return false;
     const order_statistic& losses = found->second;
     return trial.best_loss > (losses.size() % 2 == 1 ? losses.below_split() : std::midpoint(losses.below_split(), losses.above_split()));
 }
 
+double pruner::median_until(std::int64_t step) const {
+    std::vector<double> losses;
+    for (const std::vector<measurement>& curve : m_curves) {
+        const auto after = std::partition_point(curve.begin(), curve.end(), [step](const measurement& each) { return each.step <= step; });
+        if (after != curve.begin()) losses.push_back(std::prev(after)->value);
+    }
+    if (losses.empty() || 2 * losses.size() < m_curves.size()) return std::numeric_limits<double>::quiet_NaN();
+    std::sort(losses.begin(), losses.end());
+    return std::midpoint(losses[(losses.size() - 1) / 2], losses[losses.size() / 2]);
+}
+
 void pruner::on_complete(std::span<const measurement> reports) {
     if (m_how.kind != scheduler::method::median) return;
     ++m_complete;
+    std::vector<measurement> curve;
     for (const measurement& each : reports) {
         if (std::isnan(each.value)) continue;
         order_statistic& losses = m_steps[each.step];
         losses.add(as_loss(each.value, m_goal), losses.size() / 2 + 1);
+        curve.push_back({each.step, as_loss(each.value, m_goal)});
     }
+    m_longest_curve = std::max(m_longest_curve, curve.size());
+    if (!curve.empty()) m_curves.push_back(std::move(curve));
+    if (m_curves.size() > max_curves) m_curves.pop_front();
 }
 
 }  // namespace covey::tune::detail
