@@ -97,9 +97,17 @@ double loss_of(const trial_record& trial) {
     return loss;
 }
 
+/// What the calls of a study have done outside it.
+struct side_effects {
+    std::map<std::size_t, values> folders;  // by the call's number
+    std::map<values, std::size_t> trainings;
+    std::size_t unrecorded_trainings = 0;
+    bool has_warned = false;
+};
+
 /// Resumes a study and interleaves its trials, as the driver does. Returns all trials. Each reports before the dimension `late`.
 std::vector<trial_record> resume(const tune::options& how, const space& all, const std::vector<trial_record>& earlier,
-                                 std::size_t concurrency = 1, std::size_t late = SIZE_MAX) {
+                                 std::size_t concurrency = 1, std::size_t late = SIZE_MAX, side_effects* effects = nullptr) {
     std::vector<stored_trial> stored;
     stored.reserve(earlier.size());
     for (const trial_record& each : earlier) stored.push_back({each});
@@ -129,9 +137,15 @@ std::vector<trial_record> resume(const tune::options& how, const space& all, con
             if (!running.is_probe(mine->attempt) || !running.stops_probe_at(each.name)) continue;
             end = {outcome::type::stopped};
         }
+        if (effects != nullptr && end.kind == outcome::type::returned) {
+            effects->folders.try_emplace(mine->attempt.trial, values_of(mine->asked));
+            ++effects->trainings[values_of(mine->asked)];
+            effects->unrecorded_trainings += running.is_probe(mine->attempt) ? 1U : 0U;
+        }
         running.end(mine->attempt, end);
         calls.erase(mine);
     }
+    if (effects != nullptr) effects->has_warned = running.has_missed_change();
     return records(running);
 }
 
@@ -152,6 +166,7 @@ TEST_CASE("after random changes of a discrete space, every sampler tries exactly
             const bool runs_out = added == untried.size();
             how.trials = before + added + (is_grid && runs_out ? 5 : 0);
             const std::size_t late = random.below(2 * all.size());
+            how.find_appended = true;
             how.find_appended_late = late < all.size();
             trials = resume(how, all, trials, 1 + random.below(3), late);
             REQUIRE(trials.size() == before + added);
@@ -159,6 +174,56 @@ TEST_CASE("after random changes of a discrete space, every sampler tries exactly
             for (std::uint64_t changes = random.below(3); changes > 0; --changes) change(all, random, is_grid);
         }
     }
+}
+
+TEST_CASE("after random changes, each trial has its own files, and training is only repeated on request", "[tune][busy]") {
+    const tune::sampler sampler = GENERATE(tune::tpe(3), tune::random(), tune::grid());
+    const bool may_rerun = GENERATE(false, true);
+    for (std::uint64_t seed = 0; seed < seed_count(); ++seed) {
+        covey::random_source random(seed);
+        space all{{"a", random_range(random, false)}, {"b", random_range(random, false), random.chance(0.3) ? "2" : ""}};
+        const bool keeps_names = random.chance(0.5);
+        if (keeps_names) all[1].condition.clear();
+        std::vector<trial_record> trials;
+        side_effects effects;
+        for (int run = 0; run < 4; ++run) {
+            CAPTURE(seed, sampler.kind, may_rerun, run);
+            std::set<values> untried = enumerate(all, 0);
+            for (const trial_record& each : trials) untried.erase(values_of(each));
+            const std::size_t wanted = trials.size() + random.below(untried.size() + 1);
+            const tune::options how{.trials = wanted, .seed = seed, .sample = sampler, .find_appended = may_rerun};
+            effects.unrecorded_trainings = 0;
+            trials = resume(how, all, trials, 1 + random.below(3), SIZE_MAX, &effects);
+            for (const trial_record& each : trials) REQUIRE(effects.folders.at(each.number) == values_of(each));
+            if (may_rerun || keeps_names) REQUIRE(trials.size() == wanted);
+            // Only a removed parameter lets a probe get past its requests, and the user is told.
+            if (!may_rerun && effects.unrecorded_trainings != 0) REQUIRE((effects.has_warned && !keeps_names));
+            if (!may_rerun && keeps_names) REQUIRE(effects.trainings.size() == trials.size());
+            if (keeps_names) all[random.below(2)].range = random_range(random, false);
+            if (!keeps_names) change(all, random, false);
+        }
+    }
+}
+
+TEST_CASE("a parameter that follows a report is not probed by default", "[tune]") {
+    const temporary_directory folder;
+    const tune::options how{.sample = tune::grid()};
+    std::optional<saved_study> running(std::in_place, how, folder.file("study"));
+    while (!(*running)->is_done()) {
+        const attempt_id attempt = start(**running);
+        (*running)->suggest(attempt, "a", whole_range(1, 2));
+        (*running)->report(attempt, {1, 0});
+        (*running)->suggest(attempt, "b", whole_range(1, 2));
+        (*running)->end(attempt, returned(0));
+    }
+    running->save();
+    running.emplace(how, folder.file("study"));
+    const attempt_id probe = start(**running);
+    CHECK(probe.trial >= 1'000'000'000);
+    (*running)->suggest(probe, "a", whole_range(1, 2));
+    CHECK((*running)->stops_probe_at("a"));
+    (*running)->end(probe, {outcome::type::stopped});
+    CHECK((*running)->is_done());
 }
 
 /// Describes the trials as if they had run in this space, without the values that it lacks.
@@ -232,16 +297,16 @@ TEST_CASE("a parameter that was appended for only one value is found", "[tune]")
         CAPTURE(value);
         const space after{before[0], {"b", whole_range(1, 2), value}};
         std::vector<trial_record> trials = resume({.sample = tune::grid()}, before, {});
-        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
-        CHECK(resume({.sample = tune::grid(), .find_appended = false}, before, trials).size() == 3);
+        CHECK(resume({.sample = tune::grid(), .find_appended = true}, after, trials).size() == 5);
+        CHECK(resume({.sample = tune::grid()}, before, trials).size() == 3);
         for (trial_record& each : trials) each = {each.number, trial_state::failed, each.parameters};
-        CHECK(resume({.sample = tune::grid()}, after, trials).size() == 5);
+        CHECK(resume({.sample = tune::grid(), .find_appended = true}, after, trials).size() == 5);
     }
 
     space endless{before[0], {"rate", real_range(), "x"}};
     const std::vector<trial_record> earlier = resume({.trials = 20, .sample = tune::random()}, endless, {});
     endless.push_back({"decay", real_range(), GENERATE("y", "z")});
-    const std::vector<trial_record> later = resume({.trials = 60, .sample = tune::random()}, endless, earlier);
+    const std::vector<trial_record> later = resume({.trials = 60, .sample = tune::random(), .find_appended = true}, endless, earlier);
     CHECK(std::any_of(later.begin(), later.end(), [](const trial_record& each) { return each.find("decay") != nullptr; }));
 }
 
@@ -249,9 +314,9 @@ TEST_CASE("a parameter that was appended after a report is found", "[tune]") {
     const space before{{"a", choice_of({"x", "y", "z"})}};
     const std::vector<trial_record> trials = resume({.sample = tune::grid()}, before, {}, 1, 1);
     const dimension late{"b", whole_range(1, 2)};
-    CHECK(resume({.sample = tune::grid()}, {before[0], late}, trials, 1, 1).size() == 3 + 6);
+    CHECK(resume({.sample = tune::grid(), .find_appended = true}, {before[0], late}, trials, 1, 1).size() == 3 + 6);
     const space wider{{"a", choice_of({"w", "x", "y", "z"})}, late};
-    CHECK(resume({.sample = tune::grid(), .find_appended = false}, wider, trials, 1, 1).size() == 3 + 8);
+    CHECK(resume({.sample = tune::grid(), .find_appended = true}, wider, trials, 1, 1).size() == 3 + 8);
     const space conditional{before[0], {late.name, late.range, GENERATE("x", "y", "z")}};
     CHECK(resume({.sample = tune::grid(), .find_appended_late = true}, conditional, trials, 1, 1).size() == 3 + 2);
 }

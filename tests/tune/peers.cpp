@@ -189,10 +189,9 @@ TEST_CASE("a finished grid continues after its space has grown", "[tune]") {
     CHECK(search(2, false).trials().at(0).value() == 4);
     trainings = 0;
     const std::size_t size = search(2, false).trials().size();
-    CHECK(trainings == 4);  // the probes for an appended parameter
-    how.find_appended = false;
-    CHECK((search(2, false).trials().size() == size && trainings == 4));
+    CHECK(trainings == 0);
     how.find_appended = true;
+    CHECK((search(2, false).trials().size() == size && trainings == 4));  // the probes for an appended parameter
     CHECK(search(3, false).trials().size() == size + 2);
     CHECK(search(3, true).count(trial_state::complete) == size + 2 + 6);
     CHECK(count_files(path + ".checkpoints") == size + 2 + 6);

@@ -158,8 +158,9 @@ struct options {
     std::uint32_t retry_failed = 0;
     /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.
     duration time_limit{};
-    /// Whether a resumed study runs earlier configurations until their first report, to find parameters that were appended to them.
-    bool find_appended = true;
+    /// Whether a resumed study runs earlier trials again, under their own numbers, to find parameters that were appended or removed. Most
+    /// run until their first report.
+    bool find_appended = false;
     /// Whether it runs all complete ones to their end, to also find a parameter that follows a report for only some values.
     bool find_appended_late = false;
 };

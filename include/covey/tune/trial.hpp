@@ -58,7 +58,8 @@ public:
     trial(const trial&) = delete;
     trial& operator=(const trial&) = delete;
 
-    /// Returns its number in the study, from 0.
+    /// Returns its number in the study, from 0. A call that only shows a resumed study its parameters is no trial, and has a number from
+    /// 1,000,000,000.
     std::size_t number() const noexcept;
     /// Returns a seed for its own randomness, which depends only on the study's seed and on `number`.
     std::uint64_t seed() const noexcept;

@@ -17,6 +17,7 @@ struct stored_trial {
     measurement committed{};            ///< the step and value of `record.checkpoint`
     std::vector<double> unperturbed{};  ///< the donor's values, until the trial has trained with its own
     bool is_suspect = false;            ///< it runs in the study's process and has not committed since it began
+    std::vector<std::string> late_names{};  ///< the parameters that it asked for after a report
 };
 
 /// What has changed since the last call of `take_changes`. It must be stored atomically.
@@ -42,7 +43,7 @@ public:
     bool is_done();
     /// Starts no new trials from now on.
     void stop_growing() noexcept { m_limit = m_trials.size(); }
-    /// Returns true for an attempt that is no trial; see `survey`. It has the number of the next trial.
+    /// Returns true for an attempt that is no trial; see `survey`.
     bool is_probe(const attempt_id& attempt) const noexcept { return m_probe && m_probe->launch == attempt.launch; }
     /// Returns true if a probe should be stopped instead of being given this value.
     bool stops_probe_at(std::string_view name) const noexcept { return m_suggester.stops_probe_at(name); }
@@ -61,8 +62,10 @@ public:
     std::size_t size() const noexcept { return m_trials.size(); }
     const trial_record& operator[](std::size_t trial) const { return m_trials[trial].record; }
     std::size_t count(trial_state state) const noexcept { return m_counts[static_cast<std::size_t>(state)]; }
-    /// Returns true if the trial's latest launch has begun.
-    bool has_begun(std::size_t trial) const { return trial < size() ? m_trials[trial].epoch.has_value() : m_probe && m_probe->has_begun; }
+    /// Returns true if a launch that has not ended has begun.
+    bool has_begun(const attempt_id& attempt) const {
+        return is_probe(attempt) ? m_probe->has_begun : m_trials.at(attempt.trial).epoch.has_value();
+    }
     /// Returns true if the trial has lost its process so often that it should not share one.
     bool should_run_alone(std::size_t trial) const { return trial < size() && m_trials[trial].record.restarts >= 2; }
     /// Return the best complete trials by the first objective, and the latest failed ones. @{
@@ -71,6 +74,8 @@ public:
     /// @}
     /// Returns true if a new trial is sure to get an untried configuration.
     bool has_untried() const noexcept { return m_suggester.has_untried(); }
+    /// Returns true if configurations may have been left out, because only reruns could have found them.
+    bool has_missed_change() const noexcept { return m_suggester.has_missed_change(); }
     std::uint64_t operations() const noexcept { return m_suggester.operations(); }
 
     study_changes take_changes();

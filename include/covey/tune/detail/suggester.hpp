@@ -30,12 +30,14 @@ public:
     /// Learns from a finished trial.
     void finish(const trial_record& trial, bool is_this_run);
     /// Repeats the start and the suggestions of a trial of an earlier run.
-    void replay(const trial_record& trial);
+    void replay(const trial_record& trial, const std::vector<std::string>& late_names);
     /// Brings the untried configurations up to date with the space.
     void refresh(const trial_list& all);
 
-    /// Returns true if a probe must run before the next trial. See `survey` for this and the next four. @{
+    /// Returns true if a probe must run before the next trial. See `survey` for this and the next six. @{
     bool has_probe(const trial_list& all);
+    std::size_t probe_number() const { return m_survey.probe_number(); }
+    bool has_missed_change() const noexcept { return m_survey.has_missed_change(m_space); }
     double answer_probe(const std::string& name, const distribution& range) { return m_survey.answer(m_space, name, range, m_is_stale); }
     bool stops_probe_at(std::string_view name) const noexcept { return m_survey.stops_at(name); }
     bool report_probe() { return m_survey.report(m_space); }

@@ -108,7 +108,7 @@ private:
             thrown = std::current_exception();
         }
         const time_point now = m_calls.env().now();
-        const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt.trial); });
+        const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt); });
         if (now >= here.deadline)
             m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
         if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
@@ -209,6 +209,17 @@ private:
     std::optional<scope> m_reservation;
 };
 
+/// Says why a resumed study may have fewer trials than the user expects.
+void explain_end(const options& how, const study& ended, std::size_t earlier_trials) {
+    const std::string remedy = "set `find_appended`, which runs earlier trials again, or start a new study";
+    const bool is_stuck = ended.size() == earlier_trials && earlier_trials < how.trials && how.time_limit == duration::zero();
+    if (ended.has_missed_change()) {
+        warn("a parameter was appended or removed, and earlier trials still count as tried. To search their values again, " + remedy);
+    } else if (is_stuck && !how.quiet && !how.find_appended && !how.find_appended_late) {
+        warn("the grid has no untried configuration. If you have appended a parameter, or changed one that follows a report, " + remedy);
+    }
+}
+
 task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     check_options(how);
     if (how.ranks != 1 && !starts->start_team)
@@ -223,6 +234,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     const std::shared_ptr<coordinator> shared = co_await blocking(open);
     host.get<study_registry>()->add(run, shared);
 
+    const std::size_t earlier_trials = shared->with_study([](const study& state) { return state.size(); });
     std::optional<live_table> table;
     driver trials(host.calls(), how, std::move(*starts), shared, run);
     const auto close = [&] {
@@ -247,6 +259,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     }
     co_await blocking(close);
     shared->rethrow_failure();
+    shared->with_study([&](const study& state) { explain_end(how, state, earlier_trials); });
     results found = shared->to_results();
     const auto write = [&] { write_report(report, found); };
     if (!report.empty()) co_await blocking(write);

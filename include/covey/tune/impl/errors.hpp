@@ -5,6 +5,7 @@
 #include <covey/call/exception.hpp>
 #include <covey/storage/error.hpp>
 
+#include <cstdio>
 #include <exception>
 #include <string>
 
@@ -48,6 +49,9 @@ inline bool is_storage_outage(const std::exception_ptr& thrown) noexcept {
         return false;
     }
 }
+
+/// Tells the user something that the table does not show.
+inline void warn(const std::string& text) { std::fprintf(stderr, "covey: tune: %s\n", text.c_str()); }
 
 /// Returns the message, shortened to what a study stores.
 inline std::string describe(const std::exception_ptr& thrown) {

@@ -35,6 +35,10 @@ CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, don
     PRIMARY KEY (trial, position)) WITHOUT ROWID;
 )";
 
+/// Readers of format 1 need not know this table, and files need not have it.
+constexpr const char* create_late_parameters =
+    "CREATE TABLE IF NOT EXISTS late_parameters (trial INTEGER, name TEXT, PRIMARY KEY (trial, name)) WITHOUT ROWID";
+
 study_error file_error(const std::string& path, const std::string& why) { return study_error("tune: the study file " + path + " " + why); }
 
 std::exception_ptr sql_error(const std::string& path, int status, const char* message) {
@@ -71,6 +75,7 @@ public:
         read_header();
         read_trials();
         read_parameters();
+        read_late_names();
         read_values();
         for (const stored_trial& each : m_study.trials) check(each);
         return std::move(m_study);
@@ -136,6 +141,12 @@ private:
         }
     }
 
+    void read_late_names() {
+        if (query_integer(m_file, "SELECT count(*) FROM sqlite_master WHERE name = 'late_parameters'") == 0) return;
+        for (sqlite::statement row(m_file, "SELECT trial, name FROM late_parameters"); row.next();)
+            trial_of(row).late_names.push_back(row.text(1));
+    }
+
     void read_values() {
         for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
             require(!row.is_null(1), "results");
@@ -188,6 +199,7 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
         contents.trials = std::move(found.trials);
         sqlite::statement(file, "UPDATE study SET checkpoints = ?").run(contents.checkpoints);
     }
+    file.execute(create_late_parameters);
     file.execute("COMMIT; PRAGMA journal_mode = WAL");
     return file;
 }
@@ -211,6 +223,7 @@ struct database::state {
     void write_parameters(const stored_trial& changed) {
         constexpr double null = std::numeric_limits<double>::quiet_NaN();
         const std::size_t number = changed.record.number;
+        for (const std::string& each : changed.late_names) put_late_name.run(number, each);
         clear_parameters.run(number);
         clear_alternatives.run(number);
         for (std::size_t i = 0; i < changed.record.parameters.size(); ++i) {
@@ -228,6 +241,7 @@ struct database::state {
     sqlite::statement put_result{file, "REPLACE INTO results VALUES (?, ?, ?)"};
     sqlite::statement put_report{file, "REPLACE INTO reports VALUES (?, ?, ?)"};
     sqlite::statement put_donor{file, "REPLACE INTO donors VALUES (?, ?, ?, ?)"};
+    sqlite::statement put_late_name{file, "REPLACE INTO late_parameters VALUES (?, ?)"};
     sqlite::statement clear_parameters{file, "DELETE FROM parameters WHERE trial = ?"};
     sqlite::statement clear_alternatives{file, "DELETE FROM alternatives WHERE trial = ?"};
     sqlite::statement put_parameter{file, "INSERT INTO parameters VALUES (?, ?, ?, ?, ?, ?, ?, ?)"};

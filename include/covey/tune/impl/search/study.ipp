@@ -115,7 +115,7 @@ void study::replay(entry& trial) {
     ++m_counts[static_cast<std::size_t>(record.state)];
     trial.stored_reports = record.reports.size();
     if (!record.checkpoint.empty()) ++m_references[record.checkpoint];
-    m_suggester.replay(record);
+    m_suggester.replay(record, trial.late_names);
     for (const measurement& each : record.reports)
         m_pruner.should_prune(trial.progress, each, record.state != trial_state::pruned || &each != &record.reports.back());
 
@@ -134,7 +134,7 @@ std::optional<attempt_id> study::next() {
     if (m_probe) return std::nullopt;
     if (needs_probe()) {
         m_probe = probe{++m_launches};
-        return attempt_id{m_trials.size(), m_launches, 0};
+        return attempt_id{m_suggester.probe_number(), m_launches, 0};
     }
     m_suggester.refresh(all());
     if (m_waiting.empty() && can_add_trial()) {
@@ -194,6 +194,7 @@ std::optional<double> study::suggest(const attempt_id& attempt, std::string name
     if (known == own.end()) {
         if (own.size() == max_parameters) throw error(errc::bad_argument, "tune: a trial can have at most 4,096 parameters");
         const std::optional<double> given = enqueued_value(trial, name, range);
+        if (!trial.record.reports.empty()) trial.late_names.push_back(name);
         known = own.insert(known, m_suggester.suggest(all(), attempt.trial, std::move(name), std::move(range), given));
     } else if (known->range == range) {
         return known->value;
@@ -403,7 +404,7 @@ study_changes study::take_changes() {
             to.donors = from.donors;
         }
         trial.is_changed = false;
-        changes.trials.push_back({std::move(to), trial.committed, trial.unperturbed, trial.is_suspect});
+        changes.trials.push_back({std::move(to), trial.committed, trial.unperturbed, trial.is_suspect, trial.late_names});
     }
     return changes;
 }

@@ -55,8 +55,9 @@ void suggester::finish(const trial_record& trial, bool is_this_run) {
     if (m_model) m_model->observe(trial);
 }
 
-void suggester::replay(const trial_record& trial) {
+void suggester::replay(const trial_record& trial, const std::vector<std::string>& late_names) {
     m_survey.add_trial();
+    for (const std::string& each : late_names) m_survey.add_late_name(each);
     can_start();
     start(trial.number);
     for (parameter each : trial.parameters) {
