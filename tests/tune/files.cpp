@@ -54,7 +54,7 @@ TEST_CASE("a file that cannot be resumed is refused and left unchanged", "[tune]
         add_hostile_trials(*running, {1});
         running.save();
         CHECK_THROWS_WITH(saved_study({}, path), Contains("is in use"));
-        CHECK_THROWS_WITH(tune::results::load(path), Contains("is in use"));
+        CHECK(summaries(tune::results::load(path).trials()) == summaries(records(*running)));
     }
     const auto refuses = [](const tune::options& how, const std::string& file, const std::string& message) {
         const std::string before = read_file(file);

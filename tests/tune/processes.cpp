@@ -90,6 +90,7 @@ TEST_CASE("a second process cannot open a running study, until the first is kill
     process second(command);
     CHECK(second.wait(limit(60s)) == 1);
     CHECK_THAT(second.err(), Contains("is in use by another run"));
+    CHECK(tune::results::load(folder.file("study")).directions().size() == 1);
     first.signal(SIGKILL);
     first.wait(limit(60s));
     output_of(process(command));

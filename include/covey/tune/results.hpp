@@ -27,7 +27,7 @@ public:
           m_checkpoints(std::move(checkpoints)),
           m_lease(std::move(lease)) {}
 
-    /// Reads a study that is not running. Blocks. Throws study_error.
+    /// Reads a study, also while it runs on this host. Blocks. Throws study_error.
     static results load(const std::string& study);
 
     /// Returns the direction of each objective.

@@ -15,7 +15,7 @@ struct stored_study {
     std::vector<stored_trial> trials{};
 };
 
-/// Holds the file's lock for as long as it lives. Blocks, and throws study_error. Not thread-safe.
+/// Keeps other writers out for as long as it lives. Blocks, and throws study_error. Not thread-safe.
 class database {
 public:
     static constexpr int version = 1;
@@ -27,7 +27,7 @@ public:
     database(const database&) = delete;
     database& operator=(const database&) = delete;
 
-    /// Reads a study that is not running.
+    /// Reads a study, which may be running.
     static stored_study read(const std::string& path);
     /// Writes one transaction. It survives a crash of the process, and with new checkpoints also one of the machine.
     void write(const study_changes& changes);

@@ -2,6 +2,7 @@
 
 #include <covey/core/error.hpp>
 #include <covey/tune/detail/database.hpp>
+#include <covey/tune/detail/writer_lock.hpp>
 #include <covey/tune/error.hpp>
 #include <covey/util/sqlite.hpp>
 
@@ -179,10 +180,10 @@ private:
     stored_study m_study;
 };
 
-/// Locks the file, and creates or reads the study.
+/// Creates or reads the study.
 sqlite::connection open_study(const std::string& path, stored_study& contents) {
     sqlite::connection file(path, true, sql_error);
-    file.execute("PRAGMA trusted_schema = OFF; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE");
+    file.execute("PRAGMA busy_timeout = 5000; PRAGMA trusted_schema = OFF; BEGIN EXCLUSIVE");
     if (query_integer(file, "SELECT count(*) FROM sqlite_master") == 0) {
         file.execute(create_tables);
         sqlite::statement(file, "INSERT INTO study VALUES (?, ?)").run(contents.id, contents.checkpoints);
@@ -207,7 +208,7 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
 }  // namespace
 
 struct database::state {
-    explicit state(sqlite::connection opened) : file(std::move(opened)) {}
+    state(const std::string& path, stored_study& contents) : lock(path), file(open_study(path, contents)) {}
 
     void write(const stored_trial& changed) {
         const trial_record& record = changed.record;
@@ -236,6 +237,7 @@ struct database::state {
         }
     }
 
+    writer_lock lock;
     sqlite::connection file;
     sqlite::statement put_trial{file, "REPLACE INTO trials VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"};
     sqlite::statement put_result{file, "REPLACE INTO results VALUES (?, ?, ?)"};
@@ -248,13 +250,13 @@ struct database::state {
     sqlite::statement put_alternative{file, "INSERT INTO alternatives VALUES (?, ?, ?, ?, ?)"};
 };
 
-database::database(const std::string& path, stored_study& contents) : m_state(std::make_unique<state>(open_study(path, contents))) {}
+database::database(const std::string& path, stored_study& contents) : m_state(std::make_unique<state>(path, contents)) {}
 
 database::~database() = default;
 
 stored_study database::read(const std::string& path) {
     const sqlite::connection file(path, false, sql_error);
-    file.execute("PRAGMA trusted_schema = OFF; BEGIN");
+    file.execute("PRAGMA busy_timeout = 5000; PRAGMA trusted_schema = OFF; BEGIN");
     return study_reader(file).read();
 }
 
