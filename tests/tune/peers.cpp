@@ -127,6 +127,39 @@ TEST_CASE("pruned studies keep one checkpoint per trial, wherever they are store
     CHECK(state == std::vector<int>{static_cast<int>(found.best().number), 1, 2, 3, 4});
 }
 
+double bumpy(std::uint64_t seed, std::int64_t step) {
+    const std::uint64_t level = covey::hash_combine(seed, static_cast<std::uint64_t>(step)) % 6;
+    return level == 0 ? std::nan("") : static_cast<double>(level);
+}
+
+task<double> wander(tune::trial& t) {
+    co_await t.uniform("x", 0, 1);
+    for (std::int64_t step = 1; step <= 6; ++step) co_await t.commit(step, bumpy(t.seed(), step), step);
+    co_return 0;
+}
+
+TEST_CASE("each trial keeps its best and its last checkpoint, also when the study is resumed", "[tune]") {
+    group peers(1);
+    const temporary_directory folder;
+    const std::string path = folder.file("study");
+    const tune::direction goal = GENERATE(tune::minimize, tune::maximize);
+    for (const std::size_t trials : {4U, 8U})
+        peers[0].run(tune::run({.trials = trials, .objectives = goal, .study = path, .quiet = true}, fn<wander>));
+    const tune::results found = tune::results::load(path);
+    std::size_t files = 0;
+    for (const trial_record& each : found.trials()) {
+        tune::measurement best = each.reports.at(0);
+        for (const tune::measurement& next : each.reports) {
+            if (std::isnan(best.value) || (goal == tune::minimize ? next.value <= best.value : next.value >= best.value)) best = next;
+        }
+        std::int64_t state = 0;
+        CHECK((peers[0].run(found.restore_best(each, state)) && state == best.step));
+        CHECK((peers[0].run(found.restore(each, state)) && state == 6));
+        files += best.step == 6 ? 1 : 2;
+    }
+    CHECK(count_files(path + ".checkpoints") == files);
+}
+
 task<void> wait_for_trial() { co_await is_waiting.wait(); }
 
 task<void> interrupt(tune::options how) { co_await covey::when_any(tune::run(how, fn<climb>, "wait"), wait_for_trial()); }

@@ -50,6 +50,11 @@ public:
     task<bool> restore(const trial_record& of, State& state) const {
         return detail::load_state(detail::read_state(m_checkpoints, of.checkpoint), &state);
     }
+    /// The same for the commit with the best value; of equal ones, the last. With `pbt`, only the last commit is kept.
+    template <wire::serializable State>
+    task<bool> restore_best(const trial_record& of, State& state) const {
+        return detail::load_state(read_best_state(of), &state);
+    }
 
     /// Makes it serializable.
     template <class Archive>
@@ -58,6 +63,8 @@ public:
     }
 
 private:
+    task<std::optional<detail::state_bytes>> read_best_state(const trial_record& of) const;
+
     std::vector<direction> m_directions;
     std::vector<trial_record> m_trials;
     std::string m_checkpoints;

@@ -92,7 +92,7 @@ public:
     /// together, and rank 0's value counts.
     task<void> report(std::int64_t step, double value);
     /// Reports a value as `report` does, and replaces the trial's checkpoint with a copy of `state`; in a team, with that of rank 0.
-    /// Both are durable when the task ends.
+    /// Both are durable when the task ends. The state with the best value is kept too; see results::restore_best.
     template <class State>
         requires wire::serializable<argument_value<State>> task<void> commit(std::int64_t step, double value, const State& state) {
             return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());

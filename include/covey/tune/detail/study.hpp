@@ -81,6 +81,8 @@ public:
     study_changes take_changes();
     /// Returns the checkpoints that have lost their last reference. They may be deleted once all changes until now are stored.
     std::vector<std::string> take_garbage() { return std::exchange(m_garbage, {}); }
+    /// Keeps a checkpoint that an earlier run has left, if it is the best of its trial.
+    void adopt(const std::string& checkpoint);
     bool is_referenced(const std::string& checkpoint) const { return m_references.contains(checkpoint); }
 
 private:
@@ -93,6 +95,7 @@ private:
         bool is_changed = false;
         bool has_new_parameters = false;
         std::vector<parameter> enqueued{};
+        std::string best_checkpoint{};
     };
     struct probe {
         std::uint64_t launch = 0;
@@ -112,6 +115,8 @@ private:
     void mark_changed(entry& trial);
     void set_state(entry& trial, trial_state state);
     void set_checkpoint(entry& trial, const std::string& key, measurement committed);
+    void keep_if_best(entry& trial, const std::string& key);
+    void release(const std::string& key);
     void discard(const std::string& key);
     /// Returns true if the commit ends the trial's generation.
     bool commit(entry& trial, measurement point, const std::string& key);

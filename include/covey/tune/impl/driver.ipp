@@ -242,7 +242,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
         table.reset();
     };
     try {
-        co_await sweep_checkpoints(shared);
+        co_await sweep_checkpoints(shared, true);
         if (!how.quiet) table.emplace(how, [&shared] { return shared->with_study(table_contents::of); });
         co_await trials.run();
         co_await shared->flush();
@@ -253,7 +253,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
         throw;
     }
     try {
-        co_await sweep_checkpoints(shared);
+        co_await sweep_checkpoints(shared, false);
     } catch (const std::exception&) {
         // The next run sweeps again.
     }

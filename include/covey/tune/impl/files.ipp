@@ -32,12 +32,12 @@ task<void> collect_garbage(std::shared_ptr<coordinator> shared) {
     co_await remove_checkpoints(shared->checkpoints(false), std::move(keys));
 }
 
-task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared) {
+task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared, bool is_first) {
     const std::string location = shared->checkpoints(false);
     if (location.empty()) co_return;
     const storage::store in = storage::store::open(location);
     std::vector<std::string> keys = co_await in.list();
-    shared->with_study([&](const study& state) {
+    shared->with_study([&](study& state) {
         for (std::size_t i = 0; i < state.size(); ++i) {
             const std::string& key = state[i].checkpoint;
             if (is_finished(state[i].state) || key.empty() || std::binary_search(keys.begin(), keys.end(), key)) continue;
@@ -46,6 +46,7 @@ task<void> sweep_checkpoints(std::shared_ptr<coordinator> shared) {
                                   .append(location)
                                   .append("; restore it, or set `checkpoints` as in the earlier run"));
         }
+        for (std::size_t i = 0; is_first && i < keys.size(); ++i) state.adopt(keys[i]);
         std::erase_if(keys, [&state](const std::string& key) { return state.is_referenced(key); });
     });
     co_await remove_checkpoints(location, std::move(keys));

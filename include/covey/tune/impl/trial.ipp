@@ -4,7 +4,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/place/team.hpp>
 #include <covey/storage/store.hpp>
-#include <covey/tune/detail/space.hpp>
+#include <covey/tune/detail/checkpoint_key.hpp>
 #include <covey/tune/impl/coordinator.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/requests.hpp>
@@ -71,7 +71,7 @@ public:
         std::vector<std::uint8_t> goes_on(1);
         if (is_first_rank()) {
             std::string key;
-            if (state) key = co_await watch_storage(save(point.step, std::move(*state)));
+            if (state) key = co_await watch_storage(save(point, std::move(*state)));
             goes_on[0] = co_await ask<serve_report>(m_what.attempt, point, key);
         }
         if (m_team != nullptr) co_await m_group.broadcast(goes_on);
@@ -130,8 +130,8 @@ private:
     }
 
     /// Returns the new key. No key is used twice, so the previous checkpoint stays intact until the study has switched.
-    task<std::string> save(std::int64_t step, state_bytes state) {
-        const std::string key = "trial-" + std::to_string(m_what.attempt.trial) + "-step-" + std::to_string(step) + "-" + attempt_name();
+    task<std::string> save(measurement point, state_bytes state) {
+        const std::string key = checkpoint_key{m_what.attempt.trial, point}.text(attempt_name());
         if (m_what.checkpoints.empty()) {
             co_await ask<serve_put>(key, std::move(state));
         } else {

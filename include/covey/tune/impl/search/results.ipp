@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/storage/store.hpp>
+#include <covey/tune/detail/checkpoint_key.hpp>
 #include <covey/tune/detail/database.hpp>
 #include <covey/tune/results.hpp>
 
@@ -24,6 +25,29 @@ task<std::optional<detail::state_bytes>> detail::read_state(std::string location
     std::optional<state_bytes> stored = co_await from.get(key);
     if (!stored) throw study_error("tune: the checkpoint " + key + " is missing from " + location);
     co_return std::move(stored);
+}
+
+namespace {
+
+task<std::optional<detail::state_bytes>> read_best_of(std::string location, std::string last, direction goal) {
+    std::string best = last;
+    if (const std::optional<detail::checkpoint_key> latest = detail::checkpoint_key::parse(last)) {
+        const storage::store in = storage::store::open(location);
+        const std::string prefix = detail::checkpoint_key::prefix_of(latest->trial);
+        const std::vector<std::string> keys = co_await in.list(prefix);
+        for (const std::string& each : keys) {
+            const std::optional<detail::checkpoint_key> found = detail::checkpoint_key::parse(each);
+            if (found && found->committed.step < latest->committed.step && detail::is_better_checkpoint(each, best, goal)) best = each;
+        }
+    }
+    co_return co_await detail::read_state(std::move(location), std::move(best));
+}
+
+}  // namespace
+
+task<std::optional<detail::state_bytes>> results::read_best_state(const trial_record& of) const {
+    if (!of.donors.empty() || m_directions.empty()) return detail::read_state(m_checkpoints, of.checkpoint);
+    return read_best_of(m_checkpoints, of.checkpoint, m_directions.front());
 }
 
 results results::load(const std::string& study) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/tune/detail/checkpoint_key.hpp>
 #include <covey/tune/detail/population.hpp>
 #include <covey/tune/detail/study.hpp>
 
@@ -244,6 +245,7 @@ bool study::commit(entry& trial, measurement point, const std::string& key) {
                     "tune: with pbt(), a trial must call restore() and continue after step " + std::to_string(previous));
     }
     set_checkpoint(trial, key, point);
+    keep_if_best(trial, key);
     trial.is_suspect = false;
     return is_pbt && point.step / m_scheduler.population.interval > previous / m_scheduler.population.interval;
 }
@@ -369,9 +371,28 @@ void study::set_checkpoint(entry& trial, const std::string& key, measurement com
     const std::string previous = std::exchange(trial.record.checkpoint, key);
     trial.committed = committed;
     m_has_new_checkpoints = true;
-    if (previous.empty() || --m_references[previous] != 0) return;
-    m_references.erase(previous);
-    discard(previous);
+    release(previous);
+}
+
+void study::keep_if_best(entry& trial, const std::string& key) {
+    if (m_scheduler.kind == scheduler::method::pbt) return;  // an earlier state may belong to other parameters
+    if (!is_better_checkpoint(key, trial.best_checkpoint, m_objectives.directions()[0])) return;
+    ++m_references[key];
+    release(std::exchange(trial.best_checkpoint, key));
+}
+
+void study::adopt(const std::string& checkpoint) {
+    const std::optional<checkpoint_key> found = checkpoint_key::parse(checkpoint);
+    if (!found || found->trial >= size()) return;
+    entry& trial = m_trials[found->trial];
+    const bool is_earlier = !trial.record.checkpoint.empty() && found->committed.step < trial.committed.step;
+    if (is_earlier || checkpoint == trial.record.checkpoint) keep_if_best(trial, checkpoint);
+}
+
+void study::release(const std::string& key) {
+    if (key.empty() || --m_references[key] != 0) return;
+    m_references.erase(key);
+    discard(key);
 }
 
 void study::discard(const std::string& key) {
