@@ -66,6 +66,8 @@ public:
     bool has_begun(const attempt_id& attempt) const {
         return is_probe(attempt) ? m_probe->has_begun : m_trials.at(attempt.trial).epoch.has_value();
     }
+    /// Returns true if any has.
+    bool is_busy() const;
     /// Returns true if the trial has lost its process so often that it should not share one.
     bool should_run_alone(std::size_t trial) const { return trial < size() && m_trials[trial].record.restarts >= 2; }
     /// Return the best complete trials by the first objective, and the latest failed ones. @{

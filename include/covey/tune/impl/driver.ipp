@@ -11,6 +11,7 @@
 #include <covey/tune/detail/table.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/files.hpp>
+#include <covey/tune/impl/overdue.hpp>
 #include <covey/tune/impl/placement.hpp>
 
 #include <atomic>
@@ -32,9 +33,11 @@ task<void> sleep_for(duration time) { co_await schedule_after(time); }
 class driver {
 public:
     driver(call_service& calls, const options& how, launcher starts, std::shared_ptr<coordinator> shared, std::uint64_t run)
-        : m_calls(calls), m_how(how), m_starts(std::move(starts)), m_shared(std::move(shared)), m_run(run), m_placement(calls, how) {}
+        : m_calls(calls), m_how(how), m_starts(std::move(starts)), m_shared(std::move(shared)), m_run(run), m_placement(calls, how) {
+        if (how.timeout != duration::zero()) m_watchdog.emplace(how.timeout);
+    }
 
-    /// Runs trials until none is left. No attempt outlives the task.
+    /// Runs trials until none is left. No attempt outlives the task, unless it ignores its timeout.
     task<void> run() {
         try {
             m_tasks.spawn(maintain());
@@ -51,6 +54,9 @@ private:
     static constexpr duration maintenance_interval = std::chrono::milliseconds(200);
     /// The study gives up when launches fail and no trial has run for this long.
     static constexpr duration launch_timeout = std::chrono::seconds(90);
+    /// The study says why when no trial has run for this long.
+    static constexpr duration stall_timeout = std::chrono::seconds(20);
+    static constexpr std::size_t no_trial = SIZE_MAX;
 
     task<void> dispatch() {
         for (;;) {
@@ -67,6 +73,7 @@ private:
             if (is_late) m_shared->with_study([](study& state) { state.stop_growing(); });
             while (launch_one()) continue;
             if (m_shared->with_study([](study& state) { return state.is_done(); })) co_return;
+            explain_stall();
             co_await m_shared->wake.wait();
         }
     }
@@ -82,7 +89,10 @@ private:
         const assignment what{m_calls.self(), m_run, *next, m_how.seed, m_how.checkpoints.empty() ? "" : m_shared->checkpoints(false)};
         task<outcome> call = m_starts.start_team ? m_starts.start_team(team_of_trial(), what)
                                                  : m_starts.start_call(m_placement.options_for(is_alone, next->launch), what);
-        if (m_how.timeout != duration::zero()) call = timeout(std::move(call), m_how.timeout);
+        if (m_watchdog) {
+            m_watchdog->add(*next);
+            call = timeout_or_abandon(std::move(call), m_how.timeout);
+        }
         m_tasks.spawn(supervise(*next, std::move(call)));
         return true;
     }
@@ -107,6 +117,7 @@ private:
         } catch (...) {
             thrown = std::current_exception();
         }
+        if (m_watchdog) m_watchdog->remove(attempt);
         const time_point now = m_calls.env().now();
         const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt); });
         if (now >= here.deadline)
@@ -114,6 +125,7 @@ private:
         if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
+        if (has_begun) m_maybe_blocked = m_watchdog && thrown != nullptr && has_code(thrown, {errc::timed_out}) ? attempt.trial : no_trial;
         if (thrown != nullptr) how = classify(thrown, has_begun);
         if (is_ending && how.kind != outcome::type::returned) how.kind = outcome::type::interrupted;
         if (!has_begun && how.kind == outcome::type::lost) how.kind = outcome::type::interrupted;
@@ -172,6 +184,23 @@ private:
         }
     }
 
+    /// Ends the study or warns, if no trial has run for long.
+    void explain_stall() {
+        const time_point now = m_calls.env().now();
+        if (m_shared->with_study([](const study& state) { return state.is_busy(); })) m_last_progress = now;
+        const time_point progress = m_last_progress;
+        const time_point last = progress != never ? progress : m_start;
+        if (now - last < stall_timeout) return;
+        const std::size_t blocked = m_maybe_blocked;
+        const bool expects_workers = m_placement.capacity() == 0;
+        if (blocked != no_trial && !expects_workers)
+            throw error(errc::no_such_resources, "tune::run: no trial can start: " + describe_blocked(blocked));
+        if (std::exchange(m_explained_stall, last) == last) return;
+        warn(expects_workers ? "no trial can start, because the workers are lost; waiting for their replacements"
+                             : "no trial has started for 20 s, because the cores, GPUs or other resources that each needs are taken or "
+                               "missing; `peerd why` shows who holds them");
+    }
+
     /// A team cannot be told which peers to use, so this peer's cores are taken to keep ranks away.
     task<void> reserve_own_cores() {
         if (m_reservation) co_return;
@@ -205,6 +234,9 @@ private:
     time_point m_start = m_calls.env().now();
     std::atomic<time_point> m_last_progress{never};  // when a trial was last known to run
     std::atomic<bool> m_has_had_workers{false};
+    std::atomic<std::size_t> m_maybe_blocked{no_trial};  // the trial that ended last, if it timed out
+    time_point m_explained_stall = never;
+    std::optional<watchdog> m_watchdog;
     scope m_tasks;
     std::optional<scope> m_reservation;
 };

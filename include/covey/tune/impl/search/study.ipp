@@ -166,6 +166,11 @@ bool study::is_done() {
     return m_active.empty() && m_waiting.empty() && m_paused.empty() && !m_probe && !needs_probe() && !can_add_trial();
 }
 
+bool study::is_busy() const {
+    const auto has_begun_trial = [this](std::size_t trial) { return m_trials[trial].epoch.has_value(); };
+    return (m_probe && m_probe->has_begun) || std::any_of(m_active.begin(), m_active.end(), has_begun_trial);
+}
+
 bool study::begin(const attempt_id& attempt, bool is_in_this_process) {
     if (is_probe(attempt)) return m_probe->has_begun = true;
     if (!m_active.contains(attempt.trial)) return false;
