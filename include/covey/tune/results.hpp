@@ -14,6 +14,12 @@
 
 namespace covey::tune {
 
+/// How much one parameter matters.
+struct parameter_importance {
+    std::string name;  ///< The name of the parameter.
+    double share = 0;  ///< Its share of the differences between trials that the parameters explain, from 0 to 1.
+};
+
 /// All trials of a study. Serializable.
 class results {
 public:
@@ -43,6 +49,11 @@ public:
     std::vector<trial_record> pareto_front() const;
     /// Returns a self-contained HTML page with plots and tables.
     std::string html() const;
+    /// Returns a header and a row for each trial in the format of RFC 4180. Parameters have columns `param_NAME`.
+    std::string csv() const;
+    /// Estimates which parameters decide one objective, most important first. It uses the ranks of up to 2,000 complete trials, and for
+    /// the first objective also of pruned ones. The shares add up to 1, or are all 0 if the trials show nothing. Throws errc::bad_argument.
+    std::vector<parameter_importance> importance(std::size_t objective = 0) const;
 
     /// Loads the last state that a trial committed, or returns false if it has none. `state` must outlive the task. Throws
     /// errc::bad_argument if another type was committed, study_error if the checkpoint is missing, and storage::corrupt.

@@ -65,5 +65,7 @@ bool dominates(std::span<const double> a, std::span<const double> b) noexcept;
 std::string format_number(double value, int digits = 0);
 /// As parameter::text, but with four significant digits for a real range.
 std::string short_text(const parameter& shown);
+/// Returns the names of all parameters, in the order of their first use.
+std::vector<std::string> parameter_names(std::span<const trial_record> trials);
 
 }  // namespace covey::tune::detail

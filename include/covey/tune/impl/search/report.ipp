@@ -66,7 +66,9 @@ public:
         if (objectives() > 1) write_front();
         m_page += "<h2>Parameters</h2>\n<section>\n";
         for (const parameter* each : m_parameters) plot_parameter(*each);
-        m_page += "</section>\n<h2>Trials</h2>\n";
+        m_page += "</section>\n";
+        write_importance();
+        m_page += "<h2>Trials</h2>\n";
         write_table(m_ranked);
         return std::move(m_page) + "</body></html>\n";
     }
@@ -163,6 +165,20 @@ private:
         chart.scatter("complete", thinned(std::move(complete)));
         if (!pruned.empty()) chart.scatter("pruned", thinned(std::move(pruned)));
         m_page += chart.svg();
+    }
+
+    void write_importance() {
+        if (objectives() == 0 || m_parameters.size() < 2 || m_parameters.size() == max_parameters) return;
+        const std::vector<parameter_importance> found = m_study.importance();
+        if (found.front().share == 0) return;
+        m_page += "<h2>Importance</h2>\n<table>\n";
+        for (const parameter_importance& each : found) {
+            m_page += "<tr>";
+            write_cell("td", each.name);
+            write_cell("td", std::to_string(std::lround(100 * each.share)) + "%");
+            m_page += "</tr>\n";
+        }
+        m_page += "</table>\n";
     }
 
     void write_front() {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <charconv>
 #include <cmath>
+#include <unordered_set>
 
 namespace covey::tune::detail {
 
@@ -168,6 +169,17 @@ std::string format_number(double value, int digits) {
     if (digits > 0) return {text.data(), std::to_chars(text.data(), end, value, std::chars_format::general, digits).ptr};
     if (std::abs(value) < max_integer && value == std::floor(value)) return std::to_string(static_cast<std::int64_t>(value));
     return {text.data(), std::to_chars(text.data(), end, value).ptr};
+}
+
+std::vector<std::string> parameter_names(std::span<const trial_record> trials) {
+    std::vector<std::string> names;
+    std::unordered_set<std::string_view> known;
+    for (const trial_record& trial : trials) {
+        for (const parameter& each : trial.parameters) {
+            if (known.insert(each.name).second) names.push_back(each.name);
+        }
+    }
+    return names;
 }
 
 std::string short_text(const parameter& shown) { return is_discrete(shown.range) ? shown.text() : format_number(shown.value, 4); }
