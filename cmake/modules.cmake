@@ -52,7 +52,7 @@ covey_module(durable  component PUBLIC_ONLY NEEDS storage)
 covey_module(app      component PUBLIC_ONLY NEEDS http storage durable)
 covey_module(train    component PUBLIC_ONLY NEEDS storage)
 covey_module(libtorch component PUBLIC_ONLY NEEDS storage train)
-covey_module(tune     component PUBLIC_ONLY NEEDS storage train)
+covey_module(tune     component PUBLIC_ONLY NEEDS storage process train)
 covey_module(rl       component PUBLIC_ONLY)
 covey_module(sim      component)
 # The files directly below covey/ and in covey/impl, which put the modules together.

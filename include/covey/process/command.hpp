@@ -93,8 +93,10 @@ public:
     /// Makes a file or folder of the host visible and writable in the image, at the absolute path `inside` or else at its own path.
     [[nodiscard]] command share(const std::string& path, const std::string& inside = {}) const;
 
-    /// For the library.
+    /// For the library. @{
     const detail::processes::command_spec& spec() const noexcept { return m_spec; }
+    detail::processes::command_spec& edit_spec() noexcept { return m_spec; }
+    /// @}
     /// Writes or reads the description.
     template <class Archive>
     void serialize(Archive& archive) {

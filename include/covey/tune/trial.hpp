@@ -110,6 +110,8 @@ public:
         return detail::load_state(restore_bytes(), &state);
     }
 
+    /// For the library. Returns a number, or the index of an alternative.
+    task<double> suggest(const std::string& name, const distribution& range);
     /// For the library. Runs the trial's function and classifies its end.
     task<detail::outcome> execute(task<std::vector<double>> function);
 

@@ -12,10 +12,11 @@
 
 namespace covey::tune::detail {
 
-/// Has one of the two functions. Each copies what it is given.
+/// Has one of the three functions. Each copies what it is given.
 struct launcher {
     unique_function<task<outcome>(const call_options&, const assignment&)> start_call{};
     unique_function<task<outcome>(const team_options&, const assignment&)> start_team{};
+    unique_function<task<outcome>(const call_options&, const assignment&, const std::string& study_id, bool is_probe)> start_program{};
 };
 
 /// Copies the options, and checks them when the task starts.

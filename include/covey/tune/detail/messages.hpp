@@ -34,7 +34,7 @@ struct outcome {
         failed,
         lost,         ///< its process or link is gone
         bystander,    ///< another call crashed its process
-        interrupted,  ///< it did not begin, or the study is ending
+        interrupted,  ///< it did not begin, or the study is ending; a trial that returns it ends the study
     };
     type kind = type::returned;
     std::vector<double> values{};

@@ -35,6 +35,8 @@ public:
     task<void> flush();
     /// Writes the last changes and releases the file. Blocks.
     void close() noexcept;
+    /// Returns the random name of the study, which all its runs share.
+    const std::string& id() const noexcept { return m_id; }
     /// Returns true if an earlier run created the file.
     bool is_resumed() const noexcept { return m_is_resumed; }
 
@@ -58,6 +60,7 @@ private:
     std::mutex m_mutex;
     std::optional<study> m_study;
     std::vector<direction> m_directions;
+    std::string m_id;
     bool m_is_resumed = false;
     std::string m_checkpoints;
     std::shared_ptr<const void> m_temporary_directory;

@@ -36,6 +36,7 @@ coordinator::coordinator(const options& how, std::uint64_t id)
     stored_study contents{util::to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
     if (m_has_file) m_database.emplace(path, contents);
     if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
+    m_id = contents.id;
     m_is_resumed = contents.id != util::to_hex(id);
     m_study.emplace(how, std::move(contents.trials));
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });

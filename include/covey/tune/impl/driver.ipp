@@ -34,7 +34,7 @@ class driver {
 public:
     driver(call_service& calls, const options& how, launcher starts, std::shared_ptr<coordinator> shared, std::uint64_t run)
         : m_calls(calls), m_how(how), m_starts(std::move(starts)), m_shared(std::move(shared)), m_run(run), m_placement(calls, how) {
-        if (how.timeout != duration::zero()) m_watchdog.emplace(how.timeout);
+        if (how.timeout != duration::zero() && !m_starts.start_program) m_watchdog.emplace(how.timeout);  // a command can be stopped
     }
 
     /// Runs trials until none is left. No attempt outlives the task, unless it ignores its timeout.
@@ -87,14 +87,23 @@ private:
         });
         if (!next) return false;
         const assignment what{m_calls.self(), m_run, *next, m_how.seed, m_how.checkpoints.empty() ? "" : m_shared->checkpoints(false)};
-        task<outcome> call = m_starts.start_team ? m_starts.start_team(team_of_trial(), what)
-                                                 : m_starts.start_call(m_placement.options_for(is_alone, next->launch), what);
+        task<outcome> call = start_attempt(what, is_alone);
         if (m_watchdog) {
             m_watchdog->add(*next);
             call = timeout_or_abandon(std::move(call), m_how.timeout);
+        } else if (m_how.timeout != duration::zero()) {
+            call = timeout(std::move(call), m_how.timeout);
         }
         m_tasks.spawn(supervise(*next, std::move(call)));
         return true;
+    }
+
+    task<outcome> start_attempt(const assignment& what, bool is_alone) {
+        if (m_starts.start_team) return m_starts.start_team(team_of_trial(), what);
+        const call_options where = m_placement.options_for(is_alone, what.attempt.launch);
+        if (m_starts.start_call) return m_starts.start_call(where, what);
+        const bool is_probe = m_shared->with_study([&](const study& state) { return state.is_probe(what.attempt); });
+        return m_starts.start_program(where, what, m_shared->id(), is_probe);
     }
 
     team_options team_of_trial() const noexcept {
@@ -123,6 +132,9 @@ private:
         if (now >= here.deadline)
             m_shared->fail(std::make_exception_ptr(error(errc::timed_out, "tune::run: the caller's deadline has passed")));
         if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
+        if (thrown == nullptr && how.kind == outcome::type::interrupted)
+            m_shared->fail(
+                std::make_exception_ptr(study_error("tune::run: trial " + std::to_string(attempt.trial) + " cannot run: " + how.error)));
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
         if (has_begun) m_maybe_blocked = m_watchdog && thrown != nullptr && has_code(thrown, {errc::timed_out}) ? attempt.trial : no_trial;

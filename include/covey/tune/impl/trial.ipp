@@ -194,6 +194,8 @@ task<double> trial::choose_index(std::string name, std::vector<alternative> offe
     return m_session->suggest(std::move(name), {distribution::type::choice, 0, last, std::move(offered)});
 }
 
+task<double> trial::suggest(const std::string& name, const distribution& range) { return m_session->suggest(name, range); }
+
 task<void> trial::report(std::int64_t step, double value) { return m_session->report({step, value}, std::nullopt); }
 
 task<void> trial::commit_bytes(std::int64_t step, double value, detail::state_bytes state) {

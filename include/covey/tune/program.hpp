@@ -1,0 +1,95 @@
+// program: tunes a command, such as a training script, that prints its metrics.
+#pragma once
+
+#include <covey/process/command.hpp>
+#include <covey/tune/results.hpp>
+#include <covey/tune/trial.hpp>
+
+#include <string>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+namespace covey::tune {
+
+namespace detail {
+
+struct program_spec {
+    command what{};
+    std::vector<parameter> space{};  // without values
+    std::vector<std::string> metrics{};
+    std::string step{};
+    std::string folder{};
+    std::string checkpoints{};
+};
+
+}  // namespace detail
+
+/// A command, its search space and the metrics that it prints:
+/// `program("python3", "train.py", "--rate={rate}").log_uniform("rate", 1e-4, 1).metric("loss")`. Each setter returns a changed copy.
+///
+/// In the command's arguments, variables, directory and input, `{NAME}` stands for a parameter, `{trial}` for the trial's number, `{seed}`
+/// for its seed below 2^31, `{folder}` for its folder, and `{origin}` for the working directory of the study. Other braces stay as they
+/// are. Unless it has a directory, the command runs in its folder, and a relative path of the program or its script is made absolute.
+class program {
+public:
+    /// Takes a command with any settings. Its standard output and standard error are always read.
+    explicit program(command what) : m_spec{std::move(what)} {}
+    /// Takes the program and its arguments.
+    template <command_argument... Arguments>
+    explicit program(const Arguments&... arguments) : program(command(arguments...)) {}
+
+    /// Add a parameter, as the methods of `trial` do. They throw errc::bad_argument for an invalid range or a name that is taken. @{
+    [[nodiscard]] program uniform(std::string name, double low, double high) const;
+    [[nodiscard]] program log_uniform(std::string name, double low, double high) const;
+    [[nodiscard]] program integer(std::string name, std::int64_t low, std::int64_t high) const;
+    [[nodiscard]] program log_integer(std::string name, std::int64_t low, std::int64_t high) const;
+    template <choosable... Ts>
+        requires(sizeof...(Ts) != 0)
+    [[nodiscard]] program choice(std::string name, const Ts&... alternatives) const {
+        return with_choice(std::move(name), {describe(alternatives)...});
+    }
+    template <choosable T>
+    [[nodiscard]] program choice(std::string name, const std::vector<T>& alternatives) const {
+        std::vector<alternative> offered;
+        offered.reserve(alternatives.size());
+        for (const T& each : alternatives) offered.push_back(describe(each));
+        return with_choice(std::move(name), std::move(offered));
+    }
+    /// @}
+
+    /// Adds an objective: the number after this name in a line such as `loss=0.3`, `loss: 0.3`, `loss 0.3` or `{"loss": 0.3}`. The last
+    /// value that the command prints is the trial's result, and those of the first objective are its reports.
+    [[nodiscard]] program metric(std::string name) const;
+    /// Names the number that counts progress, such as "epoch". The first value of each step is reported. By default each is a new step.
+    [[nodiscard]] program step(std::string name) const;
+    /// Sets the directory in which trial N has the folder `trial-N`. It is STUDY.trials by default, or without a study file `trials`.
+    [[nodiscard]] program folder(std::string path) const;
+    /// Names the files or folders in which the command saves each step, such as "model-{step}.pt". The link `best` in the trial's folder
+    /// then leads to the one with the best report, and the others are deleted except for the latest. Needs `step`.
+    [[nodiscard]] program checkpoints(std::string pattern) const;
+
+    /// For the library.
+    const detail::program_spec& spec() const noexcept { return m_spec; }
+
+private:
+    template <class T>
+    static alternative describe(const T& value) {
+        if constexpr (std::is_arithmetic_v<T>) {
+            return detail::alternative_of(static_cast<double>(value));
+        } else {
+            return detail::alternative_of(std::string(std::string_view(value)));
+        }
+    }
+    program with_choice(std::string name, std::vector<alternative> offered) const;
+    program with_parameter(std::string name, distribution range) const;
+
+    detail::program_spec m_spec;
+};
+
+/// Runs a study whose trials run the command, and see only the GPUs that they hold. A command is stopped when its trial is pruned, times
+/// out or is cancelled. A trial fails if its command does, or prints no metric. Throws as the other `run` does, and study_error if the
+/// command cannot be started. Does not support `pbt` or `ranks`.
+task<results> run(const options& how, const program& what);
+
+}  // namespace covey::tune

@@ -1,0 +1,158 @@
+// Studies whose trials run a command.
+#include "support.hpp"
+
+#include <covey/task/timeout.hpp>
+#include <covey/tune.hpp>
+#include <covey/tune/program.hpp>
+
+#include <call/support.hpp>
+#include <support/skip.hpp>
+
+#include <sstream>
+
+namespace covey_test_tune_commands {
+
+using namespace covey_test_tune;
+using namespace std::chrono_literals;
+namespace fs = std::filesystem;
+
+/// A peer with two threads and two GPUs, and a study file.
+class bench {
+public:
+    tune::results run(tune::options how, const tune::program& what) { return self.run(start(how, what)); }
+    covey::task<tune::results> start(tune::options how, const tune::program& what) const {
+        how.study = study_file;
+        how.quiet = true;
+        return tune::run(how, what);
+    }
+    std::string file(std::size_t trial, const std::string& name) const {
+        return study_file + ".trials/trial-" + std::to_string(trial) + "/" + name;
+    }
+    bool is_alive(std::size_t trial) const { return is_running(std::stoi(read_file(file(trial, "pid")))); }
+
+    static covey::peer_config config() {
+        covey::peer_config made;
+        made.threads = 2;
+        made.gpus = 2;
+        return made;
+    }
+
+    temporary_directory folder;
+    std::string study_file = folder.file("study");
+    covey::peer self{config()};
+};
+
+tune::program shell(const std::string& script) { return tune::program("sh", "-c", script).metric("loss"); }
+
+TEST_CASE("each command gets its parameters, its folder and its GPU", "[tune]") {
+    bench on;
+    // The first two wait for each other, so they hold different GPUs.
+    const auto command =
+        covey::command("sh", "-c",
+                       "echo {trial} {n} ${n} {other} >mine; echo $CUDA_VISIBLE_DEVICES >gpu; test {folder} = \"$(pwd -P)\" &&"
+                       "until test -s ../trial-0/gpu -a -s ../trial-1/gpu; do sleep 0.05; done; echo loss={n} size=2 >&2")
+            .variable("n", "{word}");
+    const auto what = tune::program(command).choice("n", 1, 100'000).choice("word", "a  {n}", "b").metric("loss").metric("size");
+    const tune::results found =
+        on.run({.objectives = {tune::minimize, tune::minimize}, .gpus = 1, .sample = tune::grid(), .timeout = 60s}, what);
+    REQUIRE(found.count(trial_state::complete) == 4);
+    for (const trial_record& each : found.trials()) {
+        CHECK(each.values == std::vector<double>{each.real("n"), 2});
+        const std::string word = each.text("word") == "b" ? " b" : " a {n}";
+        CHECK(read_file(on.file(each.number, "mine")) == std::to_string(each.number) + " " + each.text("n") + word + " {other}\n");
+        CHECK(read_file(on.file(each.number, "output.log")) == "loss=" + each.text("n") + " size=2\n");
+        CHECK_THAT(read_file(on.file(each.number, "gpu")), !Contains(",") && !Catch::Equals("\n"));
+    }
+    CHECK(read_file(on.file(0, "gpu")) != read_file(on.file(1, "gpu")));
+}
+
+TEST_CASE("a command is stopped when its trial is pruned, times out or is cancelled", "[tune]") {
+    bench on;
+    const auto what = shell("test {trial} = 0 || { sleep 300 & echo $! >pid; }; test {trial} -ge 2 || echo loss={trial}; wait");
+    const tune::results found = on.run({.trials = 3, .concurrency = 1, .prune = tune::asha(2), .timeout = limit(2s)}, what);
+    CHECK(summaries(found.trials()) == std::vector<std::string>{"complete value 0 1:0", "pruned 1:1", "failed"});
+    CHECK_THAT(found.trials()[2].error, Contains("timeout"));
+    CHECK_THROWS(on.self.run(covey::timeout(on.start({.trials = 4}, what), limit(2s))));
+    CHECK(tune::results::load(on.study_file).trials().at(3).state == trial_state::waiting);
+    for (const std::size_t trial : {1U, 2U, 3U}) CHECK_FALSE(on.is_alive(trial));
+}
+
+TEST_CASE("a command that fails costs its trial, and one that cannot start costs none", "[tune]") {
+    bench on;
+    CHECK_THROWS_WITH(on.run({}, tune::program("/nonexistent/train").metric("loss")), Contains("cannot start /nonexistent/train"));
+    const auto what =
+        shell("case {trial} in 0) echo loss=1; echo broken >&2; exit 3;; 1) echo los=1;; 2) echo loss=1;; *) echo it 1 loss=nan;; esac");
+    const tune::results found = on.run({.trials = 4}, what.step("it"));
+    CHECK_THAT(found.trials().at(0).error, Contains("exit code 3") && Contains("broken") && Contains("trial-0/output.log"));
+    CHECK_THAT(found.trials().at(1).error, Contains("no number after \"loss\""));
+    CHECK_THAT(found.trials().at(2).error, Contains("no step after \"it\""));
+    CHECK_THAT(found.trials().at(3).error, Contains("NaN"));
+}
+
+TEST_CASE("a program that cannot be meant is refused", "[tune]") {
+    bench on;
+    CHECK_THROWS_WITH(on.run({}, shell("echo {rte}").uniform("rate", 0, 1)), Contains("put {rate} into"));
+    CHECK_THROWS_WITH(on.run({}, tune::program("true")), Contains("metric()"));
+    CHECK_THROWS_WITH(on.run({.prune = tune::pbt()}, shell("")), Contains("pbt()"));
+    CHECK_THROWS_WITH(on.run({.ranks = 2}, shell("")), Contains("`ranks`"));
+    CHECK_THROWS_WITH(on.run({}, shell("").checkpoints("{step}")), Contains("step()"));
+    CHECK_THROWS_WITH(shell("").checkpoints("../{step}"), Contains("within the trial's folder"));
+    CHECK_THROWS_WITH(shell("").integer("seed", 0, 1), Contains("another name"));
+    CHECK_THROWS_WITH(shell("").log_uniform("rate", 0, 1), Contains("above 0"));
+}
+
+TEST_CASE("a changed study runs each command once, and never in the folder of another trial", "[tune]") {
+    bench on;
+    const auto run = [&on](const std::string& more, std::int64_t high) {
+        auto what =
+            shell("echo {a} " + more + " >>{folder}/../runs; test -f done || echo {a} >done; echo loss $(cat done)").integer("a", 1, high);
+        if (!more.empty()) what = what.choice("b", "x", "y");
+        const tune::results found = on.run({.concurrency = 1, .sample = tune::grid()}, what);
+        for (const trial_record& each : found.trials()) CHECK(each.value() == each.real("a"));
+        const std::string runs = read_file(on.study_file + ".trials/runs");
+        return std::pair(found.trials().size(), static_cast<std::size_t>(std::count(runs.begin(), runs.end(), '\n')));
+    };
+    using counts = std::pair<std::size_t, std::size_t>;
+    CHECK(run("{b}", 1) == counts(2, 2));
+    CHECK(run("{b}", 1) == counts(2, 2));
+    CHECK(run("", 2) == counts(4, 4));
+    CHECK(run("{b}", 2) == counts(6, 6));
+    fs::remove(on.study_file);
+    CHECK(run("", 2) == counts(2, 8));
+    CHECK(fs::exists(on.study_file + ".trials/trial-1.old-1/done"));
+}
+
+TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints first, and across a restart", "[tune]") {
+    bench on;
+    const std::string save = "mkdir -p out/at-0$i; echo $i >out/at-0$i/state;", print = "echo epoch $i loss $loss;";
+    const std::string both = GENERATE(false, true) ? save + print : print + save;
+    const auto what = shell("i=0; for loss in 5 nan 1 4 3 2; do i=$((i + 1)); test -e seen-$i && continue; touch seen-$i;" + both +
+                            "test $i != 4 || exit 1; done");
+    const tune::results found = on.run({.trials = 1, .retry_failed = 1}, what.step("epoch").checkpoints("out/at-{step}"));
+    CHECK(summary(found.trials().at(0)) == "complete value 2 1:5 2:nan 3:1 4:4 5:3 6:2");
+    CHECK(read_file(on.file(0, "best/state")) == "3\n");
+    CHECK((count_files(on.file(0, "out")) == 2 && fs::exists(on.file(0, "out/at-06"))));
+}
+
+TEST_CASE("tune_script tunes a Python script on three peers with at most half of its epochs", "[tune][busy][timeout=300]") {
+    if (!fs::exists(program("tune_script"))) return skip("the examples are not built");
+    if (process({"/bin/sh", "-c", "python3 -c pass"}).wait(limit(60s)) != 0) return skip("Python is not installed");
+    const temporary_directory folder;
+    const std::string path = folder.file("study"), script = fs::relative(sample("tune_script.py")).string();
+    process job = peerd({"run", "-n", "3", "--threads", "1", program("tune_script"), "--script", script, "--study", path});
+    const int status = job.wait(limit(280s));
+    INFO(job.err());
+    REQUIRE(status == 0);
+    const tune::results found = tune::results::load(path);
+    std::size_t epochs = 0;  // all that the scripts have printed, also while they were being stopped
+    for (const trial_record& each : found.trials()) {
+        std::istringstream log(read_file(path + ".trials/trial-" + std::to_string(each.number) + "/output.log"));
+        for (std::string line; std::getline(log, line);) epochs += line.starts_with("epoch ") ? 1U : 0U;
+    }
+    CHECK(found.count(trial_state::complete) + found.count(trial_state::pruned) == 27);
+    CHECK(epochs <= 27 * 27 / 2);
+    CHECK(found.best().value() < 0.2);
+    CHECK(has(read_file(path + ".trials/trial-" + std::to_string(found.best().number) + "/best"), "units"));
+}
+
+}  // namespace covey_test_tune_commands
