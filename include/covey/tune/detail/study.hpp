@@ -14,9 +14,9 @@ namespace covey::tune::detail {
 /// Everything that is stored about a trial.
 struct stored_trial {
     trial_record record;
-    measurement committed{};            ///< the step and value of `record.checkpoint`
-    std::vector<double> unperturbed{};  ///< the donor's values, until the trial has trained with its own
-    bool is_suspect = false;            ///< it runs in the study's process and has not committed since it began
+    measurement committed{};                ///< the step and value of `record.checkpoint`
+    std::vector<double> unperturbed{};      ///< the donor's values, until the trial has trained with its own
+    bool is_suspect = false;                ///< it runs in the study's process and has not committed since it began
     std::vector<std::string> late_names{};  ///< the parameters that it asked for after a report
 };
 

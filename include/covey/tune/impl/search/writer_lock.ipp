@@ -25,7 +25,7 @@ writer_lock::writer_lock(const std::string& path, const std::string& kind) {
             if (errno == EWOULDBLOCK) break;
             refuse("cannot be locked: " + std::generic_category().message(errno) + "; name one in a writable directory");
         }
-        struct stat held {};
+        struct stat held{};
         if (::fstat(m_file.get(), &held) == 0 && held.st_nlink != 0) return;  // otherwise its last holder has just removed it
     }
     refuse("is in use by another run; wait until that has ended, or name another " + kind);
