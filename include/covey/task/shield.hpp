@@ -3,6 +3,7 @@
 
 #include <covey/core/time.hpp>
 #include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/task.hpp>
 
@@ -29,7 +30,9 @@ task<T> shield_task(task<T> inner, duration grace) {
 /// that delay. A `timeout` inside the section works as usual.
 template <detail::awaitable Awaitable>
 task<detail::await_result<Awaitable>> shield(Awaitable&& section, duration grace = duration::max()) {
-    return detail::shield_task(detail::alternative(std::forward<Awaitable>(section)), grace);
+    auto inner = detail::alternative(std::forward<Awaitable>(section));
+    detail::order_ticket* const ticket = detail::ticket_of(inner);
+    return detail::as_ordered(detail::shield_task(std::move(inner), grace), ticket);
 }
 
 }  // namespace covey

@@ -4,6 +4,7 @@
 #include <covey/core/detail/algorithm.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 #include <covey/task/task.hpp>
 
@@ -76,6 +77,14 @@ private:
 
 task<void> run_with_timeout(untyped_task inner, duration limit);
 
+template <class T>
+task<T> timeout_task(task<T> inner, duration limit) {
+    slot<T> value;
+    task<void> limited = run_with_timeout(untyped_task(std::move(inner), value), limit);
+    co_await std::move(limited);
+    co_return value.value();
+}
+
 }  // namespace detail
 
 /// `co_await timeout(f(), 50ms)`: the value of f, or `error{errc::timed_out}` when that much time has passed. f is then
@@ -83,10 +92,8 @@ task<void> run_with_timeout(untyped_task inner, duration limit);
 /// remote calls carry along, is set to the limit. A value that f gives in spite of the request is returned.
 template <class T>
 task<T> timeout(task<T> inner, duration limit) {
-    detail::slot<T> value;
-    task<void> limited = detail::run_with_timeout(detail::untyped_task(std::move(inner), value), limit);
-    co_await std::move(limited);
-    co_return value.value();
+    detail::order_ticket* const ticket = detail::ticket_of(inner);
+    return detail::as_ordered(detail::timeout_task(std::move(inner), limit), ticket);
 }
 
 /// The same for any awaitable: `timeout(queue.receive(), 50ms)`. A wait that times out has taken nothing. A named awaitable, such as a

@@ -4,6 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/joins.hpp>
+#include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 
 #include <cstddef>
@@ -37,6 +38,7 @@ public:
     using winner = std::variant<value_or_monostate<Ts>...>;
 
     static task<winner> run(task<Ts>... tasks) {
+        (submit_if_ordered(tasks), ...);
         race_results results;
         task<std::size_t> racing = run_race(results.bind(std::index_sequence_for<Ts...>(), tasks...));
         const std::size_t index = co_await std::move(racing);
@@ -71,7 +73,10 @@ task<indexed_winner<T>> race_vector(std::vector<task<T>> tasks) {
     std::vector<slot<T>> values(tasks.size());
     std::vector<untyped_task> all;
     all.reserve(tasks.size());
-    for (std::size_t i = 0; i < tasks.size(); ++i) all.emplace_back(std::move(tasks[i]), values[i]);
+    for (std::size_t i = 0; i < tasks.size(); ++i) {
+        submit_if_ordered(tasks[i]);
+        all.emplace_back(std::move(tasks[i]), values[i]);
+    }
     task<std::size_t> racing = run_race(std::move(all));
     const std::size_t index = co_await std::move(racing);
     co_return indexed_winner<T>(index, value_of(values[index]));

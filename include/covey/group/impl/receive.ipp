@@ -5,6 +5,8 @@
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/receive.hpp>
 #include <covey/group/detail/transport.hpp>
+#include <covey/task/claim.hpp>
+#include <covey/task/shield.hpp>
 
 #include <algorithm>
 #include <memory>
@@ -58,7 +60,7 @@ task<Result> run_receive(unstarted_operation unstarted, posted_receive posted, g
     const task_context& context = co_await get_context();
     try {
         co_await wait_for_message(*group, posted.position());
-        // The message is available, and nothing has been consumed.
+        co_await claim_result();  // the message is available, and nothing has been consumed
     } catch (const error& e) {
         call_service& service = calls_of(context);
         group->break_up(service, e.what(), e.peer() ? e.peer() : service.self());
@@ -72,9 +74,7 @@ task<Result> run_receive(unstarted_operation unstarted, posted_receive posted, g
     const std::uint32_t sender = request.partner = found.key.partner;
     // A transfer cannot be undone, so it runs to its end. A sender that dies or gives up breaks the group, which ends it too.
     task<void> consuming = consume_message(*group, std::move(found), std::move(request));
-    task_context unstoppable = context;
-    unstoppable.stop = {};
-    co_await with_context(consuming, unstoppable);
+    co_await shield(std::move(consuming));
     if constexpr (!std::is_void_v<Result>) co_return sender;
 }
 

@@ -6,7 +6,7 @@
 #include <covey/task/timeout.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/overdue.hpp>
-#include <covey/tune/impl/shield.hpp>
+#include <covey/task/shield.hpp>
 
 #include <algorithm>
 
@@ -68,7 +68,7 @@ task<outcome> timeout_or_abandon(task<outcome> call, duration limit) {
     service_host::of(here).spawn(join_detached(shared));
     const stop_callback<stop_forwarder> forwarding(here.stop, stop_forwarder{shared.get()});
     const duration patience = std::min(limit, duration::max() - abandon_delay) + abandon_delay;
-    co_await shielded(timeout(await_end(shared.get()), patience));
+    co_await shield(timeout(await_end(shared.get()), patience));
     if (shared->thrown != nullptr) std::rethrow_exception(shared->thrown);
     co_return std::move(shared->how);
 }

@@ -7,7 +7,7 @@
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/attempt.hpp>
-#include <covey/tune/impl/shield.hpp>
+#include <covey/task/shield.hpp>
 
 #include <set>
 
@@ -59,7 +59,7 @@ public:
         } catch (...) {
             failure = std::current_exception();
         }
-        co_await shielded(watch_host(conclude()));
+        co_await shield(watch_host(conclude()));
         if (failure != nullptr) std::rethrow_exception(failure);
         co_return result();
     }
