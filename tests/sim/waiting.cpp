@@ -139,7 +139,8 @@ task<void> send_all(source* to, std::uint64_t seed) {
     for (int i = 0; i < to->count;) {
         const duration pause = random_pause(random);
         if (pause != 0ms) co_await schedule_after(pause);
-        const auto first = co_await when_any(detail::alternative(schedule_after(random_pause(random))), detail::alternative(to->queue->send(i)));
+        const auto first =
+            co_await when_any(detail::alternative(schedule_after(random_pause(random))), detail::alternative(to->queue->send(i)));
         if (first.index() == 1) ++i;
     }
     to->queue->close();

@@ -109,7 +109,7 @@ struct reached : forwards<reached> {
 };
 
 template <class... Bases>
-constexpr bool only_larger_is_refused = ((serializable<same<Bases>> && !serializable<larger<Bases>>)&&...);
+constexpr bool only_larger_is_refused = ((serializable<same<Bases>> && !serializable<larger<Bases>>) && ...);
 
 TEST_CASE("a class that inherits its cereal functions is refused if it adds data", "[wire]") {
     STATIC_REQUIRE(only_larger_is_refused<account>);

@@ -33,16 +33,16 @@ struct told_call {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(F&& f, Args&&... args) {
-        static_assert(require_safe_arguments<Args...>());
-        return detail::start_remote<detail::told_call, std::decay_t<F>>(call_options{}, f, std::forward<Args>(args)...);
+    static_assert(require_safe_arguments<Args...>());
+    return detail::start_remote<detail::told_call, std::decay_t<F>>(call_options{}, f, std::forward<Args>(args)...);
 }
 
 /// With options, as for `remote`: `tell(on(id), f, args...)`.
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(call_options options, F&& f, Args&&... args) {
-        static_assert(require_safe_arguments<Args...>());
-        return detail::start_remote<detail::told_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
+    static_assert(require_safe_arguments<Args...>());
+    return detail::start_remote<detail::told_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
 }
 
 }  // namespace covey

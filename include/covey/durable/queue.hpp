@@ -45,8 +45,8 @@ public:
     task<void> push(const T& value) const { return detail::push_to(m_items, detail::encode<T>(value), m_capacity); }
     /// The same, with a warning of a temporary that GCC 12 may destroy twice.
     template <any_unsafe_argument U = T>
-        requires std::is_convertible_v<U, const T&> task<void> push(U&& value)
-    const {
+        requires std::is_convertible_v<U, const T&>
+    task<void> push(U&& value) const {
         static_assert(check_arguments<U>());
         return push(static_cast<const T&>(std::forward<U>(value)));
     }

@@ -49,7 +49,9 @@ public:
     state() = default;
 
     /// Loads the last committed value, or else `initial`. Throws `suspended` if it was stored as another type, or a field has moved. @{
-    static task<state> open(std::string_view name, const open_options& options, T initial) requires(!any_unsafe_argument<T>) {
+    static task<state> open(std::string_view name, const open_options& options, T initial)
+        requires(!any_unsafe_argument<T>)
+    {
         return load(state(cell_of(name, options), std::move(initial)));
     }
     template <std::convertible_to<T> Initial = T>

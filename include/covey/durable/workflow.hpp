@@ -114,8 +114,8 @@ task<int> exit_code_of(task<void> body);
 /// Opens a workflow and awaits `body(workflow, args...)`, which returns task<void> or task<int>. Returns the exit code for main: 0 or the
 /// result of the body, or `exit_suspended` after printing why the job is suspended. Other exceptions pass through.
 template <class Body, class... Args>
-    requires(!(forwarded_argument<Args> || ...))
-&&std::invocable<std::decay_t<Body>&, workflow&, Args&...> task<int> run(const open_options& options, Body&& body, Args... args) {
+    requires(!(forwarded_argument<Args> || ...)) && std::invocable<std::decay_t<Body>&, workflow&, Args&...>
+task<int> run(const open_options& options, Body&& body, Args... args) {
     static_assert(check_closure<Body>());
     return workflow::supervise(workflow::open(options), [body = std::forward<Body>(body), ... args = std::move(args)](workflow& w) mutable {
         return detail::exit_code_of(body(w, args...));
@@ -123,9 +123,8 @@ template <class Body, class... Args>
 }
 /// The same for `moved(x)`, and for a struct that GCC 12 may destroy twice.
 template <class Body, class... Args>
-    requires(forwarded_argument<Args> || ...)
-&&std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...> task<int> run(const open_options& options,
-                                                                                                       Body&& body, Args&&... args) {
+    requires(forwarded_argument<Args> || ...) && std::invocable<std::decay_t<Body>&, workflow&, argument_value<std::decay_t<Args>>&...>
+task<int> run(const open_options& options, Body&& body, Args&&... args) {
     static_assert(check_closure<Body>() && check_arguments<Args...>());
     return workflow::supervise(workflow::open(options),
                                [body = std::forward<Body>(body), ... args = argument_value<std::decay_t<Args>>(std::forward<Args>(args))](

@@ -39,7 +39,7 @@ concept plain_elements = contiguous<R> && std::is_trivially_copyable_v<element_o
 
 /// A type that `broadcast` serializes, because it cannot be copied element by element.
 template <class T>
-concept serialized_by_broadcast = (!plain_elements<T>)&&(!std::is_const_v<T>)&&wire::serializable<T>;
+concept serialized_by_broadcast = (!plain_elements<T>) && (!std::is_const_v<T>) && wire::serializable<T>;
 
 /// An argument of type T, as a forwarding reference has it. Another type would have to be converted or sliced.
 template <class Arg, class T>
@@ -164,8 +164,9 @@ public:
     /// values serialize their input at the call, and assign their result at the end.
     template <wire::serializable T>
         requires(!std::is_const_v<T>)
-    task<void> broadcast_value(T& value, std::size_t root = 0)
-    const { return start_values<T>(detail::collective::broadcast, value, value, root); }
+    task<void> broadcast_value(T& value, std::size_t root = 0) const {
+        return start_values<T>(detail::collective::broadcast, value, value, root);
+    }
     /// Replaces `all` on every rank with the values of all ranks, in their order.
     template <class T, detail::value_of_type<T> Mine>
     task<void> all_gather(Mine&& mine, std::vector<T>& all) const {

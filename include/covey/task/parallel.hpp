@@ -100,8 +100,8 @@ task<argument_value<std::decay_t<T>>> parallel_reduce(R&& range, T&& init, Op&& 
 /// The same of f(element), which may be a task.
 /// @{
 template <detail::loop_range R, class T, class Op, class F>
-    requires(!forwarded_argument<T>)
-&&std::invocable<F&, std::iter_reference_t<detail::iterator_of<R>>> task<T> parallel_reduce(R&& range, T init, Op&& op, F&& f) {
+    requires(!forwarded_argument<T>) && std::invocable<F&, std::iter_reference_t<detail::iterator_of<R>>>
+task<T> parallel_reduce(R&& range, T init, Op&& op, F&& f) {
     return detail::make_reduce<T>(detail::source_of(range), static_cast<std::uint64_t>(std::size(range)), std::move(init),
                                   std::forward<Op>(op), std::forward<F>(f));
 }
@@ -118,8 +118,8 @@ task<argument_value<std::decay_t<T>>> parallel_reduce(R&& range, T&& init, Op&& 
 /// The same of f(i), for each i from `first` up to, not including, `last`.
 /// @{
 template <detail::loop_index A, detail::loop_index B, class T, class Op, class F>
-    requires(!forwarded_argument<T>)
-&&std::invocable<F&, std::common_type_t<A, B>> task<T> parallel_reduce(A first, B last, T init, Op&& op, F&& f) {
+    requires(!forwarded_argument<T>) && std::invocable<F&, std::common_type_t<A, B>>
+task<T> parallel_reduce(A first, B last, T init, Op&& op, F&& f) {
     using index = std::common_type_t<A, B>;
     const std::uint64_t count = detail::loop_count<index>(first, last);
     return detail::make_reduce<T>(detail::index_source<index>{static_cast<index>(first)}, count, std::move(init), std::forward<Op>(op),

@@ -98,7 +98,7 @@ public:
     task() noexcept = default;
     /// For the library.
     explicit task(handle_type handle) noexcept : m_handle(handle) {}
-    task(task && other) noexcept : m_handle(handle_type::from_address(other.release_marked())) {}
+    task(task&& other) noexcept : m_handle(handle_type::from_address(other.release_marked())) {}
     task& operator=(task&& other) noexcept {
         task(std::move(other)).swap(*this);
         return *this;

@@ -94,9 +94,10 @@ public:
     /// Reports a value as `report` does, and replaces the trial's checkpoint with a copy of `state`; in a team, with that of rank 0.
     /// Both are durable when the task ends. The state with the best value is kept too; see results::restore_best.
     template <class State>
-        requires wire::serializable<argument_value<State>> task<void> commit(std::int64_t step, double value, const State& state) {
-            return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());
-        }
+        requires wire::serializable<argument_value<State>>
+    task<void> commit(std::int64_t step, double value, const State& state) {
+        return commit_bytes(step, value, is_first_rank() ? detail::encode_state<argument_value<State>>(state) : detail::state_bytes());
+    }
     /// The same, with a warning of a temporary that GCC 12 may destroy twice.
     template <any_unsafe_argument State>
     task<void> commit(std::int64_t step, double value, State&& state) {  // NOLINT(*-missing-std-forward)

@@ -47,9 +47,7 @@ template <class T>
 concept has_function_state = layout<T>::has_function_state;
 
 template <class T>
-concept points_to_mutable = layout<T>::shares_mutable && !requires {
-    requires std::is_const_v<typename T::element_type>;
-};
+concept points_to_mutable = layout<T>::shares_mutable && !requires { requires std::is_const_v<typename T::element_type>; };
 
 /// What both writers share: everything but cereal.
 template <class Self>
@@ -228,7 +226,7 @@ private:
     apart_output* m_apart;  // null: nothing travels apart
     std::size_t m_claimed = 0;
     unsigned m_depth = 0;
-    unsigned m_layouts = 0;  // of these levels, those that are no plain structs
+    unsigned m_layouts = 0;      // of these levels, those that are no plain structs
     unsigned m_class_depth = 0;  // of the innermost class with cereal functions
     bool m_has_shared_mutable = false;
     const void* m_whole = nullptr;  // the innermost polymorphic object that is being written

@@ -62,9 +62,7 @@ base_class describe_base() noexcept {
 }
 
 template <class T>
-concept base_pointee = std::is_class_v<T> && requires {
-    sizeof(T);
-} && sliceable<T>;
+concept base_pointee = std::is_class_v<T> && requires { sizeof(T); } && sliceable<T>;
 
 /// What the layouts of both pointers share.
 struct polymorphic_layout {

@@ -318,12 +318,10 @@ struct layout<List<T, A>> : detail::sequence_layout<List<T, A>, sizeof(T) + boun
 // std::set and std::multiset, std::map and std::multimap.
 template <class K, class Less, class A, template <class, class, class> class Set>
     requires detail::tree_like<Set<K, Less, A>, K, Less>
-struct layout<Set<K, Less, A>> : detail::associative_layout<Set<K, Less, A>, detail::has_unique_keys<Set<K, Less, A>>, Less> {
-};
+struct layout<Set<K, Less, A>> : detail::associative_layout<Set<K, Less, A>, detail::has_unique_keys<Set<K, Less, A>>, Less> {};
 template <class K, class V, class Less, class A, template <class, class, class, class> class Map>
     requires detail::tree_like<Map<K, V, Less, A>, K, Less>
-struct layout<Map<K, V, Less, A>> : detail::associative_layout<Map<K, V, Less, A>, detail::has_unique_keys<Map<K, V, Less, A>>, Less> {
-};
+struct layout<Map<K, V, Less, A>> : detail::associative_layout<Map<K, V, Less, A>, detail::has_unique_keys<Map<K, V, Less, A>>, Less> {};
 template <class K, class H, class E, class A>
 struct layout<std::unordered_set<K, H, E, A>> : detail::associative_layout<std::unordered_set<K, H, E, A>, true, H, E> {};
 template <class K, class H, class E, class A>

@@ -44,7 +44,7 @@ private:
 struct letter_reader {
     letter_block* from = nullptr;
     std::uint32_t at = 0;
-    std::uint32_t count = 0;  // that were read since the last look
+    std::uint32_t count = 0;               // that were read since the last look
     std::atomic<std::uint32_t> unread{0};  // one-way messages; other threads only look at it
 };
 

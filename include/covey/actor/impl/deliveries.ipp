@@ -33,7 +33,8 @@ COVEY_INLINE deliveries::conversation& deliveries::find(const delivery_number& c
 COVEY_INLINE deliveries::verdict deliveries::arrive(const delivery_number& call, time_point now) {
     conversation& c = find(call, now);
     c.heard = now;
-    for (auto at = c.begun.begin(); at != c.begun.end() && at->first < call.first_open;) at = at->second ? c.begun.erase(at) : std::next(at);
+    for (auto at = c.begun.begin(); at != c.begun.end() && at->first < call.first_open;)
+        at = at->second ? c.begun.erase(at) : std::next(at);
     c.next = std::max(c.next, call.first_open);
     while (c.begun.contains(c.next)) ++c.next;
     const auto at = c.begun.find(call.number);

@@ -513,7 +513,8 @@ inline task<void> form_subgroup(std::shared_ptr<group_state> parent, place_in_li
     (*result)->has_formed(service);
 }
 
-inline task<std::shared_ptr<group_state>> run_split(unstarted_operation unstarted, place_in_line place, std::int64_t color, std::int64_t key) {
+inline task<std::shared_ptr<group_state>> run_split(unstarted_operation unstarted, place_in_line place, std::int64_t color,
+                                                    std::int64_t key) {
     const std::shared_ptr<group_state> parent = unstarted.start();
     std::shared_ptr<group_state> result;
     try {

@@ -24,9 +24,7 @@ using await_result = decltype(detail::awaiter_of(std::declval<Awaitable>()).awai
 
 /// `Awaitable` is a reference for an lvalue.
 template <class Awaitable>
-concept awaitable = requires {
-    typename await_result<Awaitable>;
-};
+concept awaitable = requires { typename await_result<Awaitable>; };
 
 template <class Awaitable>
 concept task_rvalue = awaitable<Awaitable> && std::derived_from<Awaitable, task<await_result<Awaitable>>>;

@@ -3,10 +3,10 @@
 #include <covey/call/service_host.hpp>
 #include <covey/call/trace.hpp>
 #include <covey/task/event.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/overdue.hpp>
-#include <covey/task/shield.hpp>
 
 #include <algorithm>
 

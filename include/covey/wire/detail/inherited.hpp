@@ -49,7 +49,7 @@ consteval bool adds_data() {
     if constexpr (std::is_same_v<T, Base> || !std::is_base_of_v<Base, T> || knows_derived<Base, T>) {
         return false;
     } else {
-        constexpr bool is_virtual_base = std::is_convertible_v<T*, Base*> && !requires(Base * base) { static_cast<T*>(base); };
+        constexpr bool is_virtual_base = std::is_convertible_v<T*, Base*> && !requires(Base* base) { static_cast<T*>(base); };
         constexpr bool adds_table =
             std::is_polymorphic_v<Base> ? is_virtual_base && sizeof(Base) > sizeof(void*) : is_virtual_base || std::is_polymorphic_v<T>;
         constexpr std::size_t table = alignof(Base) > sizeof(void*) ? alignof(Base) : sizeof(void*);
@@ -69,13 +69,13 @@ concept inherits_member_serialize = (cereal::traits::has_member_serialize<T, inp
                                     (is_of_smaller_base<T, decltype(&T::template CEREAL_SERIALIZE_FUNCTION_NAME<input_archive>)> ||
                                      is_of_smaller_base<T, decltype(&T::CEREAL_SERIALIZE_FUNCTION_NAME)>);
 template <class T>
-concept inherits_member_load = (cereal::traits::has_member_load<T, input_archive>::value ||
-                                cereal::traits::has_member_versioned_load<T, input_archive>::value) &&
-                               (is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_FUNCTION_NAME<input_archive>)> ||
-                                is_of_smaller_base<T, decltype(&T::CEREAL_LOAD_FUNCTION_NAME)>);
+concept inherits_member_load =
+    (cereal::traits::has_member_load<T, input_archive>::value || cereal::traits::has_member_versioned_load<T, input_archive>::value) &&
+    (is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_FUNCTION_NAME<input_archive>)> ||
+     is_of_smaller_base<T, decltype(&T::CEREAL_LOAD_FUNCTION_NAME)>);
 template <class T>
 concept inherits_member_load_minimal = cereal::traits::has_minimal_input_serialization<T, input_archive>::value &&
-    is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_MINIMAL_FUNCTION_NAME<input_archive>)>;
+                                       is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_MINIMAL_FUNCTION_NAME<input_archive>)>;
 
 namespace free_functions {
 
@@ -97,14 +97,13 @@ concept wins = requires(input_archive& archive, T& value, Version... version) {
 template <class T, class... Version>
 concept loadable = requires(input_archive& archive, T& value, Version... version) {
     CEREAL_SERIALIZE_FUNCTION_NAME(archive, value, version...);
-}
-|| requires(input_archive& archive, T& value, Version... version) { CEREAL_LOAD_FUNCTION_NAME(archive, value, version...); };
+} || requires(input_archive& archive, T& value, Version... version) { CEREAL_LOAD_FUNCTION_NAME(archive, value, version...); };
 
 /// Converts to the bases of T that have less data, or to those that have the same.
 template <class T, bool IsSmaller>
 struct some_base {
     template <class Base>
-        requires(std::is_class_v<Base>&& std::is_base_of_v<Base, T>&& adds_data<T, std::remove_cv_t<Base>>() == IsSmaller)
+        requires(std::is_class_v<Base> && std::is_base_of_v<Base, T> && adds_data<T, std::remove_cv_t<Base>>() == IsSmaller)
     operator Base&() const;
 };
 

@@ -17,9 +17,7 @@ namespace covey::wire::detail {
 
 /// A function pointer or a std::function.
 template <class F>
-concept function_reference = std::is_pointer_v<F> || requires(const F& f) {
-    f.target_type();
-};
+concept function_reference = std::is_pointer_v<F> || requires(const F& f) { f.target_type(); };
 
 template <class F>
 bool same_target(const F& a, const F& b) {
@@ -73,7 +71,7 @@ struct key_functions {
     static constexpr bool is_ordered = sizeof...(Fs) == 1;
     static constexpr bool has_defaults = (std::default_initializable<Fs> && ...);
     static constexpr bool can_be_sent =
-        has_defaults && ((std::is_empty_v<Fs> || serializable<Fs>)&&...) && (std::is_move_assignable_v<Fs> && ...);
+        has_defaults && ((std::is_empty_v<Fs> || serializable<Fs>) && ...) && (std::is_move_assignable_v<Fs> && ...);
 
     /// `initial`: the container that the receiver will start with, if that is known.
     template <class Out>

@@ -3,11 +3,11 @@
 #include <covey/net/certificate.hpp>
 #include <covey/process/process.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/attempt.hpp>
-#include <covey/task/shield.hpp>
 
 #include <set>
 
