@@ -1,4 +1,4 @@
-// expect: savings.*covey: this class adds members but inherits its serialize
+// expect: failed: covey: this class adds members but inherits its serialize
 // only error
 #include <covey/covey.hpp>
 

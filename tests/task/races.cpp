@@ -269,21 +269,40 @@ TEST_CASE("a named future survives timeouts and races", "[task]") {
     CHECK_THROWS_WITH(run(s, timeout(all[0], 1h)), Catch::Contains("awaited before"));
 }
 
+/// The futures finish after 3, 1, 2 and 4 seconds, and the second one fails.
+task<void> wait_for_some(const step_scheduler* clock, std::vector<future<int>>* futures) {
+    std::vector<future<int>>& all = *futures;
+    indices ready = co_await wait_some(all, 0);
+    CHECK(ready.empty());
+    ready = co_await wait_some(all, 1, 0s);
+    CHECK(ready.empty());
+    const bool is_late = co_await times_out(timeout(wait_some(all, 1), 1ms));
+    CHECK(is_late);
+    ready = co_await wait_some(all, 3, 1500ms);
+    CHECK(ready == indices{1});
+    ready = co_await wait_some(all, 2);
+    CHECK(ready == indices{1, 2});
+    CHECK(clock->elapsed() == 2s);
+    bool has_thrown = false;
+    try {
+        co_await all[1];
+    } catch (const std::out_of_range&) {
+        has_thrown = true;
+    }
+    CHECK(has_thrown);
+    ready = co_await wait_some(all, 2);
+    CHECK(ready == indices{0, 2});
+    ready = co_await wait_some(all, 9);
+    CHECK(ready == indices{0, 2, 3});
+}
+
 TEST_CASE("wait_some waits for k of n, and cancels none", "[task]") {
     step_scheduler s;
     scope tasks(s);
     std::vector<future<int>> all;
     all.reserve(4);
     for (const int value : {3, -1, 2, 4}) all.push_back(tasks.spawn_future(value_after(std::abs(value) * 1s, value)));
-    CHECK(run(s, wait_some(all, 0)).empty());
-    CHECK(run(s, wait_some(all, 1, 0s)).empty());
-    CHECK(run(s, times_out(timeout(wait_some(all, 1), 1ms))));
-    CHECK(run(s, wait_some(all, 3, 1500ms)) == indices{1});
-    CHECK(run(s, wait_some(all, 2)) == indices{1, 2});
-    CHECK(s.elapsed() == 2s);
-    CHECK_THROWS_AS(run(s, timeout(all[1], 1h)), std::out_of_range);
-    CHECK(run(s, wait_some(all, 2)) == indices{0, 2});
-    CHECK(run(s, wait_some(all, 9)) == indices{0, 2, 3});
+    run(s, wait_for_some(&s, &all));
     CHECK(run(s, timeout(all[3], 1h)) == 4);
     const std::vector<future<int>> none;
     CHECK(run(s, wait_some(none, 1)).empty());

@@ -414,9 +414,10 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
     while (workers.size() < lanes) start_lane();
     for (std::size_t received = 1;; ++received) {
         auto next = co_await detail::unless_stopped(all->out.receive());
-        while (!next) {
+        if (!next) {
+            --received;
             co_yield stopped{};
-            next = co_await detail::unless_stopped(all->out.receive());
+            continue;
         }
         std::optional<typename shared::outcome>& one = *next;
         if (!one) break;

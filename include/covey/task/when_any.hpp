@@ -7,8 +7,10 @@
 #include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
 
+#include <array>
 #include <cstddef>
 #include <memory>
+#include <span>
 #include <tuple>
 #include <type_traits>
 #include <utility>
@@ -20,7 +22,7 @@ namespace covey {
 namespace detail {
 
 /// Runs the alternatives, and returns the winner's index or throws its exception.
-task<std::size_t> run_race(std::vector<untyped_task> alternatives);
+task<std::size_t> run_race(std::span<untyped_task> alternatives);
 
 /// A task that can also be awaited as an lvalue.
 template <class T>
@@ -40,18 +42,16 @@ public:
     static task<winner> run(task<Ts>... tasks) {
         (submit_if_ordered(tasks), ...);
         race_results results;
-        task<std::size_t> racing = run_race(results.bind(std::index_sequence_for<Ts...>(), tasks...));
+        auto all = results.bind(std::index_sequence_for<Ts...>(), tasks...);
+        task<std::size_t> racing = run_race(all);
         const std::size_t index = co_await std::move(racing);
         co_return results.template pick<0>(index);
     }
 
 private:
     template <std::size_t... I>
-    std::vector<untyped_task> bind(std::index_sequence<I...>, task<Ts>&... tasks) {
-        std::vector<untyped_task> all;
-        all.reserve(sizeof...(Ts));
-        (all.emplace_back(std::move(tasks), std::get<I>(m_values)), ...);
-        return all;
+    std::array<untyped_task, sizeof...(Ts)> bind(std::index_sequence<I...>, task<Ts>&... tasks) noexcept {
+        return {untyped_task(std::move(tasks), std::get<I>(m_values))...};
     }
     template <std::size_t I>
     winner pick(std::size_t index) {
@@ -77,7 +77,7 @@ task<indexed_winner<T>> race_vector(std::vector<task<T>> tasks) {
         submit_if_ordered(tasks[i]);
         all.emplace_back(std::move(tasks[i]), values[i]);
     }
-    task<std::size_t> racing = run_race(std::move(all));
+    task<std::size_t> racing = run_race(all);
     const std::size_t index = co_await std::move(racing);
     co_return indexed_winner<T>(index, value_of(values[index]));
 }

@@ -5,26 +5,66 @@
 #include <covey/task/when_any.hpp>
 
 #include <exception>
+#include <memory>
+#include <span>
 #include <utility>
-#include <vector>
 
 namespace covey::detail {
 
-/// Returns the index of the first task that ends. The others are stopped and awaited.
-class first_end_awaiter : public vector_join<void> {
+/// An array from the pool of coroutine frames, so that a race in a loop does not use the heap.
+template <class T>
+class pooled_array {
 public:
-    using vector_join<void>::vector_join;
+    explicit pooled_array(std::size_t size) : m_items(static_cast<T*>(allocate_frame(size * sizeof(T))), size) {
+        std::uninitialized_value_construct(m_items.begin(), m_items.end());
+    }
+    pooled_array(const pooled_array&) = delete;
+    pooled_array& operator=(const pooled_array&) = delete;
+    ~pooled_array() {
+        std::destroy(m_items.begin(), m_items.end());
+        free_frame(m_items.data(), m_items.size_bytes());
+    }
 
+    std::span<T> items() const noexcept { return m_items; }
+
+private:
+    std::span<T> m_items;
+};
+
+/// Returns the index of the first task that ends. The others are stopped and awaited.
+class first_end_awaiter {
+public:
+    explicit first_end_awaiter(std::span<task<void>> tasks) noexcept : m_tasks(tasks) {}
+
+    bool await_ready() const noexcept { return false; }
     template <class Promise>
-    std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> parent) {
-        return run<join::stop_at_first>(parent);
+    std::coroutine_handle<> await_suspend(std::coroutine_handle<Promise> parent) noexcept {
+        const std::uint32_t flags = join::stop_at_first | inherited_flags(parent);
+        return transfer_from(parent, start(parent, context_of(parent), flags));
     }
     std::size_t await_resume() {
-        forget_tasks();
+        for (task<void>& each : m_tasks) static_cast<void>(each.release());  // they have destroyed themselves
         const std::size_t first = m_join->first();
         m_join->finish();
         return first;
     }
+
+private:
+    COVEY_NOINLINE std::coroutine_handle<> start(std::coroutine_handle<> parent, const task_context& context,
+                                                 std::uint32_t flags) noexcept {
+        void* const* const frames = reinterpret_cast<void* const*>(m_tasks.data());  // as in vector_join
+        const auto count = static_cast<std::uint32_t>(m_tasks.size());
+        m_join.make(frames, count, count, parent, context);
+        for (std::uint32_t i = 0; i < count; ++i) {
+            const bool is_last = i + 1 == count;
+            m_join->adopt(frames[i], i, is_last, is_last ? parent.address() : frames[i + 1], nullptr, flags);
+        }
+        m_join->start(count);
+        return std::coroutine_handle<>::from_address(frames[0]);
+    }
+
+    std::span<task<void>> m_tasks;
+    late_join m_join;
 };
 
 struct race_entry : contender {
@@ -46,17 +86,17 @@ inline task<void> contend(untyped_task* work, race_entry* self) {
     }
 }
 
-COVEY_INLINE task<std::size_t> run_race(std::vector<untyped_task> alternatives) {
+COVEY_INLINE task<std::size_t> run_race(std::span<untyped_task> alternatives) {
     const stop_token stop = co_await get_stop_token();
     race shared(begin_take(stop));
-    std::vector<race_entry> entries(alternatives.size());
-    std::vector<task<void>> running;
-    running.reserve(entries.size());
+    const pooled_array<race_entry> entry_storage(alternatives.size());
+    const pooled_array<task<void>> running(alternatives.size());
+    const std::span<race_entry> entries = entry_storage.items();
     for (std::size_t i = 0; i < entries.size(); ++i) {
         entries[i].owner = &shared;
-        running.push_back(contend(&alternatives[i], &entries[i]));
+        running.items()[i] = contend(&alternatives[i], &entries[i]);
     }
-    first_end_awaiter all(std::move(running));
+    first_end_awaiter all(running.items());
     std::size_t winner = co_await all;
     // What the holder of the claim has taken must reach the caller, even if another alternative ended earlier.
     if (const auto* const holder = static_cast<race_entry*>(shared.holder)) {

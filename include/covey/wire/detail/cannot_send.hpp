@@ -44,6 +44,8 @@ inline constexpr bool has_cereal =
 
 template <class T>
 concept inherits_cereal = std::is_class_v<T> && !has_layout<T> && has_cereal<T> && loses_members<T>;
+template <class T>
+concept serializes_own_members = !inherits_cereal<T>;
 
 /// True for types that must not use cereal's own functions, whatever headers are included. Its pointer format lets the sender choose
 /// a class, or claim that pointers of different types share one object.
@@ -79,7 +81,7 @@ void cannot_send() {
     } else if constexpr (is_a<T, cereal::DeferredData>) {
         static_assert(never<T>, "covey: cereal::defer is not supported: pass the value itself");
     } else if constexpr (inherits_cereal<T>) {
-        static_assert(never<T>,
+        static_assert(serializes_own_members<T>,
                       "covey: this class adds members but inherits its serialize() or load(), so they would be lost. Give it its own: "
                       "template <class Archive> void serialize(Archive& ar) { base::serialize(ar); ar(own, members); }");
     } else if constexpr (!std::move_constructible<T>) {
