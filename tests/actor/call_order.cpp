@@ -2,6 +2,7 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/task/fork.hpp>
 #include <covey/task/scope.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <call/support.hpp>
@@ -81,7 +82,7 @@ task<int> write_randomly(handle to, int count, unsigned seed) {
         task<void> second = any_call(to, next + 1, random);
         task<void> first = any_call(to, next, random);
         next += 3;
-        const auto way = random() % 4;
+        const auto way = random() % 5;
         if (way == 0) {
             co_await covey::when_all(std::move(first), std::move(second), std::move(third));
         } else if (way == 1) {
@@ -94,6 +95,8 @@ task<int> write_randomly(handle to, int count, unsigned seed) {
             co_await std::move(third);
             co_await younger.join();
             co_await older.join();
+        } else if (way == 3) {
+            co_await covey::when_all(covey::timeout(std::move(first), 10min), covey::shield(std::move(second)), std::move(third));
         } else {
             background.spawn(std::move(first));
             co_await std::move(second);
@@ -106,6 +109,7 @@ task<int> write_randomly(handle to, int count, unsigned seed) {
 
 task<void> write_at_once(handle to, int count) {
     std::vector<task<void>> calls;
+    calls.reserve(static_cast<std::size_t>(count));
     for (int i = 0; i < count; ++i) calls.push_back(i % 7 < 3 ? to.tell<&journal::append>(i) : to.call<&journal::append>(i));
     co_await covey::when_all(std::move(calls));
 }
@@ -198,7 +202,8 @@ TEST_CASE("a cancelled actor call that has not begun does not run", "[actor]") {
     CHECK(peers[0].run(actor.call<&journal::take>()) == up_to(2));
 
     peers[0].run(call_after_stop(actor));
-    CHECK(peers[0].run(actor.call<&journal::take>()) == up_to(1));
+    // A local actor that is free needs no wait, so cleanup code can still use it.
+    CHECK(peers[0].run(actor.call<&journal::take>()) == (where == home::local ? std::vector<int>{-1, -2, 0} : up_to(1)));
 }
 
 /// Returns the number of messages that were accepted.

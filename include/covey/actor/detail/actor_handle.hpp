@@ -79,12 +79,6 @@ private:
     order_gate m_gate;
 };
 
-/// A caller that was asked to stop sends nothing, wherever the actor is.
-inline void throw_if_stopped(const task_context& caller) {
-    if (caller.stop.stop_requested()) [[unlikely]]
-        throw stopped{};
-}
-
 /// Ends the actor, behind the calls that its caller has handed over.
 task<void> stop_actor(const actor_handle& actor);
 

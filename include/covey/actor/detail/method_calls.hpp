@@ -137,7 +137,6 @@ private:
         const task_context& caller = co_await get_context();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
             co_await ticket.wait();
-        throw_if_stopped(caller);
         bool has_own_turn = true;
         std::shared_ptr<actor_place> place = actor->enter_call();
         ticket.leave();
@@ -174,7 +173,6 @@ private:
         const task_context& caller = co_await get_context();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
             co_await ticket.wait();
-        throw_if_stopped(caller);
         if (!actor->room().try_acquire()) co_await actor->wait_for_room();
         actor->write(opener.value, for_letter(std::move(arguments)));
         ticket.leave();

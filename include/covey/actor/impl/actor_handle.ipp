@@ -43,7 +43,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     const actor_turn* const turn = caller.turn;
     order_gate& gate = request->gate();
     if (!gate.try_start()) co_await gate.wait_within(call.time_limit());
-    throw_if_stopped(caller);
+    if (caller.stop.stop_requested()) throw stopped{};
     for (;;) {
         const call_options options = co_await call.next();
         try {
