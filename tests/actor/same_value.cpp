@@ -237,6 +237,7 @@ struct hidden_scratch {
 struct tally {
     mutable int count = 0;
 };
+// NOLINTNEXTLINE(performance-unnecessary-value-param): one parameter by value and one by reference
 int bump_all(int /*input*/, scratch a, const scratch& alias, const tally& c, const std::vector<int>& table) {
     ++*a.count;
     return 100 * *alias.count + 10 * ++c.count + table.at(0);

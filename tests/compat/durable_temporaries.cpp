@@ -37,6 +37,7 @@ void record(int number) { results += std::to_string(number) + " "; }
 task<void> queues(durable::open_options options) {
     const auto queue = co_await durable::queue<note>::open("queue", options);
     note named = make_note(1);
+    // NOLINTNEXTLINE(performance-move-const-arg): released programs write this
     std::array pushes{queue.push(std::move(named)),    queue.push(make_note(2)),
                       queue.push({"text", 3}),         queue.push({.text = "text", .number = 4}),
                       queue.push(converts_to_note{5}), queue.push({})};

@@ -199,7 +199,7 @@ task<int> in_team(covey::team& team, job given) {  // NOLINT(cppcoreguidelines-a
     const int sum = values[0];
     auto again = [text = make_job()](int a, int b) { return a + b + length(text) - full; };
     co_await group.reduce_scatter(values, std::move(again));
-    co_await team.commit(group, std::move(given));
+    co_await team.commit(group, std::move(given));  // NOLINT(performance-move-const-arg): released programs write this
     co_await team.commit(group, make_job());
     const job state = make_job();
     co_await team.commit<covey::cpu_group, job>(group, state);

@@ -37,9 +37,9 @@ covey::task<int> take_after(Context&, T) {
     co_return 0;
 }
 struct holder {
-    explicit holder(to_get_or_spawn) {}
-    explicit holder(to_spawn_mesh) {}
-    void set(to_call_all) {}
+    explicit holder(const to_get_or_spawn&) {}
+    explicit holder(const to_spawn_mesh&) {}
+    void set(const to_call_all&) {}
 };
 
 covey::task<void> calls(std::vector<covey::member> all, covey::gang places, covey::actor_mesh<holder> mesh, covey::team& team) {
@@ -52,7 +52,7 @@ covey::task<void> calls(std::vector<covey::member> all, covey::gang places, cove
     co_await queue.send({"a"});
     co_await covey::co_invoke(&take<to_co_invoke>, to_co_invoke{"a"});
     const std::vector<to_parallel_reduce> items;
-    co_await covey::parallel_reduce(items, to_parallel_reduce{"a"}, [](auto a, auto) { return a; });
+    co_await covey::parallel_reduce(items, to_parallel_reduce{"a"}, [](auto a, const auto&) { return a; });
     co_await covey::get_or_spawn<holder>("name", to_get_or_spawn{"a"});
     co_await covey::spawn_mesh<holder>(2, to_spawn_mesh{"a"});
     co_await mesh.call_all<&holder::set>(to_call_all{"a"});

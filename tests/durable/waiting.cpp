@@ -33,7 +33,7 @@ covey::task<std::array<int, 2>> pop_all(numbers a, numbers b, int count) {
 TEST_CASE("a pop that times out or loses a race hides no item") {
     const covey_test::temporary_directory folder;
     covey_test_call::group peers(2);
-    const std::string location = folder.path().string();
+    const std::string& location = folder.path();
     const numbers a = peers[0].run(numbers::open("a", {.location = location, .token = 1}));
     const numbers b = peers[1].run(numbers::open("b", {.location = location, .token = 1}));
     for (int i = 0; i < 20; ++i) {

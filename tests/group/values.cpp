@@ -40,6 +40,7 @@ TEST_CASE("collectives take values of many kinds", "[group][values]") { ranks(3,
 /// Rank 0's value has no handle.
 task<void> exchange_handles(cpu_group* g) {
     std::vector<object<std::size_t>> mine;
+    mine.reserve(g->rank());
     for (std::size_t i = 0; i < g->rank(); ++i) mine.push_back(co_await put(g->rank()));
     std::vector<std::vector<object<std::size_t>>> all;
     co_await g->all_gather(mine, all);

@@ -40,8 +40,8 @@ TEST_CASE("dataflow starts few calls while their inputs are fetched", "[dataflow
     covey_test_call::group peers(1, {}, threads);
     const course seen = peers[0].run(run_with_slow_fetches(false));
     CHECK(seen.finished == count);
-    CHECK(seen.most_started >= 4 * threads);
-    CHECK(seen.most_started <= 6 * threads);
+    CHECK(seen.most_started >= std::size_t{4} * threads);
+    CHECK(seen.most_started <= std::size_t{6} * threads);
 }
 
 TEST_CASE("started dataflow coroutines do not hold back others, for which they may wait", "[dataflow]") {

@@ -98,7 +98,7 @@ void serialize(Archive& archive, own_free& value) {
 }
 
 template <class Derived>
-struct forwards {
+struct forwards {  // NOLINT(bugprone-crtp-constructor-accessibility): as users write it
     template <class Archive>
     void serialize(Archive& archive) {
         archive(static_cast<Derived&>(*this).more);

@@ -84,8 +84,7 @@ task<runners> spawn_runners(runner_options options, const P& first, const Args&.
 /// The same, with a warning of a temporary that GCC 12 may destroy twice.
 template <environment E, class P, class... Args>
     requires any_unsafe_argument<P, Args...>
-task<runners> spawn_runners(runner_options options, P&& first,
-                            Args&&... args) {  // NOLINT(*-missing-std-forward)
+task<runners> spawn_runners(runner_options options, P&& first, Args&&... args) {  // NOLINT(*-missing-std-forward)
     static_assert(check_arguments<P, Args...>());
     return rl::spawn_runners<E>(options, std::as_const(first), std::as_const(args)...);
 }
