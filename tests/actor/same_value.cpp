@@ -234,6 +234,32 @@ struct hidden_scratch {
     }
     std::shared_ptr<int> count;
 };
+class hidden_tally {
+public:
+    explicit hidden_tally(std::size_t bytes = 0) : m_text(bytes, 'x') {}
+    int bump() const { return ++m_count; }
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(m_text);
+    }
+
+private:
+    std::string m_text;
+    mutable int m_count = 0;
+};
+/// It can be neither copied nor assigned.
+struct hidden_owner {
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(count);
+    }
+    std::unique_ptr<int> count;
+    const int step = 1;
+};
+int bump_owner(int /*input*/, const hidden_owner& owner) { return *owner.count += owner.step; }
+int bump_class(int /*input*/, const hidden_tally& small, const scratch& other, const hidden_tally& /*large*/) {
+    return small.bump() * ++*other.count;
+}
 struct tally {
     mutable int count = 0;
 };
@@ -254,15 +280,21 @@ TEST_CASE("each call of a map gets its own mutable state", "[actor]") {
     const scratch zero{std::make_shared<int>(0)};
     const hidden_scratch behind{zero.count};
     const tally none;
+    const hidden_tally small, large(5000);
     const std::vector<int> table{7};
     for (const covey::peer_id there : {peers.id(0), peers.id(1)}) {
         const std::vector<covey::peer_id> only{there};
         const covey::map_options options{.any_of = only};
         CHECK(self.run(covey::map(inputs, fn<bump_all>, options, zero, zero, none, table)) == std::vector<int>(inputs.size(), 117));
         CHECK(self.run(covey::map(inputs, fn<bump_owned>, options, std::make_unique<int>(0))) == std::vector<int>(inputs.size(), 1));
+        CHECK(self.run(covey::map(inputs, fn<bump_class>, options, small, zero, large)) == std::vector<int>(inputs.size(), 1));
+        hidden_owner owner;
+        owner.count = std::make_unique<int>(0);
+        CHECK(self.run(covey::map(inputs, fn<bump_owner>, options, covey::moved(owner))) == std::vector<int>(inputs.size(), 1));
         CHECK(self.run(covey::map(inputs, fn<bump_hidden>, options, behind)) == std::vector<int>(inputs.size(), 1));
     }
     CHECK(*zero.count == 0);
+    CHECK(covey::detail::copy_method_of(large) == covey::detail::copy_method::none);
     CHECK_FALSE(covey::detail::is_changeable(tariff()));
     CHECK_FALSE(covey::detail::is_changeable(std::make_shared<const discounted>()));
     CHECK(covey::detail::is_changeable(std::make_shared<discounted>()));

@@ -164,7 +164,7 @@ struct maybe_layout {
         bool there = false;
         in(there);
         if (!there) {
-            p = P();
+            p.reset();
             return;
         }
         in.claim(1, Memory);

@@ -1,11 +1,12 @@
 // The extra arguments of a map. They stay at the map's peer, and another peer asks for them when its first call needs them.
 #pragma once
 
-#include <covey/call/detail/value_size.hpp>
+#include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/function.hpp>
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -58,66 +59,28 @@ task<std::shared_ptr<const shared_values>> fetch_shared(shared_key key);
 /// Keeps values that this peer has asked for, and ignores others.
 void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values);
 
-/// A function may be able to change a T through a const reference or a shallow copy.
-template <class T>
-concept maybe_changeable = wire::detail::may_share<T> || wire::detail::find_part<wire::detail::escapes_const, T>();
-
-/// Returns true if it can. A value with cereal functions or polymorphic pointers is encoded to find out.
-template <class T>
-bool is_changeable([[maybe_unused]] const T& value) {
-    constexpr bool is_polymorphic = wire::detail::find_part<wire::detail::is_polymorphic_pointer, T>();
-    if constexpr ((wire::detail::shares<T> && !is_polymorphic) || wire::detail::find_part<wire::detail::escapes_const, T>()) {
-        return true;
-    } else if constexpr (wire::detail::may_share<T>) {
-        if (!is_polymorphic && !wire::detail::cereal_may_share.load(std::memory_order_relaxed)) return false;
-        byte_buffer bytes;
-        wire::output_archive archive(bytes);
-        const bool was_measuring = std::exchange(is_measuring, true);
-        try {
-            archive(value);
-        } catch (...) {
-            is_measuring = was_measuring;
-            return true;  // copying it reports the error
-        }
-        is_measuring = was_measuring;
-        return archive.has_shared_mutable();
-    } else {
-        return false;
-    }
-}
-
 template <class... Ts>
 class shared_tuple final : public shared_values {
 public:
     /// One call's own copies of the values that it could change.
-    using copies = std::optional<std::tuple<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>...>>;
+    using copies = std::tuple<std::optional<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>>...>;
 
     template <class... Args>
     explicit shared_tuple(std::in_place_t, Args&&... args)
         : m_values(0, std::forward<Args>(args)...),
-          m_is_changeable(std::apply([](std::uint64_t, const Ts&... each) { return (detail::is_changeable(each) || ...); }, m_values)) {}
+          m_methods(std::apply([](std::uint64_t, const Ts&... each) { return methods{detail::copy_method_of(each)...}; }, m_values)) {}
 
-    /// Returns nothing if all calls can use the same values.
-    copies copy_changeable() const {
-        if constexpr ((maybe_changeable<Ts> || ...)) {
-            if (m_is_changeable) {
-                byte_buffer bytes;
-                std::apply([&](std::uint64_t, const Ts&... each) { wire::encode(bytes, if_changeable(each)...); }, m_values);
-                return wire::decode_tuple<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>...>(bytes);
-            }
-        }
-        return std::nullopt;
-    }
+    copies copy_changeable() const { return copy_each(std::index_sequence_for<Ts...>()); }
     template <std::size_t I>
     const auto& get([[maybe_unused]] const copies& own) const noexcept {
-        if constexpr (maybe_changeable<std::tuple_element_t<I + 1, values>>) {
-            if (own) return std::get<I>(*own);
+        if constexpr (maybe_changeable<std::tuple_element_t<I, std::tuple<Ts...>>>) {
+            if (const auto& copy = std::get<I>(own)) return *copy;
         }
         return std::get<I + 1>(m_values);
     }
     /// Makes calls on the map's own peer see a copy, as those on others do.
     void unshare() {
-        if (m_is_changeable) wire::detail::unshare_each(m_values);
+        if (needs_encoding()) wire::detail::unshare_each(m_values);
     }
 
     void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values) = id; }
@@ -130,6 +93,9 @@ public:
 
 private:
     using values = std::tuple<std::uint64_t, Ts...>;
+    using methods = std::array<copy_method, sizeof...(Ts)>;
+    template <std::size_t I>
+    using value_at = std::tuple_element_t<I + 1, values>;
 
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns them
     static task<void> receive(context& ctx, std::uint64_t id, Ts&&... each) {
@@ -137,17 +103,49 @@ private:
         install_shared(here, {ctx.caller(), id}, std::make_shared<shared_tuple>(std::in_place, std::move(each)...));
     }
 
-    template <class T>
-    static decltype(auto) if_changeable([[maybe_unused]] const T& value) noexcept {
-        if constexpr (maybe_changeable<T>) {
-            return value;
-        } else {
-            return std::monostate();
+    bool needs_encoding() const noexcept {
+        for (const copy_method each : m_methods) {
+            if (each == copy_method::encoding) return true;
+        }
+        return false;
+    }
+    template <std::size_t... I>
+    copies copy_each(std::index_sequence<I...>) const {
+        copies own = decode_copies<I...>();
+        (construct_copy<I>(std::get<I>(own)), ...);
+        return own;
+    }
+    /// One message holds them all, so that pointers to one object point to one copy.
+    template <std::size_t... I>
+    copies decode_copies() const {
+        if constexpr ((maybe_changeable<Ts> || ...)) {
+            if (needs_encoding()) {
+                byte_buffer bytes;
+                wire::output_archive archive(bytes);
+                (encode_as_optional<I>(archive), ...);
+                archive.check();
+                return wire::decode_tuple<std::tuple_element_t<I, copies>...>(bytes);
+            }
+        }
+        return copies();
+    }
+    template <std::size_t I>
+    void encode_as_optional(wire::output_archive& archive) const {
+        const bool is_present = m_methods[I] == copy_method::encoding;
+        archive(is_present);
+        if constexpr (maybe_changeable<value_at<I>>) {
+            if (is_present) archive(std::get<I + 1>(m_values));
+        }
+    }
+    template <std::size_t I, class T>
+    void construct_copy([[maybe_unused]] std::optional<T>& copy) const {
+        if constexpr (has_hidden_members<T> && wire::copyable<T>) {
+            if (m_methods[I] == copy_method::constructor) copy.emplace(std::get<I + 1>(m_values));
         }
     }
 
     values m_values;
-    const bool m_is_changeable;
+    const methods m_methods;
 };
 
 /// Converts an argument to the value that owns what the parameter shows.
