@@ -59,8 +59,8 @@ inline task<job_end_answer> serve_job_end(peer_id caller, shutdown_step step) {
 /// Builds match it by name.
 inline task<job_end_answer> job_end_step(context& about, shutdown_step step) { return serve_job_end(about.caller(), std::move(step)); }
 
-/// Polls the peers of a job until no message is left, and then stops their actors one class at a time. The class with the newest actor goes
-/// first, because an actor usually refers to older ones and may tell them something in `on_stop`.
+/// Polls the peers of a job until no message is left, and then stops their actors. The newest goes first, because an actor usually refers
+/// to older ones and may tell them something in `on_stop`. If that takes long, the rest stop one class at a time.
 class job_end {
 public:
     /// `others` are the peers that may end with this one. Messages get `limit`, and `on_stop` gets it again, or half of it if they needed all.
@@ -76,7 +76,9 @@ public:
         if (m_step.discards) co_await poll_until(&job_end::has_no_messages, std::min<duration>(m_limit / 4, std::chrono::seconds(1)));
         const condition is_settled = m_step.discards ? &job_end::has_no_stops : &job_end::is_quiet;
         const time_point end = after(now(), m_step.discards ? m_limit / 2 : m_limit);
+        const time_point end_of_single_stops = after(now(), m_limit / 5);
         while (m_last.unstopped != 0 && now() < end) {
+            m_step.stop_since = now() < end_of_single_stops ? m_last.newest_time : 0;
             m_step.stop_class = m_last.newest_class;
             co_await poll_until(is_settled, (end - now()) / 2);  // one that hangs leaves time for the next classes
         }
@@ -144,9 +146,10 @@ private:
         add(m_step.discards || m_last.stopping == 0 ? m_last.running : 0, "actors still in a method");
         add(m_last.stopping + m_last.unstopped, "actors that did not finish on_stop");
         if (losses.empty()) return;
-        m_calls->env().log(log_level::warning,
-                           concat({"the job ended before its actors had finished (", losses,
-                                   "); await their stop() before the main coroutine returns, or raise ", actor_end_timeout_variable}));
+        const bool ran_out_of_time = m_step.discards || m_last.stopping + m_last.unstopped != 0 || !m_last.is_quiet();
+        m_calls->env().log(log_level::warning, concat({"the job ended before its actors had finished (", losses,
+                                                       "); await their stop(), senders first, before the main coroutine returns",
+                                                       ran_out_of_time ? concat({", or raise ", actor_end_timeout_variable}) : ""}));
     }
 
     call_service* m_calls;

@@ -24,8 +24,12 @@ struct sink {
         co_await covey::schedule_after(std::chrono::milliseconds(milliseconds));
         ++count;
     }
-    void on_stop() const { say("sink stopped after " + std::to_string(count)); }
+    void mute() { is_mute = true; }
+    void on_stop() const {
+        if (!is_mute) say("sink stopped after " + std::to_string(count));
+    }
     int count = 0;
+    bool is_mute = false;
 };
 
 struct relay {
@@ -59,6 +63,8 @@ task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kep
         const covey::peer_id other = is_on_main ? self.members().back().id() : self.id();
         const covey::actor<relay> first = co_await covey::spawn_actor<relay>(covey::on(other), last);
         for (int i = 0; i < 99; ++i) co_await first.tell<&relay::pass>(1);
+        *kept = co_await covey::spawn_actor<sink>();  // a newer one of the class must not make `last` stop early
+        co_await kept->tell<&sink::mute>();
         co_return 0;
     }
     if (mode == "held") *kept = last;

@@ -28,7 +28,7 @@ inline task<void> stop_at_job_end(std::shared_ptr<actor_state> actor, std::strin
 inline shutdown_report apply_to_actor(call_service& calls, const shutdown_step& step, const std::shared_ptr<actor_state>& actor,
                                       const std::string& name) {
     if (step.discards) actor->discard_messages();
-    if (actor->awaits_stop() && step.stop_class == actor->type().name()) {
+    if (actor->awaits_stop() && step.stop_class == actor->type().name() && actor->created_at() >= step.stop_since) {
         actor->set_stopping();
         calls.services().spawn(stop_at_job_end(actor, name, pending_stop(actors_of(calls))));
     }

@@ -13,9 +13,10 @@ namespace covey::detail {
 
 /// What the peer that ends a job asks of each of its peers.
 struct shutdown_step {
-    bool has_survivors = false;  ///< some peers outlive the job, so restartable actors continue there and are left alone
-    bool discards = false;       ///< the time is up: drop the messages that have not begun
-    std::string stop_class{};    ///< run `on_stop` of the actors of this class; empty: of none
+    bool has_survivors = false;   ///< some peers outlive the job, so restartable actors continue there and are left alone
+    bool discards = false;        ///< the time is up: drop the messages that have not begun
+    std::string stop_class{};     ///< run `on_stop` of the actors of this class; empty: of none
+    std::int64_t stop_since = 0;  ///< but not of those that were created before this time
 };
 
 /// The state of the actors of one or several peers.
