@@ -332,4 +332,17 @@ TEST_CASE("shield lets a section finish, or stops it after the grace period", "[
     CHECK(s.timers() == 0);
 }
 
+TEST_CASE("a shielded alternative wins or never starts", "[task]") {
+    using winner = std::variant<item, item>;
+    stage s;
+    stream<int> slow = count_from(0, 1s);
+    CHECK(run(s.scheduler, timeout(when_any(schedule_after(1ms), shield(slow.next())), 1h)).index() == 1);
+    CHECK(run(s.scheduler, timeout(slow.next(), 1h)) == 1);
+
+    channel<int> a(1), b(1);
+    run(s.scheduler, timeout(when_all(a.send(1), b.send(2)), 1h));
+    CHECK(run(s.scheduler, task<winner>(when_any(a.receive(), shield(b.receive())))) == winner(std::in_place_index<0>, 1));
+    CHECK(run(s.scheduler, timeout(b.receive(), 1h)) == 2);
+}
+
 }  // namespace covey_test_task_races

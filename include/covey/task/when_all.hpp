@@ -1,6 +1,7 @@
 // when_all: runs tasks beside each other and gives all their results.
 #pragma once
 
+#include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/joins.hpp>
 
 #include <tuple>
@@ -58,6 +59,13 @@ template <class... Ts>
     requires(sizeof...(Ts) != 0)
 detail::when_all_awaiter<Ts...> when_all(task<Ts>... tasks) noexcept {
     return detail::when_all_awaiter<Ts...>(std::move(tasks)...);
+}
+
+/// The same for any awaitables: `when_all(a.receive(), b.receive())`.
+template <detail::awaitable... Awaitables>
+    requires(!(detail::task_rvalue<Awaitables> && ...))
+auto when_all(Awaitables&&... waits) {
+    return covey::when_all(detail::alternative(std::forward<Awaitables>(waits))...);
 }
 
 /// Of no tasks: an empty tuple, at once.

@@ -37,6 +37,7 @@ enum class claim_state : std::uint8_t {
 /// One alternative of a race.
 struct contender {
     race* owner = nullptr;
+    const void* frame = nullptr;  ///< of the task that was passed to when_any
     std::atomic<claim_state> state{claim_state::open};
 };
 

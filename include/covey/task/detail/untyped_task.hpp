@@ -28,6 +28,7 @@ public:
     }
 
     explicit operator bool() const noexcept { return static_cast<bool>(m_handle); }
+    const void* frame() const noexcept { return m_handle.address(); }
 
     class awaiter {
     public:

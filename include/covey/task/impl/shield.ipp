@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/task/claim.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/task/timeout.hpp>
@@ -37,8 +38,11 @@ struct grace_starter {
     }
 };
 
-COVEY_INLINE task<void> run_shielded(untyped_task inner, duration grace) {
+COVEY_INLINE task<void> run_shielded(untyped_task inner, duration grace, const void* frame) {
     const task_context& outer = co_await get_context();
+    // An alternative that cannot be stopped must win if it starts, or its result would be dropped.
+    const contender* const entry = wait_source::contender_of(outer.stop);
+    if (entry != nullptr && entry->frame == frame) co_await claim_result();
     task_context context = outer;
     context.stop = {};
     context.deadline = never;

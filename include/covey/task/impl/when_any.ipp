@@ -94,6 +94,7 @@ COVEY_INLINE task<std::size_t> run_race(std::span<untyped_task> alternatives) {
     const std::span<race_entry> entries = entry_storage.items();
     for (std::size_t i = 0; i < entries.size(); ++i) {
         entries[i].owner = &shared;
+        entries[i].frame = alternatives[i].frame();
         running.items()[i] = contend(&alternatives[i], &entries[i]);
     }
     first_end_awaiter all(running.items());

@@ -3,6 +3,7 @@
 #include <covey/call/service_host.hpp>
 #include <covey/call/trace.hpp>
 #include <covey/task/event.hpp>
+#include <covey/task/scope.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/tune/impl/errors.hpp>

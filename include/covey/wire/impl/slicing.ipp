@@ -11,7 +11,7 @@ COVEY_INLINE std::string sliced_message(const std::type_info& actual, const std:
     const std::string derived = covey::detail::demangle(actual.name());
     const std::string base = covey::detail::demangle(copied.name());
     return covey::detail::concat({"cannot send a ", derived, " as a ", base, ", which would slice it: use a unique_ptr or shared_ptr to ",
-                                  base, ", and write `template struct covey::expose_derived<", derived, ">;`"});
+                                  base, ", which needs one `template struct covey::expose_derived<", derived, ">;`"});
 }
 
 COVEY_INLINE void throw_sliced(const std::type_info& actual, const std::type_info& copied) {

@@ -3,6 +3,7 @@
 #include <covey/net/certificate.hpp>
 #include <covey/process/process.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/scope.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
