@@ -79,6 +79,9 @@ private:
     order_gate m_gate;
 };
 
+/// Waits for a ticket of a local actor. A caller that is already cancelled still gets its turn if that comes soon, for its cleanup.
+task<void> wait_for_local_turn(order_ticket* ticket);
+
 /// Ends the actor, behind the calls that its caller has handed over.
 task<void> stop_actor(const actor_handle& actor);
 

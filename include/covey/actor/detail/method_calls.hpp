@@ -136,7 +136,7 @@ private:
         wire::detail::unshare_each(arguments);
         const task_context& caller = co_await get_context();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
-            co_await ticket.wait();
+            co_await wait_for_local_turn(&ticket);
         bool has_own_turn = true;
         std::shared_ptr<actor_place> place = actor->enter_call();
         ticket.leave();
@@ -172,7 +172,7 @@ private:
         wire::detail::unshare_each(arguments);
         const task_context& caller = co_await get_context();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
-            co_await ticket.wait();
+            co_await wait_for_local_turn(&ticket);
         if (!actor->room().try_acquire()) co_await actor->wait_for_room();
         actor->write(opener.value, for_letter(std::move(arguments)));
         ticket.leave();

@@ -3,6 +3,7 @@
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
 #include <covey/call/detail/exception_table.hpp>
+#include <covey/task/shield.hpp>
 
 #include <memory>
 #include <utility>
@@ -96,6 +97,12 @@ COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named
     order_ticket& ticket = request->gate().ticket();
     ticket.set_target(to.named.get());
     return as_ordered(queue_named_call(to.named, std::move(request)), &ticket);
+}
+
+COVEY_INLINE task<void> wait_for_local_turn(order_ticket* ticket) {
+    const stop_token stop = co_await get_stop_token();
+    task<void> waiting = stop.stop_requested() ? shield(ticket->wait(), std::chrono::seconds(1)) : ticket->wait();
+    co_await std::move(waiting);
 }
 
 /// Later calls do not wait for it, because the methods that it waits for may depend on them.
