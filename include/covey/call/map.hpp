@@ -416,7 +416,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
         auto next = co_await detail::unless_stopped(all->out.receive());
         if (!next) {
             --received;
-            co_yield stopped{};
+            co_yield detail::interruption<Item>();
             continue;
         }
         std::optional<typename shared::outcome>& one = *next;

@@ -30,6 +30,12 @@ struct stream_sharing {
     std::atomic<int> owners{1};
 };
 
+/// Returns `stopped{}` for a `co_yield` in a template, where nvcc miscompiles an operand that depends on no parameter.
+template <class T>
+stopped interruption() noexcept {
+    return {};
+}
+
 template <class T>
 class stream_promise : public stream_state {
 public:

@@ -124,7 +124,7 @@ public:
             }
             all->end_reading(std::move(why));
             if (is_stopped) {
-                co_yield stopped{};
+                co_yield interruption<T>();
                 continue;
             }
             if (!item) co_return;

@@ -92,7 +92,7 @@ private:
             self.start(reader);
             while (!self.is_idle()) {
                 const bool has_ended = co_await self.wait();
-                if (!has_ended) co_yield stopped{};
+                if (!has_ended) co_yield interruption<T>();
             }
             self.check_step();
             if (!self.m_item) co_return;

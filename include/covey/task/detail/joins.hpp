@@ -175,7 +175,8 @@ private:
                 continue;
             void* frame = each.release_marked();
             submit_frames(&frame, 1, context);
-            each = task<T>(task<T>::handle_type::from_address(frame));
+            task<T> unmarked(task<T>::handle_type::from_address(frame));
+            each.swap(unmarked);
         }
         m_join.make(children, count, count, parent, context);
         const std::uint32_t last = count - 1;

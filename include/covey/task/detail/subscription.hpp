@@ -39,7 +39,7 @@ stream<T> forward_events(stream<T> events, std::unique_ptr<stream_sharing> shari
     for (;;) {
         std::optional<std::optional<T>> event = co_await unless_stopped(next_event_unless_closed(&events, sharing->closed.get_token()));
         if (!event) {
-            co_yield stopped{};
+            co_yield interruption<T>();
             continue;
         }
         if (!*event || sharing->closed.stop_requested()) co_return;
