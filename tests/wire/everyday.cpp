@@ -145,7 +145,7 @@ TEST_CASE("invalid shared_ptr graphs are refused", "[wire]") {
     struct incomplete;
     STATIC_REQUIRE_FALSE(serializable<std::shared_ptr<incomplete>>);
     STATIC_REQUIRE_FALSE(serializable<std::shared_ptr<void>>);
-    STATIC_REQUIRE_FALSE(serializable<std::shared_ptr<std::exception>>);
+    STATIC_REQUIRE(serializable<std::shared_ptr<std::exception>>);  // for exposed derived classes
 }
 
 TEST_CASE("references cannot chain shared_ptrs beyond the depth limit", "[wire]") {
