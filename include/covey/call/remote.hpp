@@ -203,7 +203,7 @@ auto remote(F&& f, Args&&... args) {
 /// as does what else ends the stream: errc::link_lost, peer_lost, and timed_out when the deadline has passed, which is that of the whole
 /// stream: that of the options, counted from the first `next()`, or if it comes before, that of the call that awaits the first `next()`.
 /// A `next()` that is cancelled, as by `timeout`, takes nothing, and the function runs on. Destroying the stream cancels the function.
-/// A stream is not made again: with `retries` or `at_most_once` the first `next()` throws
+/// A stream is never retried: with `retries` or `at_most_once` the first `next()` throws
 /// errc::bad_argument. It must be destroyed before the peer that reads it.
 ///
 /// Of a function that takes a stream<T>, the caller writes it while the function reads: `co_await remote(f, my_stream())`. my_stream runs

@@ -83,7 +83,7 @@ public:
     group_ops::transport& links() const noexcept { return *m_links; }
 
     /// Runs what an operation does. If that fails, or is stopped, the group is broken, for the other ranks could wait for ever. The group stays as
-    /// long as this, whoever else still has it. Destroying the task without awaiting it breaks the group too.
+    /// long as the task, regardless of other owners. Destroying the task without awaiting it breaks the group too.
     task<void> run(operation of, task<void> all) { return run_started(unstarted_operation(shared_from_this(), of), std::move(all)); }
 
     /// From now on everything fails with errc::group_broken, here and at the other ranks, which are told if this is news here.

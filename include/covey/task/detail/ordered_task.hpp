@@ -17,7 +17,7 @@ namespace covey::detail {
 
 /// A task's place among the tasks of one caller for one target, such as an actor.
 ///
-/// Whoever starts tasks concurrently first submits their tickets, in order. A task waits until its ticket is the first, takes effect, and
+/// Code that starts tasks concurrently first submits their tickets in order. A task waits until its ticket is the first, takes effect, and
 /// then leaves. A task that was not submitted goes behind those that were, and one that never starts is in no queue. The caller is an
 /// actor's turn, or else all code outside of actors, so a method never waits for a task that waits for its own actor.
 class order_ticket {

@@ -22,7 +22,7 @@ struct end_counter {
         try {
             co_await std::move(wait);
         } catch (...) {
-            // The future keeps its failure for whoever awaits it.
+            // The future keeps its exception until it is awaited.
             if (stop.stop_requested()) throw stopped{};
         }
         if (ended.fetch_add(1, std::memory_order_relaxed) + 1 == wanted) enough.set();
