@@ -50,8 +50,11 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
         try {
             // The number decides the order. Sending in that order keeps later calls from taking all of the link's slots.
             actor_call sent = call.travelling(turn);
-            sent.use_gate(gate);
-            if (call.is_asked_here()) gate.ticket().leave();
+            if (call.is_asked_here()) {
+                gate.ticket().leave();  // a local attempt outlives a cancelled caller, so it must not refer to the gate
+            } else {
+                sent.use_gate(gate);
+            }
             std::unique_ptr<attempt_result> allocated;
             untyped_task attempt = request->attempt(options, std::move(sent), allocated);
             const std::shared_ptr<attempt_result> result = std::move(allocated);
