@@ -1,6 +1,6 @@
 # Defines covey::process. Also part of the installed package.
 covey_add_library(process process/impl process/impl/sandboxes process/impl/remote)
-covey_add_library(process_images process/impl/images)  # all that peerd needs
+covey_add_library(process_images process/impl/images process/impl/launching)  # all that peerd needs
 target_link_libraries(covey_process PUBLIC covey::process_images)
 
 # The agent, which the library embeds and starts for each command and sandbox. Linked statically, it runs in any image.
@@ -39,6 +39,7 @@ target_sources(covey_process PRIVATE ${covey_agent_bytes}.cpp)
 # Control code, optimized for size and compile time.
 set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp
   ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_sandboxes.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_remote.cpp
+  ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_launching.cpp
   PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
 
 # Without nlohmann::json, the base of an image can only be a root file system.

@@ -110,7 +110,7 @@ foreach(room IN LISTS covey_rooms)
   if(room STREQUAL "cluster")
     file(GLOB peerd_cases CONFIGURE_DEPENDS peerd/launch/*.cpp peerd/remote/*.cpp peerd/observe/*.cpp peerd/cli/*.cpp)
     list(APPEND sources ${peerd_cases})
-    list(FILTER sources EXCLUDE REGEX "/(cluster/process|remote/bundles|remote/program_store)\\.cpp$")
+    list(FILTER sources EXCLUDE REGEX "/cluster/process\\.cpp$")
     # They have a namespace agent, or peerd, which are a class and a function for the others.
     set_source_files_properties(cluster/broken_calls.cpp peerd/launch/crashes.cpp cluster/near.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
   endif()

@@ -232,6 +232,7 @@
 #include <covey/task/impl/when_any.ipp>
 #include <covey/util/impl/files.ipp>
 #include <covey/util/impl/text.ipp>
+#include <covey/util/impl/tool.ipp>
 #include <covey/wire/impl/apart.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>

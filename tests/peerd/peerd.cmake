@@ -36,8 +36,8 @@ endfunction()
 
 # ---- Bundles, schedules, secrets and apps
 
-set(job_folders launch common remote records jobs)
-covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp remote/bundles.cpp remote/program_store.cpp FOLDERS ${job_folders} relay apps)
+set(job_folders launch common bundles hosting remote records jobs)
+covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp bundles/bundles.cpp bundles/program_store.cpp FOLDERS ${job_folders} relay apps)
 target_link_libraries(test_apps PRIVATE httplib::httplib)
 
 # apps_probe finds its library in "private libs" next to itself, through DT_RPATH with an absolute entry, as conda's programs do.

@@ -1,4 +1,4 @@
-// Images as code, without a mesh. tests/peerd/remote/environments.py covers registries, archives, conda and pip.
+// Images as code, without a mesh. tests/peerd/bundles/environments.py covers registries, archives, conda and pip.
 #include <covey/process/detail/image_builder.hpp>
 #include <covey/process/image.hpp>
 #include <covey/wire/codec.hpp>

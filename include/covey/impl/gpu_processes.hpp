@@ -10,6 +10,7 @@
 #include <covey/peer.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/event.hpp>
+#include <covey/util/tool.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -26,7 +27,6 @@
 #include <vector>
 
 #include <fcntl.h>
-#include <spawn.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -209,30 +209,11 @@ private:
         if (key != nullptr && std::string_view(key).starts_with(own_files)) {
             changes.push_back(concat({"COVEY_KEY_FILE=/proc/", ::getpid(), "/", std::string_view(key).substr(own_files.size())}));
         }
-        std::vector<std::string> variables = changed_environment(changes);
-        std::vector<std::string> arguments = m_arguments;
-        struct file_actions {
-            file_actions() { ::posix_spawn_file_actions_init(&all); }
-            file_actions(const file_actions&) = delete;
-            file_actions& operator=(const file_actions&) = delete;
-            ~file_actions() { ::posix_spawn_file_actions_destroy(&all); }
-            posix_spawn_file_actions_t all;
-        } files;
-        ::posix_spawn_file_actions_adddup2(&files.all, report, gpu_process_report);
-        ::posix_spawn_file_actions_addopen(&files.all, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-#if defined(__GLIBC__) && __GLIBC_PREREQ(2, 34)
-        // All others are closed by exec, but for those of a moment ago, and of code that is not ours.
-        ::posix_spawn_file_actions_addclosefrom_np(&files.all, gpu_process_report + 1);
-#endif
         // Whoever signals all processes in front of a terminal means the peer, which tells its own what to do.
-        posix_spawnattr_t apart;
-        ::posix_spawnattr_init(&apart);
-        ::posix_spawnattr_setflags(&apart, POSIX_SPAWN_SETPGROUP);
-        pid_t pid = 0;
-        const int failure =
-            ::posix_spawn(&pid, "/proc/self/exe", &files.all, &apart, pointers_to(arguments).data(), pointers_to(variables).data());
-        ::posix_spawnattr_destroy(&apart);
-        if (failure != 0) throw basic_error<std::system_error>(failure, std::generic_category(), "posix_spawn");
+        static_assert(gpu_process_report == 3);
+        const pid_t pid =
+            util::spawn("/proc/self/exe", m_arguments, changed_environment(changes), {-1, STDOUT_FILENO, STDERR_FILENO, report});
+        if (pid < 0) throw basic_error<std::system_error>(errno, std::generic_category(), "posix_spawn");
         return pid;
     }
 

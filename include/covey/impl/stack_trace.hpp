@@ -6,6 +6,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/impl/symbol_table.hpp>
+#include <covey/util/tool.hpp>
 
 #include <array>
 #include <cerrno>
@@ -17,12 +18,12 @@
 #include <span>
 #include <sstream>
 #include <string>
+#include <system_error>
 #include <vector>
 
 #include <fcntl.h>
 #include <link.h>
 #include <poll.h>
-#include <spawn.h>
 
 namespace covey::detail {
 
@@ -54,38 +55,6 @@ inline stack_frame locate_frame(std::uintptr_t address) {
     return frame;
 }
 
-/// Returns what a command has printed by the deadline; nothing if it cannot be started.
-inline std::string command_output(std::vector<std::string> command, std::chrono::steady_clock::time_point deadline) {
-    constexpr std::size_t max_size = std::size_t{1} << 20;
-    std::array<int, 2> ends{};
-    if (::pipe2(ends.data(), O_CLOEXEC) != 0) return {};
-    const descriptor reader(ends[0]);
-    descriptor writer(ends[1]);
-    std::vector<std::string> variables = changed_environment({"DEBUGINFOD_URLS", "LD_PRELOAD"});  // it must not use the network
-    const std::vector<char*> argv = pointers_to(command), envp = pointers_to(variables);
-    posix_spawn_file_actions_t files;
-    ::posix_spawn_file_actions_init(&files);
-    ::posix_spawn_file_actions_adddup2(&files, writer.get(), STDOUT_FILENO);
-    ::posix_spawn_file_actions_addopen(&files, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
-    pid_t pid = 0;
-    const int failure = ::posix_spawnp(&pid, argv[0], &files, nullptr, argv.data(), envp.data());
-    ::posix_spawn_file_actions_destroy(&files);
-    writer.reset();
-    if (failure != 0) return {};
-
-    std::string output;
-    std::array<char, 4096> chunk{};
-    while (output.size() < max_size && std::chrono::steady_clock::now() < deadline) {
-        pollfd readable{reader.get(), POLLIN, 0};
-        if (::poll(&readable, 1, 100) <= 0) continue;
-        const ssize_t size = ::read(reader.get(), chunk.data(), chunk.size());
-        if (size <= 0) break;
-        output.append(chunk.data(), static_cast<std::size_t>(size));
-    }
-    if (::waitpid(pid, nullptr, WNOHANG) == 0 && ::kill(pid, SIGKILL) == 0) ::waitpid(pid, nullptr, 0);
-    return output;
-}
-
 inline std::string module_offset(const stack_frame& frame) {
     if (!frame.has_module) return hex_address(frame.address);
     return concat({frame.module_path.empty() ? std::string(program_invocation_name) : frame.module_path, "+", hex_address(frame.address)});
@@ -98,7 +67,14 @@ inline std::string run_addr2line(const std::string& path, const std::vector<stac
     for (const stack_frame* each : frames) command.push_back(hex_address(each->address));
     for (const char* const program : {"llvm-addr2line", "llvm-addr2line-19", "llvm-addr2line-18", "addr2line"}) {
         command.front() = program;
-        if (std::string output = command_output(command, deadline); !output.empty()) return output;
+        try {
+            // It must not use the network.
+            util::tool symbolizer(command, {{"DEBUGINFOD_URLS", "LD_PRELOAD"}, ".", deadline - std::chrono::steady_clock::now()});
+            while (symbolizer.step()) continue;
+            if (!symbolizer.output().empty()) return symbolizer.output();
+        } catch (const std::system_error&) {
+            // It is not installed.
+        }
     }
     return {};
 }

@@ -23,13 +23,16 @@ inline void check_node_list(const std::string& text) {
 
 inline void check_job_extras(const std::string& text) {
     peerd::job_record job;
-    for (const char* const key : {peerd::usage_extra, "max_peers", "node_types", "share.1"}) job.spec.extras[key] = text;
+    peerd::job_extras extras{{text, text}};
+    for (const char* const key : {"usage", "max_peers", "node_types", "share.1", "ranks", "secrets", "peak_peers"}) extras[key] = text;
+    job.spec.settings = peerd::decode_settings(extras);
+    const peerd::job_extras once = peerd::encode_settings(job.spec.settings);
+    require(peerd::encode_settings(peerd::decode_settings(once)) == once, "the settings change when they are written again");
     const std::uint32_t max_peers = peerd::max_peers_of(job.spec);
     require(max_peers >= 1 && max_peers <= 1024, "a job may grow beyond its bounds");
     peerd::job_share share;
     share.first = 1;
     peerd::needs_of_share(job.spec, share);
-    peerd::growth_types_of(job.spec);
     peerd::set_usage_rate(job, {}, 1'700'000'000'000);
     const std::optional<peerd::job_usage> ended = peerd::usage_of(job, 1'700'000'000'000);
     require(ended == peerd::usage_of(job, 1'800'000'000'000), "an ended job is still charged");

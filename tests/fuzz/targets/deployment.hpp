@@ -3,8 +3,8 @@
 
 #include <peerd/apps/cron.hpp>
 #include <peerd/apps/stored_formats.hpp>
-#include <peerd/remote/bundle.hpp>
-#include <peerd/remote/libraries.hpp>
+#include <peerd/bundles/bundle.hpp>
+#include <peerd/bundles/libraries.hpp>
 
 #include <fuzz/targets/support.hpp>
 

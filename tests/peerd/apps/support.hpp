@@ -1,8 +1,8 @@
 // Shared by the tests of bundles, schedules, secrets and apps.
 #pragma once
 
+#include <peerd/bundles/libraries.hpp>
 #include <peerd/fixture.hpp>
-#include <peerd/remote/libraries.hpp>
 #include <support/skip.hpp>
 
 #include <catch2/catch.hpp>

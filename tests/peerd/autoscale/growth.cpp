@@ -27,7 +27,7 @@ struct three_daemons {
         job_record job;
         job.spec.id = id;
         job.spec.needs.cpus = cpus;
-        if (max_peers != 0) set_max_peers(job.spec, max_peers);
+        if (max_peers != 0) job.spec.settings.max_peers = max_peers;
         active[active_jobs_prefix + id] = {1, encode_job(job)};
         plan();
     }
@@ -69,7 +69,7 @@ TEST_CASE_METHOD(three_daemons, "a job grows only with --max-peers, up to it, an
 
 TEST_CASE_METHOD(three_daemons, "an extra worker takes what is free on a suitable daemon, and gives it back when it exits") {
     submit("a", 1, 3);
-    const std::vector<covey::node_type> places = growth_types_of(scheduler.assignments(1, active).at(0).spec);
+    const std::vector<covey::node_type> places = scheduler.assignments(1, active).at(0).spec.settings.progress.growth_types.value();
     REQUIRE(places.size() == 2);
     CHECK(places[1].gpus == 2);
     demand = {{{.count = 1, .gpus = 1}}, {"a-0"}};
@@ -107,7 +107,7 @@ TEST_CASE_METHOD(three_daemons, "a job outlives extra workers that cannot start,
     CHECK(jobs["a"].shares.size() == 1);
     CHECK(jobs["a"].reason == "has stopped growing: an extra worker cannot start on d3: the disk is full");
     CHECK(scheduler.load(active, {}, now).value().needs.empty());
-    CHECK(growth_types_of(scheduler.assignments(1, active).at(0).spec).empty());
+    CHECK(scheduler.assignments(1, active).at(0).spec.settings.progress.growth_types.value().empty());
 }
 
 TEST_CASE_METHOD(three_daemons, "a job that may grow replaces the worker of a lost daemon") {
@@ -150,7 +150,7 @@ TEST_CASE_METHOD(three_daemons, "a job with another storage than the nodes neith
     submit("a", 1, 9);
     plan();
     CHECK(jobs["a"].shares.size() == 2);
-    CHECK(growth_types_of(scheduler.assignments(1, active).at(0).spec).size() == (is_same ? 2U : 1U));
+    CHECK(scheduler.assignments(1, active).at(0).spec.settings.progress.growth_types.value().size() == (is_same ? 2U : 1U));
     const cluster_load load = scheduler.load(active, wishes.types, now).value();
     CHECK(load.needs.size() == (is_same ? 1U : 0U));
     CHECK(load.hosts.at(2).free.cpus == 0);
@@ -158,7 +158,7 @@ TEST_CASE_METHOD(three_daemons, "a job with another storage than the nodes neith
     job_record moved;
     moved.spec.id = "b";
     moved.spec.needs.cpus = 4;
-    moved.spec.extras[storage_extra] = "/other";
+    moved.spec.settings.history.storage = "/other";
     active[active_jobs_prefix + moved.spec.id] = {1, encode_job(moved)};
     plan();
     CHECK_THAT(jobs["b"].reason, Catch::StartsWith(is_same ? "waits for daemons with the --storage" : "waits for a node of type small"));
@@ -175,10 +175,10 @@ TEST_CASE_METHOD(three_daemons, "fixed daemons with a user's label node-type sti
 
 TEST_CASE("the stored forms of usage and extra workers stay readable") {
     job_record job;
-    job.spec.extras = {{"usage", "10 0.5 1000 2 0.25"}, {"max_peers", "9"}};
+    job.spec.settings = decode_settings({{"usage", "10 0.5 1000 2 0.25"}, {"max_peers", "9"}});
     CHECK(usage_of(job, 3000) == job_usage{14, 1});
     CHECK(max_peers_of(job.spec) == 9);
-    job.spec.extras = {{"usage", "ten"}, {"max_peers", "-1"}, {"share.1", "\xff"}};
+    job.spec.settings = decode_settings({{"usage", "ten"}, {"max_peers", "-1"}, {"share.1", "\xff"}});
     CHECK_FALSE(usage_of(job, 3000));
     CHECK_FALSE(may_grow(job.spec));
     CHECK(needs_of_share(job.spec, {2, 1, "d2", 0, 1, 1, {}}).cpus == 0);

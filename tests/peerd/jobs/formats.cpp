@@ -47,6 +47,43 @@ TEST_CASE("a job record of format 2, which has ranks, is read and written") {
     CHECK(peerd::encode_job(job) == value);
 }
 
+TEST_CASE("settings have the wire type and the keys of earlier versions") {
+    CHECK(covey::wire::type_schema<peerd::job_settings>() == covey::wire::type_schema<std::map<std::string, std::string>>());
+    const peerd::job_extras stored{{"ranks", "2:4"},
+                                   {"time_limit", "60"},
+                                   {"stop_grace", "0"},
+                                   {"commit_every", "5"},
+                                   {"volume//data", "v"},
+                                   {"secrets", "A B "},
+                                   {"schedule/setbacks", "1"},
+                                   {"app/version", "7"},
+                                   {"app/build", "2"},
+                                   {"app/rollout", "0"},
+                                   {"app/ready_limit", "60"},
+                                   {"app/health_timeout", "30"},
+                                   {"app/drain_timeout", "9"},
+                                   {"app/health", ""},
+                                   {"app/avoid", "3"},
+                                   {"app/local", "1"},
+                                   {"app/crowded", "1"},
+                                   {"history/instance", "12-ab"},
+                                   {"history/storage", "/s"},
+                                   {"history/left-storage", "d"},
+                                   {"history/daemon/5", "e"},
+                                   {"refusals", "2"},
+                                   {"refused/5", "1000"},
+                                   {"withdrawn", "why"},
+                                   {"ranks/first-failure", "how"},
+                                   {"ranks/finished/0", "a:1"},
+                                   {"max_peers", "ten"},
+                                   {"of a later version", "kept"}};
+    const peerd::job_settings settings = peerd::decode_settings(stored);
+    CHECK(settings.unknown == peerd::job_extras{{"max_peers", "ten"}, {"of a later version", "kept"}});
+    CHECK(settings.secrets == std::vector<std::string>{"A", "B"});
+    CHECK(settings.history.first_log_segment() == 12);
+    CHECK(peerd::encode_settings(settings) == stored);
+}
+
 TEST_CASE("a job log of format 1 is read, and so is every prefix of it") {
     const temporary_directory files;
     const std::string bytes = read_file(COVEY_TESTS_DIR "/peerd/jobs/samples/log-1");

@@ -18,7 +18,7 @@ struct scene {
         job.spec.id = id;
         job.spec.peers = peers;
         job.spec.needs = needs;
-        job.spec.extras = extras;
+        job.spec.settings = settings;
         job.spec.needs.gpus = gpus;
         job.spec.priority = priority;
         job.spec.max_restarts = 1;
@@ -49,7 +49,7 @@ struct scene {
     job_scheduler scheduler{0ms};
     std::vector<host_report> hosts;
     job_resources needs;  // of the next job, besides its GPUs
-    std::map<std::string, std::string> extras;
+    job_settings settings;
     record_map active;
     std::map<std::string, job_record> jobs;
     std::int64_t now_ms = 0;
@@ -68,7 +68,7 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
 }
 
 TEST_CASE_METHOD(scene, "a job with a volume waits for a daemon that knows volumes") {
-    extras["volume/out"] = "results";
+    settings.volumes["out"] = "results";
     submit("a", 1, 0);
     CHECK(jobs["a"].phase == job_phase::queued);
     hosts[1].labels[replicas_label] = "yes";
@@ -84,7 +84,7 @@ TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and
     }
     now_ms += 60'000;
     plan();
-    CHECK_FALSE(jobs["app:web:1"].spec.extras.contains(crowded_extra));
+    CHECK_FALSE(jobs["app:web:1"].spec.settings.replica.is_crowded);
 
     hosts[1].labels[replicas_label] = "yes";
     submit("app:web:2", 1, 0);
@@ -94,8 +94,8 @@ TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and
     CHECK_FALSE(jobs["app:web:2"].has_ended());
     plan();
     plan();
-    CHECK_FALSE(jobs["app:web:0"].spec.extras.contains(crowded_extra));
-    CHECK(jobs["app:web:1"].spec.extras.contains(crowded_extra));
+    CHECK_FALSE(jobs["app:web:0"].spec.settings.replica.is_crowded);
+    CHECK(jobs["app:web:1"].spec.settings.replica.is_crowded);
 }
 
 TEST_CASE_METHOD(scene, "a stopped job that a closing daemon has not started is not started elsewhere") {
@@ -164,8 +164,8 @@ TEST_CASE_METHOD(scene, "a job leaves a silent daemon only after its lease and t
     plan();
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     CHECK(jobs["a"].restarts == 0);
-    CHECK(jobs["a"].spec.extras.at(left_storage_extra) == "d1");
-    CHECK(jobs["a"].spec.extras.at(std::string(earlier_daemon_extras) + "1") == "d1");
+    CHECK(jobs["a"].spec.settings.history.left_storage == "d1");
+    CHECK(jobs["a"].spec.settings.history.daemons.at("1") == "d1");
 }
 
 TEST_CASE_METHOD(scene, "a job neither spreads nor moves to a daemon with another storage") {
@@ -182,7 +182,7 @@ TEST_CASE_METHOD(scene, "a job neither spreads nor moves to a daemon with anothe
     hosts[0].storage = "/shared";
     plan();
     CHECK(jobs["a"].shares.at(0).daemon == 1);
-    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+    CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
 }
 
 TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, although another is less busy") {
@@ -195,7 +195,7 @@ TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, al
     plan();
     CHECK(jobs["a"].phase == job_phase::running);
     CHECK(jobs["a"].shares.at(0).daemon == 2);
-    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+    CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
 }
 
 TEST_CASE_METHOD(scene, "a daemon with a fault gets no jobs until it has recovered") {
@@ -213,7 +213,7 @@ TEST_CASE_METHOD(scene, "a refused start costs no attempt, and a job that is alw
     submit("a", 1, 0);
     refuse("a");
     CHECK(jobs["a"].shares.at(0).daemon == 2);
-    CHECK_FALSE(jobs["a"].spec.extras.contains(left_storage_extra));
+    CHECK_FALSE(jobs["a"].spec.settings.history.left_storage);
     refuse("a");
     CHECK(jobs["a"].phase == job_phase::queued);
     CHECK(jobs["a"].reason == "cannot start on d2: no space");
@@ -256,7 +256,7 @@ struct rank_scene : scene {
 
     rank_scene() {
         for (host_report& host : hosts) host.labels[ranks_label] = "yes";
-        extras[ranks_extra] = "2:4";
+        settings.ranks = {2, 4};
         submit("a", 2, 1);
         REQUIRE(job.spec.peers == 4);
     }
@@ -322,7 +322,7 @@ TEST_CASE_METHOD(rank_scene, "ranks that a daemon refuses start elsewhere at no 
 }
 
 TEST_CASE_METHOD(scene, "ranks avoid older daemons, and those with GPUs share a host") {
-    extras[ranks_extra] = "2";
+    settings.ranks = {2, 2};
     submit("a", 2, 1);
     CHECK(jobs["a"].reason == "waits for daemons whose peerd is new enough for --ranks");
     for (host_report& host : hosts) host.labels[ranks_label] = "yes";

@@ -141,7 +141,7 @@ protected:
                 if (!a.stopped_by.empty() && old->report.state == outcome::running) stop_ranks(kept.back());
             } else if (a.share.boot == d.database->boot() && !d.leaves_at) {
                 if (a.share.first != 0 && a.main_address.empty() && a.stopped_by.empty()) continue;
-                if (a.token <= std::exchange(m_tokens[{a.spec.extras.at(instance_extra), a.share.first}], a.token))
+                if (a.token <= std::exchange(m_tokens[{a.spec.settings.history.instance.value(), a.share.first}], a.token))
                     fail("a fencing token did not grow");
                 kept.push_back({{a.spec.id, a.token, outcome::running, 0, {}, "host:1", {}}, a.share.gpus, m_now + up_to(8000)});
                 kept.back().ranks = has_ranks(a.spec) ? a.share.count : 0;
@@ -180,12 +180,12 @@ protected:
         job.spec.id = std::to_string(m_random.below(10));
         job.spec.needs.gpus = static_cast<std::uint32_t>(m_random.below(2));
         if (m_random.chance(0.3)) {
-            job.spec.extras[ranks_extra] = "2:4";
+            job.spec.settings.ranks = {2, 4};
             job.spec.peers = 2;
             job.spec.max_restarts = 100;
         }
         job.submission = ++m_tickets;
-        job.spec.extras[instance_extra] = std::to_string(job.submission);
+        job.spec.settings.history.instance = std::to_string(job.submission);
         record_request request;
         request.writes = {{active_jobs_prefix + job.spec.id, 0, encode_job(job)}, {ended_jobs_prefix + job.spec.id, 0, std::nullopt}};
         execute(m, request, [this, job](const record_result& result) {

@@ -41,7 +41,7 @@ public:
             words >> check.port;
             check.timeout = std::chrono::milliseconds(next<int>(words));
             words >> check.path >> check.token;
-            std::cout << std::quoted(covey::sync_wait(m_pool, m_relay.probe(check)));
+            std::cout << std::quoted(covey::sync_wait(m_pool, m_relay.probe(check)).complaint);
         } else {
             change(command, words);
             std::cout << "null";

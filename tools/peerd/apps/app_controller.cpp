@@ -22,12 +22,12 @@ replica_policy::goal app_controller::goal_of(const app_definition& app) const {
 }
 
 replica_policy::replica app_controller::replica_of(const job_record& job, const heard_reports& reports, time now) const {
-    replica_policy::replica seen{job.spec.id, number_extra(job.spec, app_version_extra)};
+    replica_policy::replica seen{job.spec.id, job.spec.settings.replica.version.value_or(0)};
     const job_resources& needs = job.spec.needs;
     seen.holds_resources = needs.cpus != 0 || needs.gpus != 0 || needs.memory_mib != 0 || !needs.custom.empty();
     seen.reason = job.reason;
-    if (job.reason.starts_with(waits_for_node_reason)) seen.waits_for = replica_policy::obstacle::new_node;
-    if (job.reason.starts_with(cannot_run_reason)) seen.waits_for = replica_policy::obstacle::no_such_machine;
+    if (kind_of_reason(job) == reason_kind::waits_for_node) seen.waits_for = replica_policy::obstacle::new_node;
+    if (kind_of_reason(job) == reason_kind::fits_nowhere) seen.waits_for = replica_policy::obstacle::no_such_machine;
     if (!job.stopped_by.empty()) seen.state = replica_state::stopping;
     if (!job.stopped_by.empty() || job.phase != job_phase::running) return seen;
     seen.state = replica_state::starting;
@@ -46,7 +46,7 @@ replica_policy::replica app_controller::replica_of(const job_record& job, const 
             if (is_recent && !is_leaving && each.state < replica_state::stopping) ++intact_shares;
         }
     }
-    seen.is_degraded = seen.state == replica_state::ready && (intact_shares < job.shares.size() || job.spec.extras.contains(crowded_extra));
+    seen.is_degraded = seen.state == replica_state::ready && (intact_shares < job.shares.size() || job.spec.settings.replica.is_crowded);
     return seen;
 }
 
@@ -121,7 +121,7 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         if (!is_in_charge(m_home, app)) continue;
         while (used.contains(stem + std::to_string(slot))) ++slot;
         made.starts.push_back(replica_spec(stem + std::to_string(slot++), app, is_next ? seen.rollout : 0));
-        if (now < m_avoided_until) made.starts.back().extras[avoided_daemon_extra] = std::to_string(m_avoided);
+        if (now < m_avoided_until) made.starts.back().settings.replica.avoided_daemon = m_avoided;
     }
     return made;
 }

@@ -12,10 +12,6 @@
 
 namespace peerd {
 
-/// Keys of replica_options::extras, for the options of these names if they were given. In seconds. @{
-inline constexpr const char* drain_timeout_extra = "app/drain_timeout";
-inline constexpr const char* health_timeout_extra = "app/health_timeout";
-/// @}
 inline constexpr std::uint32_t default_replica_drain_s = 60;
 
 struct app_status {

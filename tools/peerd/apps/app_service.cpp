@@ -82,9 +82,7 @@ const app_entry& app_service::entry_of(const std::string& name) const {
 }
 
 covey::task<void> app_service::add_variables(const job_spec& spec, job_order& order, launch_options& launch) {
-    const std::string prefix = "COVEY_APPS_FILE=";
-    if (std::none_of(spec.environment.begin(), spec.environment.end(), [&](const auto& each) { return each.starts_with(prefix); }))
-        order.environment.push_back(prefix + m_setup.addresses_file);
+    if (!value_in(spec.environment, "COVEY_APPS_FILE")) order.environment.push_back("COVEY_APPS_FILE=" + m_setup.addresses_file);
     if (!is_replica_id(spec.id)) co_return;
     m_replicas.add_port(spec, order, launch);
     m_setup.changed.set();

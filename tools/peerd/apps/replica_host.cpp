@@ -1,7 +1,6 @@
 #include <peerd/apps/replica_host.hpp>
 
-#include <peerd/apps/secrets.hpp>
-#include <peerd/remote/workspace.hpp>
+#include <peerd/bundles/workspace.hpp>
 
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
@@ -18,14 +17,6 @@ namespace peerd {
 namespace {
 
 using namespace std::chrono_literals;
-
-/// Keys of a replica's job_spec::extras. @{
-constexpr const char* build_extra = "app/build";
-constexpr const char* rollout_extra = "app/rollout";
-constexpr const char* local_extra = "app/local";
-constexpr const char* ready_limit_extra = "app/ready_limit";
-constexpr const char* health_extra = "app/health";
-/// @}
 
 /// Checked without --health. A program that does not have it shows that it is alive by saying so.
 constexpr const char* implicit_health_path = "/v2/health/ready";
@@ -49,21 +40,12 @@ std::uint16_t reserve_loopback_port(descriptor& reservation) {
     return ntohs(address.sin_port);
 }
 
-/// `prefix`: "NAME=".
-std::string last_value_of(const std::vector<std::string>& environment, std::string_view prefix) {
-    const auto found = std::find_if(environment.rbegin(), environment.rend(), [&](const auto& each) { return each.starts_with(prefix); });
-    return found != environment.rend() ? found->substr(prefix.size()) : "";
-}
-
-std::uint64_t token_of_order(const job_order& order) { return std::stoull(last_value_of(order.environment, "COVEY_JOB_TOKEN=")); }
-
 /// A local replica has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
 std::vector<std::string> local_environment(const std::vector<std::string>& of_job, const std::vector<std::string>& given) {
     std::vector<std::string> changes = without_own_variables();
+    for (const char* const kept : {"COVEY_KEY_FILE", "COVEY_NAME", "COVEY_JOB_STORAGE", "COVEY_APPS_FILE"})
+        changes.push_back(kept + ("=" + value_in(of_job, kept).value_or("")));
     changes.insert(changes.end(), given.begin(), given.end());
-    for (const char* const kept : {"COVEY_KEY_FILE=", "COVEY_NAME=", "COVEY_JOB_STORAGE=", "COVEY_APPS_FILE="}) {
-        if (last_value_of(given, kept).empty()) changes.push_back(kept + last_value_of(of_job, kept));
-    }
     return changes;
 }
 
@@ -89,17 +71,18 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.needs = {options.cpus, options.gpus, options.memory_mib, options.resources};
     spec.where = options.where;
     spec.max_requeues = 0;
-    spec.extras = options.extras;
-    name_secrets(spec, build.secrets);
-    spec.extras[app_version_extra] = std::to_string(app.version_id);
-    spec.extras[build_extra] = std::to_string(build.number);
-    spec.extras[rollout_extra] = std::to_string(rollout);
-    spec.extras[ready_limit_extra] = std::to_string(build.ready_limit_s);
-    spec.extras[health_timeout_extra] = std::to_string(options.health_timeout_s);
-    if (app.is_local()) spec.extras[local_extra] = "1";
+    spec.settings = decode_settings(options.extras);
+    spec.settings.secrets = build.secrets;
+    replica_settings& own = spec.settings.replica;
     const bool has_engine = options.route_by == "model" || options.route_by == "prompt";  // it listens while it loads its model
-    const bool need_only_listen = app.is_local() && !has_engine && !options.extras.contains(health_timeout_extra);
-    if (need_only_listen || !options.health.empty()) spec.extras[health_extra] = options.health == no_health_check ? "" : options.health;
+    const bool need_only_listen = app.is_local() && !has_engine && !own.health_timeout_s;
+    if (need_only_listen || !options.health.empty()) own.health_path = options.health == no_health_check ? "" : options.health;
+    own.version = app.version_id;
+    own.build = build.number;
+    own.rollout = rollout;
+    own.ready_limit_s = build.ready_limit_s;
+    own.health_timeout_s = options.health_timeout_s;
+    own.is_local = app.is_local();
     return spec;
 }
 
@@ -107,19 +90,20 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     std::shared_ptr<replica>& each = m_replicas[{spec.id, token}];
     if (each != nullptr && each->report.state != replica_state::ended) return each;
     each = std::make_shared<replica>();
+    const replica_settings& own = spec.settings.replica;
     each->report.id = spec.id;
     each->report.token = token;
-    each->report.version = number_extra(spec, app_version_extra);
-    each->report.build = number_extra(spec, build_extra);
-    each->report.rollout = number_extra(spec, rollout_extra);
+    each->report.version = own.version.value_or(0);
+    each->report.build = own.build.value_or(0);
+    each->report.rollout = own.rollout.value_or(0);
     each->report.has_main = has_main;
-    each->report.is_local = spec.extras.contains(local_extra);
+    each->report.is_local = own.is_local;
     each->lacks_mesh = spec.peers > 1;
-    each->ready_limit = std::chrono::seconds(number_extra(spec, ready_limit_extra));
-    each->health_timeout = std::chrono::seconds(number_extra(spec, health_timeout_extra));
-    each->drain_timeout = std::chrono::seconds(number_extra(spec, drain_timeout_extra, default_replica_drain_s));
-    each->is_check_implicit = !spec.extras.contains(health_extra);
-    each->check.path = each->is_check_implicit ? implicit_health_path : spec.extras.at(health_extra);
+    each->ready_limit = std::chrono::seconds(own.ready_limit_s.value_or(0));
+    each->health_timeout = std::chrono::seconds(own.health_timeout_s.value_or(0));
+    each->drain_timeout = std::chrono::seconds(own.drain_timeout_s.value_or(default_replica_drain_s));
+    each->is_check_implicit = !own.health_path;
+    each->check.path = own.health_path.value_or(implicit_health_path);
     each->check.timeout = std::min(max_check_time, each->health_timeout);
     return each;
 }
@@ -127,7 +111,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
 void replica_host::add_port(const job_spec& spec, job_order& order, launch_options& launch) {
     constexpr std::string_view placeholder = "{port}";
     const std::lock_guard lock(m_mutex);
-    replica& each = *replica_for(spec, token_of_order(order), launch.has_main);
+    replica& each = *replica_for(spec, launch.token, launch.has_main);
     each.check.port = reserve_loopback_port(each.reservation);
     const std::string port = std::to_string(each.check.port);
     for (std::string& word : order.argv) {
@@ -140,41 +124,34 @@ void replica_host::add_port(const job_spec& spec, job_order& order, launch_optio
     }
     launch.adjustments.emplace_back([port, is_local = each.report.is_local, given = spec.environment](program& what, std::uint32_t) {
         // Replicas reuse their ids, so they have no journal.
-        std::erase_if(what.environment,
-                      [](const auto& set) { return set.starts_with("COVEY_JOB_ID=") || set.starts_with("COVEY_JOB_TOKEN="); });
+        what.environment.insert(what.environment.end(), {"COVEY_JOB_ID", "COVEY_JOB_TOKEN"});
         if (is_local) what.environment = local_environment(what.environment, given);
         what.environment.push_back("PORT=" + port);
     });
 }
 
-void pass_token_to_engines(launch_options& launch) {
-    launch.adjustments.emplace_back([](program& what, std::uint32_t) {
-        const std::string token = last_value_of(what.environment, "COVEY_HTTP_TOKEN=");
-        for (const char* const variable : {"LLAMA_API_KEY=", "VLLM_API_KEY="}) {
-            if (!token.empty() && last_value_of(what.environment, variable).empty()) what.environment.push_back(variable + token);
-        }
-    });
-}
-
-covey::task<void> replica_host::add_files(const job_spec& spec, job_order& order, launch_options& launch) {
+covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& launch) {
     std::shared_ptr<replica> each;
-    std::shared_ptr<const workspace> folder;
     const auto open = [&] {
         std::unique_lock lock(m_mutex);
-        each = replica_for(spec, token_of_order(order), launch.has_main);
+        each = replica_for(spec, launch.token, launch.has_main);
+        if (launch.folder) return;  // a replica with volumes has its workspace already
         const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
-        if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) folder = kept->second;
+        if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) launch.folder = kept->second;
         lock.unlock();
-        if (launch.companion) return;  // a replica with volumes has its workspace already
-        if (folder == nullptr) folder = std::make_shared<const workspace>(m_programs, spec.program);
+        if (!launch.folder) launch.folder = std::make_shared<const workspace>(m_programs, spec.program);
         lock.lock();
-        if (each->report.is_local) m_workspaces[key] = folder;
+        if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
     co_await covey::blocking(open);
-    launch.adjustments.emplace_back([this, each, folder](program& what, std::uint32_t) {
-        if (folder != nullptr) folder->apply(what);
+    launch.adjustments.emplace_back([this, each](program& what, std::uint32_t) {
+        const std::string token = value_in(what.environment, "COVEY_HTTP_TOKEN").value_or("");
+        // llama.cpp and vLLM would otherwise serve anyone.
+        for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
+            if (!token.empty() && value_in(what.environment, name).value_or("").empty()) what.environment.push_back(name + ("=" + token));
+        }
         const std::lock_guard lock(m_mutex);
-        each->check.token = last_value_of(what.environment, "COVEY_HTTP_TOKEN=");
+        each->check.token = token;
     });
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
 }
@@ -199,20 +176,20 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
             if (!each->report.was_ready) pause = std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
         }
         co_await covey::schedule_after(pause);
-        std::string complaint = co_await m_relay.probe(check);
-        if (!note_check(*each, std::move(complaint))) co_return;
+        health_result found = co_await m_relay.probe(check);
+        if (!note_check(*each, std::move(found))) co_return;
     }
 }
 
 /// Returns false if no further check is needed.
-bool replica_host::note_check(replica& each, std::string complaint) {
+bool replica_host::note_check(replica& each, health_result found) {
     const std::lock_guard lock(m_mutex);
     if (each.report.state >= replica_state::stopping) return false;
-    const bool lacks_route = complaint.find(" got status 4") != std::string::npos || complaint.ends_with(" got status 501");
+    const bool lacks_route = found.status / 100 == 4 || found.status == 501;
     // One slow answer may come from a burst, which would withdraw all replicas at once.
-    const bool is_excused = each.complaint.empty() && complaint.find(" got no response") != std::string::npos;
-    each.complaint = each.is_check_implicit && lacks_route ? "" : std::move(complaint);
-    if (each.complaint.empty() && !each.lacks_mesh) {
+    const bool is_excused = each.last_check.complaint.empty() && found.has_timed_out;
+    each.last_check = each.is_check_implicit && lacks_route ? health_result() : std::move(found);
+    if (each.last_check.complaint.empty() && !each.lacks_mesh) {
         enter(each, replica_state::ready);
     } else if (each.report.was_ready && !is_excused) {
         enter(each, replica_state::unhealthy);
@@ -249,20 +226,20 @@ void replica_host::follow(replica& each, const replica_attempt& attempt, bool is
     if (report.state < replica_state::stopping) {
         // The scheduler moves a replica that a daemon has lost or refused.
         const outcome result = attempt.report.state;
+        const std::string complaint = each.last_check.complaint + (each.is_check_implicit ? " (--health changes this check)" : "");
         if (result == outcome::exited && report.pid != 0) {
             cause = "the program ended with " + attempt.report.reason;
         } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
             cause = attempt.report.reason;
         } else if (now >= each.deadline && report.was_ready) {
-            cause = "the program failed its health checks for --health-timeout; " + each.complaint;
+            cause = "the program failed its health checks for --health-timeout; " + complaint;
         } else if (now >= each.deadline && each.lacks_mesh) {
             cause = "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
-        } else if (now >= each.deadline && each.complaint.starts_with("GET ")) {
-            cause = "the program did not pass its health check within --ready-limit; " + each.complaint;
+        } else if (now >= each.deadline && each.last_check.has_connected && !each.last_check.complaint.empty()) {
+            cause = "the program did not pass its health check within --ready-limit; " + complaint;
         } else if (now >= each.deadline) {
             cause = "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
         }
-        if (each.is_check_implicit && !each.complaint.empty() && cause.ends_with(each.complaint)) cause += " (--health changes this check)";
         if (!cause.empty()) report.failure = with_last_errors(cause, attempt.last_errors);
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }

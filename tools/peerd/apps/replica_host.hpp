@@ -8,8 +8,6 @@
 
 namespace peerd {
 
-class workspace;
-
 /// Values of job_record::stopped_by. The second means that nothing waits for the replica to end. @{
 inline constexpr const char* stopped_by_app = "its app";
 inline constexpr const char* stopped_by_scaling = "its app's scaling";
@@ -27,7 +25,7 @@ public:
 
     /// The launch steps of a replica. The second comes after all that set variables. @{
     void add_port(const job_spec& spec, job_order& order, launch_options& launch);
-    covey::task<void> add_files(const job_spec& spec, job_order& order, launch_options& launch);
+    covey::task<void> add_files(const job_spec& spec, launch_options& launch);
     /// @}
 
     /// Follows the runner, and ends the replicas that have failed or drained. `is_leaving`: requests have no time limit of their own.
@@ -45,7 +43,7 @@ private:
         descriptor reservation;  // keeps the port from being given to anybody else
         health_check check;
         bool is_check_implicit = false;
-        std::string complaint;  // of the last check
+        health_result last_check;
         time ready_limit{};
         time health_timeout{};
         time drain_timeout{};
@@ -58,7 +56,7 @@ private:
     void follow(replica& each, const replica_attempt& attempt, bool is_leaving);
     void enter(replica& each, replica_state state);
     covey::task<void> keep_checking(std::shared_ptr<replica> each);
-    bool note_check(replica& each, std::string complaint);
+    bool note_check(replica& each, health_result found);
 
     job_runner& m_runner;
     program_store& m_programs;
@@ -70,8 +68,5 @@ private:
     std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<const workspace>> m_workspaces;  // by app and version
     std::uint64_t m_last_token = 0;
 };
-
-/// A launch step after that of the secrets. Gives COVEY_HTTP_TOKEN to llama.cpp and vLLM, which would otherwise serve anyone.
-void pass_token_to_engines(launch_options& launch);
 
 }  // namespace peerd

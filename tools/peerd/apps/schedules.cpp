@@ -16,13 +16,6 @@ namespace peerd {
 namespace {
 
 constexpr std::size_t max_schedules = 256;
-/// A key of job_spec::extras: how often the schedule has followed a clock that was set back.
-constexpr const char* setbacks_extra = "schedule/setbacks";
-
-std::string setbacks_of(const job_spec& spec) {
-    const auto found = spec.extras.find(setbacks_extra);
-    return found != spec.extras.end() ? found->second : "0";
-}
 
 std::int64_t next_firing_of(const schedule_record& schedule) {
     const std::int64_t after = handled_until(schedule.rule, schedule.progress, wall_clock_ms() / 1000);
@@ -60,17 +53,17 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     const schedule_step step = step_schedule(schedule.rule, schedule.progress, now, !previous.empty());
     if (step.next == schedule.progress) co_return;
     job_record job = decode_job(schedule.job);
-    const std::string setbacks = setbacks_of(job.spec);
+    const std::uint64_t setbacks = job.spec.settings.setbacks.value_or(0);
     if (step.submits) {
         job.spec.id = scheduled_job_id(name, step.next.started);
         const submission made = co_await service.submit(job.spec);
         // The firing has run early, while the clock was ahead. A late one is rather seen again by a clock that was behind.
-        if (setbacks_of(made.job.spec) != setbacks && now - step.next.started <= max_lateness) {
-            job.spec.id.append("-").append(setbacks);
+        if (made.job.spec.settings.setbacks.value_or(0) != setbacks && now - step.next.started <= max_lateness) {
+            job.spec.id.append("-").append(std::to_string(setbacks));
             co_await service.submit(job.spec);
         }
     } else if (step.next.handled < schedule.progress.handled) {
-        job.spec.extras[setbacks_extra] = std::to_string(std::strtoull(setbacks.c_str(), nullptr, 10) + 1);
+        job.spec.settings.setbacks = setbacks + 1;
         schedule.job = encode_job(job);
     }
     schedule.progress = step.next;
@@ -116,7 +109,7 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     job.spec = std::move(spec);
     job.spec.id = scheduled_job_id(name, 0);
     check_job_spec(job.spec);
-    co_await state_service<secret_store>().reveal(secrets_of(job.spec));
+    co_await state_service<secret_store>().reveal(job.spec.settings.secrets);
     const std::vector<std::string> files = files_of(job.spec);
     co_await service.files().replicate(files);
 
@@ -127,7 +120,7 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     if (all.contains(key)) {
         const schedule_record replaced = decode_schedule(all.at(key).value);
         schedule.progress = replaced.progress;
-        job.spec.extras[setbacks_extra] = setbacks_of(decode_job(replaced.job).spec);
+        job.spec.settings.setbacks = decode_job(replaced.job).spec.settings.setbacks;
     }
     schedule.job = encode_job(job);
     schedule.progress.handled = std::max(schedule.progress.handled, wall_clock_ms() / 1000);

@@ -8,14 +8,12 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <sstream>
 
 namespace peerd {
 
 namespace {
 
 constexpr std::string_view secrets_prefix = "secret/";
-constexpr const char* secrets_extra = "secrets";
 constexpr std::size_t max_secrets = 1024;
 
 std::string secret_key_of(const std::string& name) {
@@ -41,7 +39,7 @@ const std::vector<covey::net::cluster_key>& secret_store::keys() const {
 }
 
 covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options& launch) const {
-    const std::vector<std::string> names = secrets_of(spec);
+    const std::vector<std::string> names = spec.settings.secrets;
     if (names.empty()) co_return;
     const std::vector<std::string> variables = co_await reveal(names);
     launch.adjustments.emplace_back(
@@ -88,7 +86,7 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
             const std::string& value = each.second.value;
             const std::vector<std::string> names = each.first.starts_with(apps_prefix)
                                                        ? decode_app_definition(value).versions.front().build.secrets
-                                                       : secrets_of(decode_job(decode_schedule(value).job).spec);
+                                                       : decode_job(decode_schedule(value).job).spec.settings.secrets;
             if (std::find(names.begin(), names.end(), name) != names.end()) users.emplace_back(each.first).at(each.first.find('/')) = ' ';
         } catch (const std::exception&) {
             // An unreadable record must not prevent a removal.
@@ -104,18 +102,6 @@ covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     record_changes changes;
     changes[secret_key_of(name)] = std::nullopt;
     co_return co_await overwrite_records(records, changes);
-}
-
-void name_secrets(job_spec& spec, const std::vector<std::string>& names) {
-    for (const std::string& each : names) spec.extras[secrets_extra].append(each).append(" ");
-}
-
-std::vector<std::string> secrets_of(const job_spec& spec) {
-    const auto named = spec.extras.find(secrets_extra);
-    std::istringstream words(named != spec.extras.end() ? named->second : "");
-    std::vector<std::string> names;
-    for (std::string each; words >> each;) names.push_back(each);
-    return names;
 }
 
 }  // namespace peerd

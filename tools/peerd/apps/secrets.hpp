@@ -1,16 +1,13 @@
 // Values that are stored encrypted, and become environment variables of the jobs and apps that name them.
 #pragma once
 
+#include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_record.hpp>
 #include <peerd/records/record_store.hpp>
-#include <peerd/remote/job_host.hpp>
 
 #include <covey/net/key.hpp>
 
 namespace peerd {
-
-void name_secrets(job_spec& spec, const std::vector<std::string>& names);
-std::vector<std::string> secrets_of(const job_spec& spec);
 
 /// Thread-safe. All members throw std::runtime_error.
 class secret_store {

@@ -72,7 +72,7 @@ struct replica_options {
     std::string health;
     std::uint32_t health_timeout_s = 30;
     std::string route_by;
-    std::map<std::string, std::string> extras;  ///< for each replica's job_spec
+    std::map<std::string, std::string> extras;  ///< each replica's job_settings, encoded
 
     friend bool operator==(const replica_options&, const replica_options&) = default;
 };

@@ -3,8 +3,8 @@
 
 #include <peerd/autoscale/provider.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/hosting/demand.hpp>
 #include <peerd/records/record_store.hpp>
-#include <peerd/remote/demand.hpp>
 
 namespace peerd {
 

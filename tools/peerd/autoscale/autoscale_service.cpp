@@ -2,10 +2,10 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/autoscale/autoscale_record.hpp>
+#include <peerd/hosting/demand.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/remote/demand.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -75,7 +75,7 @@ covey::task<void> report_activity(const record_store& records, const job_host& h
 
 covey::task<void> prepare_growing_job(const covey::peer& self, const job_spec& spec, job_order& order) {
     if (!may_grow(spec)) co_return;
-    order.environment.push_back(node_types_variable(growth_types_of(spec)));
+    order.environment.push_back(node_types_variable(spec.settings.progress.growth_types.value_or(std::vector<covey::node_type>())));
     if (order.first < spec.peers) co_return;
     const std::vector<covey::member> members = self.members();
     const label_map own = labels_for_jobs({members.front().labels().begin(), members.front().labels().end()});

@@ -1,9 +1,9 @@
 // A daemon's part in autoscaling: it reports demand to the scheduler, prepares extra workers, and answers the autoscaler.
 #pragma once
 
+#include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/records/record_store.hpp>
-#include <peerd/remote/job_host.hpp>
 
 namespace peerd {
 

@@ -1,7 +1,8 @@
 #include <peerd/autoscale/provider.hpp>
 
 #include <peerd/autoscale/autoscale_names.hpp>
-#include <peerd/launch/tool.hpp>
+
+#include <covey/util/tool.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -69,38 +70,27 @@ std::vector<std::string> machine_command(const provider_config& config, const no
     return words;
 }
 
-std::string shell_line(const std::vector<std::string>& words) {
-    std::string line;
-    for (const std::string& word : words) {
-        line += line.empty() ? "'" : " '";
-        for (const char c : word) line += c == '\'' ? std::string("'\\''") : std::string(1, c);
-        line += '\'';
-    }
-    return line;
-}
-
-std::vector<std::string> variables_named(std::string_view prefix) {
-    std::vector<std::string> names;
-    for (char** entry = environ; *entry != nullptr; ++entry) {
-        const std::string_view text = *entry;
-        if (text.starts_with(prefix)) names.emplace_back(text.substr(0, text.find('=')));
-    }
-    return names;
-}
-
 std::string provider::run_command(std::vector<std::string> argv) const {
-    program what;
-    what.argv = std::move(argv);
-    what.directory = m_config.folder;
-    what.environment = variables_named("COVEY_");
-    const std::string failure = what.argv.at(0) + " failed";
-    return run_tool(std::move(what), failure, std::chrono::ceil<std::chrono::seconds>(m_config.timeout), &m_is_closed);
+    const std::string failure = argv.at(0) + " failed";
+    const covey::util::tool_options options{launching::variables_named("COVEY_"), m_config.folder.empty() ? "." : m_config.folder,
+                                            m_config.timeout};
+    try {
+        covey::util::tool command(argv, options);
+        while (command.step()) {
+            if (m_is_closed) throw std::runtime_error(failure + ": it was cancelled");
+        }
+        return command.finish(failure);
+    } catch (const std::system_error& e) {
+        throw std::runtime_error(failure + ": cannot run " + argv[0] + "; " +
+                                 (e.code().value() == ENOENT ? "install it" : e.code().message()));
+    }
 }
 
 std::vector<std::string> provider::run_list_command(std::vector<std::string> argv) const {
     const std::string output = run_command(std::move(argv));
     // Nodes that were cut off would seem to be gone, and be started again.
-    if (output.size() >= tool_output_bytes_max) throw std::runtime_error("the list is longer than 1 MiB; print only the nodes' names");
+    if (output.size() >= covey::util::tool_options().max_output)
+        throw std::runtime_error("the list is longer than 1 MiB; print only the nodes' names");
     return names_in(output);
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/autoscale/autoscale_config.hpp>
+#include <peerd/launch/process.hpp>
 
 #include <atomic>
 #include <memory>
@@ -65,9 +66,5 @@ std::unique_ptr<provider> make_kubernetes_provider(const provider_config& config
 std::vector<std::string> node_command(const provider_config& config, const node_order& order, bool shares_files);
 /// Returns the same with the configured state directory, for a machine that is discarded with the node.
 std::vector<std::string> machine_command(const provider_config& config, const node_order& order);
-/// Returns one line that a POSIX shell splits into exactly these words.
-std::string shell_line(const std::vector<std::string>& words);
-/// Returns the names of this process's variables that have the prefix. As a program's `environment`, they remove those.
-std::vector<std::string> variables_named(std::string_view prefix);
 
 }  // namespace peerd

@@ -99,7 +99,7 @@ public:
         program node;
         node.argv = node_command(m_config, order, true);
         node.argv.push_back("--state-dir=" + (folder / "state").string());
-        node.environment = variables_named("COVEY_");
+        node.environment = launching::variables_named("COVEY_");
         try {
             waitpid(spawn(node, [&folder] { return become_node(folder.c_str()); }), nullptr, 0);
         } catch (const start_failure& failure) {

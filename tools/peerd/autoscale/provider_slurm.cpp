@@ -50,7 +50,7 @@ private:
 
     /// Returns the words that run a command without the variables that have this prefix.
     static std::vector<std::string> without_filters(std::string_view prefix) {
-        std::vector<std::string> words = variables_named(prefix);
+        std::vector<std::string> words = launching::variables_named(prefix);
         for (std::string& word : words) word.insert(0, "--unset=");
         if (!words.empty()) words.insert(words.begin(), "env");
         return words;

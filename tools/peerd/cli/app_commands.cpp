@@ -188,9 +188,9 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     build.by = spec.by;
     replicas.resources = spec.needs.custom;
     replicas.where = spec.where;
-    replicas.extras = spec.extras;
-    if (command.count("--drain-timeout") != 0) replicas.extras[drain_timeout_extra] = std::to_string(options.drain_timeout_s);
-    if (command.count("--health-timeout") != 0) replicas.extras[health_timeout_extra] = std::to_string(replicas.health_timeout_s);
+    if (command.count("--drain-timeout") != 0) spec.settings.replica.drain_timeout_s = options.drain_timeout_s;
+    if (command.count("--health-timeout") != 0) spec.settings.replica.health_timeout_s = replicas.health_timeout_s;
+    replicas.extras = encode_settings(spec.settings);
     request.version = app_version{std::move(build), std::move(replicas)};
     return roll_and_report(mesh, daemon, options, request);
 }
@@ -359,7 +359,7 @@ void add_deploy_command(command_line& line) {
         ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);
     command.get_option("--secret")->check(check_by(check_app_variable));
-    add_volume_options(command, options.job.spec.extras);
+    add_volume_options(command, options.job.spec.settings);
     add_bundle_options(command, options.job.bundle);
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }

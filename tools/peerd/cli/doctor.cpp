@@ -1,7 +1,7 @@
 // `peerd doctor`: what on this machine is in the way of a mesh, and what to do about it.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/remote/cgroup_tree.hpp>
+#include <peerd/hosting/cgroup_tree.hpp>
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>

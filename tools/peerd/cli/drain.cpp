@@ -2,8 +2,8 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/remote/deploy.hpp>
-#include <peerd/remote/drain.hpp>
+#include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/drain.hpp>
 
 #include <covey/call/remote.hpp>
 

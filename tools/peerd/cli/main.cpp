@@ -1,6 +1,7 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/help.hpp>
+#include <peerd/launch/process.hpp>
 
 #include <covey/core/config.hpp>
 #include <covey/core/detail/variables.hpp>
@@ -127,6 +128,9 @@ int main(int argc, char** argv) {
     } catch (const covey::error& e) {
         std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
         if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
+    } catch (const peerd::start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        code = failure.exit_code;
     } catch (const covey::remote_error& e) {
         std::fprintf(stderr, "peerd: %s\n", e.message().c_str());
     } catch (const std::exception& e) {

@@ -1,11 +1,11 @@
 // `peerd ps`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/launch/job_report.hpp>
-#include <peerd/remote/deploy.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -1,8 +1,8 @@
 // `peerd run`.
 #include <peerd/cli/submit.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/launch/ranks.hpp>
 #include <peerd/launch/run_options.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
 #include <peerd/remote/rank_machines.hpp>
 
 namespace peerd {
@@ -33,11 +33,15 @@ void add_run(command_line& line) {
         const CLI::App* const command = line.app.get_subcommand("run");
         const auto is_given = [command](const char* name) { return command->count(name) != 0; };
         if (!complete_job(chosen.job, command->remaining(), is_given, "peerd run")) return misused;
+        const char* const usual_key = std::getenv("COVEY_KEY_FILE");
+        if (!chosen.across.mesh.address.empty())
+            chosen.across.mesh.key_file =
+                !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
         if (!chosen.job.ranks.empty()) {
             check_rank_environment(chosen.across.environment);
             if (!chosen.across.mesh.address.empty()) return run_ranks_across(chosen.job, chosen.across);
         }
-        if (const int failure = use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty())) return failure;
+        use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty());
         return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, is_given("--peers"));
     };
     auto [command, options] =

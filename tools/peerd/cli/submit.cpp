@@ -2,14 +2,13 @@
 
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/bundles/scripts.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/jobs/job_client.hpp>
-#include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/rank_program.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -55,13 +54,7 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     if (!argv) return misused;
     const mesh_options& mesh = options.job.mesh;
     observer looking(mesh, "peerd-submit", following_members());
-    submission made;
-    try {
-        made = send_submission(looking, options, *argv);
-    } catch (const start_failure& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
-        return failure.exit_code;
-    }
+    const submission made = send_submission(looking, options, *argv);
     const std::string& id = made.job.spec.id;
     const bool is_old = !made.is_new && made.job.has_ended();
     if (is_old) {
@@ -127,8 +120,8 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     spec.needs.custom.insert(parsed.resources.begin(), parsed.resources.end());
     spec.where.insert(parsed.labels.begin(), parsed.labels.end());
     if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
-    if (options.max_peers != 0) set_max_peers(spec, options.max_peers);
-    name_secrets(spec, options.secrets);
+    if (options.max_peers != 0) spec.settings.max_peers = options.max_peers;
+    spec.settings.secrets = options.secrets;
     if (has_ranks(spec)) {
         check_rank_environment(options.secrets);
         add_default_interpreter(spec.argv);
@@ -136,7 +129,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     }
     const bundle files =
         has_ranks(spec) ? collect_rank_program(spec.argv, options.bundle, spec.environment) : collect_program(argv[0], options.bundle);
-    prepare_volumes(looking, spec.extras);
+    prepare_volumes(looking, spec.settings);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
@@ -171,8 +164,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
                   "Restarts after the main process or a rank has failed; --ranks raises the default to 3", 0, 1000000);
     add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
     const auto set_ranks = [&spec, restarts](const std::string& range) {
-        spec.extras[ranks_extra] = range;
-        spec.peers = parse_rank_range(range).min;
+        spec.peers = spec.settings.ranks.emplace(parse_rank_range(range)).min;
         if (restarts->count() == 0) spec.max_restarts = default_rank_restarts;
     };
     command
@@ -192,19 +184,19 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
         ->type_name("N")
         ->capture_default_str();
-    const auto add_seconds = [&command, &spec](const char* name, const char* key, const char* help, unsigned min) {
-        const auto keep = [&spec, key](unsigned seconds) { spec.extras[key] = std::to_string(seconds); };
+    const auto add_seconds = [&command](const char* name, setting& value, const char* help, unsigned min) {
+        const auto keep = [&value](unsigned seconds) { value = seconds; };
         command.add_option_function<unsigned>(name, keep, help)
             ->type_name("DURATION")
             ->transform(as_seconds())
             ->check(CLI::Range(min, 1U << 30));
     };
-    add_seconds("--time-limit", time_limit_extra, "Stop each start after this time; it then fails with exit code 124", 1);
-    add_seconds("--stop-grace", stop_grace_extra, "Time between SIGTERM and SIGKILL (default 3s)", 0);
+    add_seconds("--time-limit", spec.settings.time_limit_s, "Stop each start after this time; it then fails with exit code 124", 1);
+    add_seconds("--stop-grace", spec.settings.stop_grace_s, "Time between SIGTERM and SIGKILL (default 3s)", 0);
     add_list("--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated", "NAME=VALUE")
         ->check(check_by(check_job_variable));
     add_secret_option(command, options.secrets);
-    add_volume_options(command, spec.extras);
+    add_volume_options(command, spec.settings);
     add_bundle_options(command, options.bundle);
     add_mesh_options(command, options.mesh);
 }

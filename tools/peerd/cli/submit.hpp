@@ -1,9 +1,9 @@
 // How commands describe a job: `submit`, `deploy` and `schedule add`.
 #pragma once
 
+#include <peerd/bundles/bundle.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/jobs/job_client.hpp>
-#include <peerd/remote/bundle.hpp>
 
 #include <optional>
 #include <string>
@@ -28,10 +28,10 @@ void add_submit_options(CLI::App& command, submit_options& options);
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Adds --secret.
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
-/// Adds --volume and --commit-every, which go into a job's extras.
-void add_volume_options(CLI::App& command, std::map<std::string, std::string>& extras);
+/// Adds --volume and --commit-every.
+void add_volume_options(CLI::App& command, job_settings& settings);
 /// Says which of the volumes are new. Throws if one is out of reach, or a daemon is too old for them.
-void prepare_volumes(observer& looking, const std::map<std::string, std::string>& extras);
+void prepare_volumes(observer& looking, const job_settings& settings);
 /// Returns nothing, after printing the reason, if the command line names no program.
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command);
 

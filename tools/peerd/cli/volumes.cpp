@@ -228,10 +228,10 @@ void run_volume_delete(storage_client& client, const storage_options& options) {
 
 }  // namespace
 
-void add_volume_options(CLI::App& command, std::map<std::string, std::string>& extras) {
-    const auto add = [&extras](const CLI::results_t& all) {
+void add_volume_options(CLI::App& command, job_settings& settings) {
+    const auto add = [&settings](const CLI::results_t& all) {
         try {
-            for (const std::string& each : all) add_volume_mount(extras, each);
+            for (const std::string& each : all) add_volume_mount(settings, each);
         } catch (const std::exception& e) {
             throw CLI::ValidationError("--volume", e.what());
         }
@@ -242,15 +242,15 @@ void add_volume_options(CLI::App& command, std::map<std::string, std::string>& e
                                                 "Volume to provide as the folder PATH, whose changes are committed; may be repeated")
                                     ->type_name("NAME=PATH")
                                     ->take_all();
-    const auto keep = [&extras](unsigned seconds) { extras[commit_every_extra] = std::to_string(seconds); };
+    const auto keep = [&settings](unsigned seconds) { settings.commit_every_s = seconds; };
     command.add_option_function<unsigned>("--commit-every", keep, "Time between commits of the volumes; 0: only at the end (default 5s)")
         ->type_name("DURATION")
         ->transform(as_seconds())
         ->needs(volume);
 }
 
-void prepare_volumes(observer& looking, const std::map<std::string, std::string>& extras) {
-    const std::vector<volume_mount> mounts = volume_mounts(extras);
+void prepare_volumes(observer& looking, const job_settings& settings) {
+    const std::vector<volume_mount> mounts = volume_mounts(settings);
     if (mounts.empty()) return;
     const covey::peer_id daemon = find_state_daemon(looking);
     const auto too_old = [](const std::string& who) { return std::runtime_error(who + " would ignore --volume; upgrade its peerd"); };

@@ -5,17 +5,17 @@
 #include <peerd/apps/secrets.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/daemon/membership_log.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/demand.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/job_relay.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/demand.hpp>
-#include <peerd/remote/workspace.hpp>
 #include <peerd/storage/job_volumes.hpp>
 
 #include <covey/call/detail/node_types.hpp>
@@ -145,7 +145,7 @@ public:
                               address.substr(0, address.rfind(':')),
                               has_no_storage ? no_storage : storage_of(m_options.state),
                               log_directory(m_options.state),
-                              launch_steps(),
+                              std::bind_front(&state_services::prepare_launch, this),
                               [this] {
                                   m_report_now.set();
                                   m_apps_changed.set();
@@ -198,24 +198,14 @@ public:
     }
 
 private:
-    /// The workspace comes after the secrets, because an image wraps the final command.
-    std::vector<launch_step> launch_steps() {
-        return {
-            [this](const job_spec& spec, job_order&, launch_options&) { return m_files.fetch_for_launch(files_of(spec)); },
-            [this](const job_spec& spec, job_order& order, launch_options& launch) { return m_apps->add_variables(spec, order, launch); },
-            [this](const job_spec& spec, job_order&, launch_options& launch) { return m_secrets.add_to_job(spec, launch); },
-            [this](const job_spec& spec, job_order& order, launch_options& launch) { return add_files(spec, order, launch); },
-            [this](const job_spec& spec, job_order& order, launch_options&) { return prepare_growing_job(m_records.self(), spec, order); }};
-    }
-
-    covey::task<void> add_files(const job_spec& spec, job_order& order, launch_options& launch) {
-        if (is_replica_id(spec.id)) pass_token_to_engines(launch);
+    covey::task<void> prepare_launch(const job_spec& spec, job_order& order, launch_options& launch) {
+        co_await m_files.fetch_for_launch(files_of(spec));
+        co_await m_apps->add_variables(spec, order, launch);
+        co_await m_secrets.add_to_job(spec, launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
-        if (is_replica_id(spec.id)) {
-            co_await m_apps->replicas().add_files(spec, order, launch);
-        } else if (!launch.companion) {
-            co_await add_workspace(m_files.store(), spec.program, launch);
-        }
+        if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
+        co_await add_workspace(m_files.store(), spec.program, launch);
+        co_await prepare_growing_job(m_records.self(), spec, order);
     }
 
     covey::task<void> shut_down() {

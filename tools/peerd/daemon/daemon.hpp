@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/common/options.hpp>
-#include <peerd/remote/drain.hpp>
+#include <peerd/hosting/drain.hpp>
 
 #include <covey/peer_config.hpp>
 

@@ -7,16 +7,6 @@
 
 namespace peerd {
 
-/// The entry of `job_spec::extras`. Its text is the totals, their time in milliseconds since 1970, and the rates.
-inline constexpr const char* usage_extra = "usage";
-
-struct job_usage {
-    double node_seconds = 0;
-    double cost = 0;  ///< in the currency of the daemons' prices
-
-    friend bool operator==(const job_usage&, const job_usage&) = default;
-};
-
 /// Returns nothing for a job that has never run.
 std::optional<job_usage> usage_of(const job_record& job, std::int64_t wall_ms);
 /// Sets what the job uses in each second from now on. The record changes only if that differs, or once a minute.

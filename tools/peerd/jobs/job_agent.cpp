@@ -1,9 +1,8 @@
 #include <peerd/jobs/job_agent.hpp>
 
-#include <peerd/jobs/job_growth.hpp>
+#include <peerd/hosting/demand.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/remote/demand.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -42,7 +41,8 @@ covey::task<bool> job_agent::report_once(covey::duration deadline, bool applies)
     if (!applies) co_return true;
     runner.apply(*assigned, sent);
     for (const job_assignment& each : *assigned) {
-        if (each.share.first == 0 && may_grow(each.spec)) set_node_types(each.spec.id, growth_types_of(each.spec));
+        const auto& types = each.spec.settings.progress.growth_types;
+        if (each.share.first == 0 && types) set_node_types(each.spec.id, *types);
     }
     co_return true;
 }

@@ -2,12 +2,12 @@
 
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/log_lines.hpp>
-#include <peerd/remote/deploy.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -39,7 +39,7 @@ public:
     /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
     void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last) {
         m_id = job.spec.id;
-        m_min_segment = number_extra(job.spec, instance_extra);
+        m_min_segment = job.spec.settings.history.first_log_segment();
         for (const covey::member& m : daemons) poll_own(looking, m, is_last);
         for (const covey::member& m : daemons) poll_kept(looking, m);
         if (is_last) {

@@ -1,9 +1,9 @@
 // The files of submitted jobs: copied between daemons, and kept by the voters of the record store.
 #pragma once
 
+#include <peerd/bundles/program_store.hpp>
 #include <peerd/jobs/job_record.hpp>
 #include <peerd/records/record_store.hpp>
-#include <peerd/remote/program_store.hpp>
 
 namespace peerd {
 

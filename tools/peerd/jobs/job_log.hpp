@@ -29,7 +29,7 @@ enum class log_mark : std::uint32_t {
     open_line,           ///< after `follows` or `lost`: peer `time_ms` is within a line of stream `is_error`
 };
 
-/// A job's segments are numbered from the number in its instance_extra, so those of an earlier job with its ID are lower. Segments below
+/// A job's segments are numbered from job_history::first_log_segment, so those of an earlier job with its ID are lower. Segments below
 /// this were written without that number.
 inline constexpr std::uint64_t min_instance_segment = 1'000'000'000'000;
 

@@ -107,18 +107,18 @@ void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {
 }
 
 void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, const std::vector<job_record>& jobs) {
-    std::map<daemon_id, std::size_t> crowding{{number_extra(replica, avoided_daemon_extra), jobs.size()}};
+    std::map<daemon_id, std::size_t> crowding{{replica.settings.replica.avoided_daemon.value_or(0), jobs.size()}};
     for (const job_record& other : jobs) {
         if (other.phase != job_phase::running || !other.stopped_by.empty() || !is_replica_id(other.spec.id)) continue;
         if (app_of_replica(other.spec.id) == app_of_replica(replica.id) &&
-            number_extra(other.spec, app_version_extra) == number_extra(replica, app_version_extra))
+            other.spec.settings.replica.version == replica.settings.replica.version)
             ++crowding[other.shares[0].daemon];
     }
     for (host_capacity& each : hosts) each.crowding = crowding[each.host->daemon];
 }
 
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job) {
-    const daemon_id home = job.spec.extras.contains(storage_extra) || job.shares.empty() ? 0 : job.shares[0].daemon;
+    const daemon_id home = job.spec.settings.history.storage || job.shares.empty() ? 0 : job.shares[0].daemon;
     std::map<std::string, std::vector<host_capacity>> groups;
     for (const host_capacity& each : hosts) {
         if (may_use_storage(job, each.host->storage)) groups[each.host->storage].push_back(each);
@@ -167,10 +167,10 @@ void mark_crowded_replicas(std::vector<job_record>& jobs, const std::vector<host
     }
     for (const auto& app : apps) {
         const auto is_settled = [&](const job_record* job) {
-            const std::map<std::string, std::string>& extras = job->spec.extras;
+            const job_settings& settings = job->spec.settings;
             return job->phase == job_phase::running && job->stopped_by.empty() && wall_ms - job->started_ms >= settling_ms &&
-                   number_extra(job->spec, app_version_extra) == number_extra(app.second[0]->spec, app_version_extra) &&
-                   !extras.contains(crowded_extra) && !extras.contains(avoided_daemon_extra) && !extras.contains(refusals_extra);
+                   job->spec.settings.replica.version == app.second[0]->spec.settings.replica.version && !settings.replica.is_crowded &&
+                   !settings.replica.avoided_daemon && !settings.progress.refusals;
         };
         if (!std::all_of(app.second.begin(), app.second.end(), is_settled)) continue;
         std::set<daemon_id> used;
@@ -185,10 +185,10 @@ void mark_crowded_replicas(std::vector<job_record>& jobs, const std::vector<host
         if (std::none_of(open.begin(), open.end(), is_better)) continue;
         job_record successor;
         successor.spec = crowded->spec;
-        successor.spec.extras.erase(storage_extra);
+        successor.spec.settings.history.storage.reset();
         note_crowding(open, successor.spec, jobs);
         const std::vector<job_share> shares = place_job(open, successor);
-        if (!shares.empty() && !used.contains(shares[0].daemon)) crowded->spec.extras[crowded_extra] = "1";
+        if (!shares.empty() && !used.contains(shares[0].daemon)) crowded->spec.settings.replica.is_crowded = true;
     }
 }
 

@@ -5,9 +5,6 @@
 
 namespace peerd {
 
-/// Key of job_spec::extras: how many starts in a row were refused.
-inline constexpr const char* refusals_extra = "refusals";
-
 /// What a daemon has left to give.
 struct host_capacity {
     const host_report* host;

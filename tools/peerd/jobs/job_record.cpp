@@ -6,7 +6,7 @@
 #include <covey/wire/codec.hpp>
 
 #include <algorithm>
-#include <charconv>
+#include <array>
 #include <stdexcept>
 
 namespace peerd {
@@ -17,8 +17,16 @@ constexpr char job_format_version = 1;
 /// The layout is the same. Earlier versions would run such a job as an ordinary one if they could read it.
 constexpr char ranks_format_version = 2;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
+constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ", "cannot start on "};
 
 }  // namespace
+
+std::string make_reason(reason_kind kind, const std::string& rest) { return reason_phrases.at(static_cast<std::size_t>(kind)) + rest; }
+
+reason_kind kind_of_reason(const job_record& job) {
+    const auto* const found = std::ranges::find_if(reason_phrases, [&job](const char* phrase) { return job.reason.starts_with(phrase); });
+    return static_cast<reason_kind>(found - reason_phrases.data());
+}
 
 const char* phase_name(job_phase phase) noexcept {
     switch (phase) {
@@ -60,9 +68,10 @@ void check_job_spec(const job_spec& spec) {
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
-    if (has_ranks(spec)) {
+    if (spec.settings.unknown.contains("ranks")) throw std::runtime_error("the number of ranks cannot be read");
+    if (spec.settings.ranks) {
         check_rank_environment(spec.environment);
-        if (spec.peers != parse_rank_range(spec.extras.at(ranks_extra)).min || may_grow(spec))
+        if (spec.peers != spec.settings.ranks->min || may_grow(spec))
             throw std::runtime_error("--ranks cannot be combined with -n or --max-peers");
     }
     job_record job;
@@ -70,23 +79,14 @@ void check_job_spec(const job_spec& spec) {
     if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
 }
 
-std::uint64_t number_extra(const job_spec& spec, const std::string& key, std::uint64_t fallback) {
-    const auto found = spec.extras.find(key);
-    if (found != spec.extras.end()) std::from_chars(found->second.data(), found->second.data() + found->second.size(), fallback);
-    return fallback;
-}
-
 void note_earlier_daemon(job_spec& spec, const job_share& share) {
-    constexpr std::size_t max_extras = 256;
-    if (spec.extras.size() < max_extras) spec.extras[std::string(earlier_daemon_extras).append(std::to_string(share.daemon))] = share.name;
+    constexpr std::size_t max_daemons = 250;
+    if (spec.settings.history.daemons.size() < max_daemons) spec.settings.history.daemons[std::to_string(share.daemon)] = share.name;
 }
 
 std::map<std::string, std::string> daemons_used_by(const job_record& job) {
-    std::map<std::string, std::string> names;
+    std::map<std::string, std::string> names = job.spec.settings.history.daemons;
     for (const job_share& share : job.shares) names[std::to_string(share.daemon)] = share.name;
-    for (const auto& [key, name] : job.spec.extras) {
-        if (key.starts_with(earlier_daemon_extras)) names.emplace(key.substr(earlier_daemon_extras.size()), name);
-    }
     return names;
 }
 
@@ -101,6 +101,7 @@ job_record decode_job(std::string_view value) {
         throw std::runtime_error("a job record has a format that needs a newer peerd");
     job_record job;
     covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);
+    if (value[0] == ranks_format_version && !has_ranks(job.spec)) job.spec.settings.ranks = {job.spec.peers, job.spec.peers};
     return job;
 }
 

@@ -1,6 +1,7 @@
-// Submitted jobs as the record store keeps them. Both structs are stored formats: add to `extras` instead of adding members.
+// Submitted jobs as the record store keeps them. Both structs are stored formats: add to `settings` instead of adding members.
 #pragma once
 
+#include <peerd/jobs/job_settings.hpp>
 #include <peerd/records/records.hpp>
 
 #include <cstdint>
@@ -15,42 +16,18 @@ namespace peerd {
 inline constexpr const char* active_jobs_prefix = "job/";
 inline constexpr const char* ended_jobs_prefix = "ended/";
 
-/// Keys of job_spec::extras that the scheduler sets, and that a resumed job keeps.
-inline constexpr std::string_view history_extras = "history/";
-/// The --storage of the job's first start that had one.
-inline constexpr const char* storage_extra = "history/storage";
-/// The name of the daemon whose default storage the latest start has left behind.
-inline constexpr const char* left_storage_extra = "history/left-storage";
-/// With a daemon's id appended: the name of a daemon of an earlier start, or of a worker that has left.
-inline constexpr std::string_view earlier_daemon_extras = "history/daemon/";
-/// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. Earlier versions set none.
-inline constexpr const char* instance_extra = "history/instance";
 inline constexpr const char* instance_variable = "COVEY_JOB_INSTANCE";
-
-/// Keys of job_spec::extras with seconds, from --time-limit and --stop-grace.
-inline constexpr const char* time_limit_extra = "time_limit";
-inline constexpr const char* stop_grace_extra = "stop_grace";
 
 /// The replicas of an app are jobs with the ids "app:NAME:SLOT", which no user can submit. They leave no record when they end.
 inline constexpr std::string_view app_job_prefix = "app:";
 inline bool is_replica_id(std::string_view id) noexcept { return id.starts_with(app_job_prefix); }
 /// Returns the NAME in a replica's id.
 inline std::string_view app_of_replica(std::string_view id) { return id.substr(0, id.rfind(':')).substr(app_job_prefix.size()); }
-/// Keys of a replica's extras: the number that identifies its version of the app, and the id of a daemon that it gets only if no other fits.
-inline constexpr const char* app_version_extra = "app/version";
-inline constexpr const char* avoided_daemon_extra = "app/avoid";
 
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;
 /// The exit code by which a program asks not to be restarted.
 inline constexpr int suspended_exit_code = 75;
-
-struct job_resources {
-    std::uint32_t cpus = 0;
-    std::uint32_t gpus = 0;
-    std::uint32_t memory_mib = 0;
-    std::map<std::string, std::uint32_t> custom;
-};
 
 /// What the submitter asks for.
 struct job_spec {
@@ -61,12 +38,12 @@ struct job_spec {
     std::vector<std::string> environment;  ///< "NAME=value"
     std::string by;
     std::uint32_t peers = 1;
-    job_resources needs;                        ///< of each peer
-    std::map<std::string, std::string> where;   ///< labels that its daemons must have
-    std::int32_t priority = 0;                  ///< higher starts first
-    std::uint32_t max_restarts = 0;             ///< after the main process has failed
-    std::uint32_t max_requeues = 100;           ///< after the daemon of the main process was lost
-    std::map<std::string, std::string> extras;  ///< for launch steps and other owners of jobs
+    job_resources needs;                       ///< of each peer
+    std::map<std::string, std::string> where;  ///< labels that its daemons must have
+    std::int32_t priority = 0;                 ///< higher starts first
+    std::uint32_t max_restarts = 0;            ///< after the main process has failed
+    std::uint32_t max_requeues = 100;          ///< after the daemon of the main process was lost
+    job_settings settings;
 };
 
 /// The peers of a job on one daemon.
@@ -102,6 +79,11 @@ struct job_record {
     bool has_ended() const noexcept { return phase > job_phase::running; }
 };
 
+/// A record has no member for the kind of its `reason`. It stores these three as the phrase with which that begins.
+enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, other };
+std::string make_reason(reason_kind kind, const std::string& rest);
+reason_kind kind_of_reason(const job_record& job);
+
 const char* phase_name(job_phase phase) noexcept;
 /// Throws std::runtime_error for a specification that cannot be run.
 void check_job_spec(const job_spec& spec);
@@ -112,9 +94,6 @@ void check_job_id(const std::string& id);
 std::string variable_name(const std::string& variable);
 /// Throws as `variable_name`, and if the daemon sets that variable.
 void check_job_variable(const std::string& variable);
-
-/// Returns the number with which an extra begins, or `fallback`.
-std::uint64_t number_extra(const job_spec& spec, const std::string& key, std::uint64_t fallback = 0);
 
 /// Keeps the daemon of a share that is about to be removed. A job keeps about 250.
 void note_earlier_daemon(job_spec& spec, const job_share& share);

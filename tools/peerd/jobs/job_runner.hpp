@@ -1,10 +1,7 @@
 // Runs what the scheduler has assigned to this daemon, for as long as the daemon's lease lasts.
 #pragma once
 
-#include <peerd/jobs/job_log.hpp>
-#include <peerd/jobs/job_ranks.hpp>
-#include <peerd/jobs/job_scheduler.hpp>
-#include <peerd/remote/job_host.hpp>
+#include <peerd/jobs/attempt.hpp>
 
 #include <covey/task/scope.hpp>
 
@@ -13,8 +10,8 @@
 
 namespace peerd {
 
-/// Runs on a daemon before it starts its share of a job, when the program and blobs are in its program_store. An exception fails the
-/// job with its message, unless that names a fault of the machine.
+/// Runs on a daemon before it starts its share of a job, and sets its workspace. An exception fails the job
+/// with its message, unless it is a fault of the machine.
 using launch_step = std::function<covey::task<void>(const job_spec& spec, job_order& order, launch_options& launch)>;
 
 /// This daemon's share of a replica of an app.
@@ -36,7 +33,7 @@ public:
         std::string address;   ///< of this machine, without a port
         std::string storage;
         std::string log_directory;
-        std::vector<launch_step> steps;
+        launch_step prepare;
         std::function<void()> on_change;  ///< the next report would differ
         /// Copies a job's log, from that segment on, to another daemon.
         std::function<covey::task<void>(const std::string& id, std::uint64_t first)> copy_log;
@@ -71,42 +68,20 @@ public:
     void end_replica(const std::string& id, std::uint64_t token, std::string failure);
 
 private:
-    struct attempt {
-        job_assignment assignment;  // does not change
-        attempt_report report;
-        std::shared_ptr<hosted_job> processes;
-        std::shared_ptr<job_companion> companion;  // only `run` uses it
-        std::optional<happening> main_end;         // likewise; held back until the companion has finished
-        bool is_over = false;                      // it has no processes, and will start none
-        bool is_dropped = false;                   // it is forgotten once it is over
-        bool is_stopping = false;
-        std::string stopped_by;  // only of a replica
-        bool has_timed_out = false;
-        bool is_saving_log = false;  // its outcome is reported afterwards
-        std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
-        std::optional<job_log_writer> log;  // only `run` uses it, without the mutex
-        bool is_local = false;              // these four are for replicas
-        bool is_polled_over = false;
-        std::string last_errors;
-        std::string last_line;
-
-        bool has_main() const noexcept { return assignment.share.first == 0; }
-        bool has_ranks() const { return peerd::has_ranks(assignment.spec); }
-        /// Returns true if the job cannot go on without it.
-        bool is_essential() const { return has_main() || has_ranks(); }
-        bool is_replica() const noexcept { return is_replica_id(assignment.spec.id); }
-    };
+    using attempt = job_attempt;
 
     void end(attempt& each, bool now);
     void expire();
     void enforce_time_limits();
     bool may_start(const job_assignment& assignment) const;
     void settle(attempt& each, attempt_report::outcome state, int exit_code, std::string reason);
-    void settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started);
-    void note(attempt& each, const happening& what);
+    void settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started, bool is_fault_of_host);
     void note_rank_failure(attempt& each, int exit_code, std::string reason, std::int64_t at_us);
     void settle_ranks(attempt& each);
+
+    // In job_attempts.cpp.
     job_order order_of(const attempt& each) const;
+    void note(attempt& each, const happening& what);
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
     covey::task<void> follow(attempt& each);

@@ -21,20 +21,16 @@ namespace {
 
 constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
 
-/// Keys of job_spec::extras: with a daemon's id, when it refused; and why a running job is ended in order to start again. @{
-constexpr std::string_view refused_by_extras = "refused/";
-constexpr const char* withdrawn_extra = "withdrawn";
-/// @}
 constexpr std::uint64_t max_refusals = 20;
 constexpr std::int64_t refusal_pause_ms = 30'000;
 
 /// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
 void note_job_history(job_record& job, const host_report& main) {
-    std::map<std::string, std::string>& extras = job.spec.extras;
-    extras.erase(left_storage_extra);
-    const bool had_default = !job.shares.empty() && !extras.contains(storage_extra);
-    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) extras[left_storage_extra] = job.shares[0].name;
-    if (!main.storage.empty()) extras[storage_extra] = main.storage;
+    job_history& history = job.spec.settings.history;
+    history.left_storage.reset();
+    const bool had_default = !job.shares.empty() && !history.storage;
+    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) history.left_storage = job.shares[0].name;
+    if (!main.storage.empty()) history.storage = main.storage;
     for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
 }
 
@@ -53,7 +49,8 @@ std::string describe_needs(const job_spec& spec) {
 }
 
 std::string describe_wait(const job_spec& spec, const std::string& node_types) {
-    return (node_types.empty() ? "waits for capacity" : waits_for_node_reason + node_types) + " for " + describe_needs(spec);
+    return (node_types.empty() ? "waits for capacity" : make_reason(reason_kind::waits_for_node, node_types)) + " for " +
+           describe_needs(spec);
 }
 
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
@@ -67,38 +64,37 @@ void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
     finish_job(job, job_phase::stopped, 128 + SIGTERM, "stopped by " + job.stopped_by, wall_ms);
 }
 
-std::string refused_by_key(daemon_id daemon) { return std::string(refused_by_extras) + std::to_string(daemon); }
+std::string cannot_start_reason(const job_share& share, const std::string& cause) {
+    return make_reason(reason_kind::cannot_start, share.name + ": " + cause);
+}
 
 /// Forgets the refusals whose pause is over, also by a clock that was set back. Returns true if some remain.
-bool expire_refusals(job_spec& spec, std::int64_t wall_ms) {
-    bool has_some = false;
-    for (auto each = spec.extras.lower_bound(std::string(refused_by_extras)); each != spec.extras.end();) {
-        if (!each->first.starts_with(refused_by_extras)) break;
-        const bool is_over = std::abs(wall_ms - static_cast<std::int64_t>(number_extra(spec, each->first))) >= refusal_pause_ms;
-        each = is_over ? spec.extras.erase(each) : std::next(each);
-        has_some = has_some || !is_over;
-    }
-    return has_some;
+bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
+    const auto is_over = [wall_ms](const auto& each) {
+        return std::abs(wall_ms - static_cast<std::int64_t>(each.second)) >= refusal_pause_ms;
+    };
+    std::erase_if(progress.refused_at_ms, is_over);
+    return !progress.refused_at_ms.empty();
 }
 
 /// A first start that was refused leaves no storage that the job would be tied to.
 void forget_first_start(job_record& job) {
-    const auto is_earlier_daemon = [](const auto& extra) { return extra.first.starts_with(earlier_daemon_extras); };
-    if (std::any_of(job.spec.extras.begin(), job.spec.extras.end(), is_earlier_daemon)) return;
+    if (!job.spec.settings.history.daemons.empty()) return;
     job.shares.clear();
-    job.spec.extras.erase(storage_extra);
+    job.spec.settings.history.storage.reset();
 }
 
 /// Counts a refusal. Returns false if that has failed the job.
 bool note_refusal(job_record& job, const job_share& share, const std::string& reason, std::int64_t wall_ms) {
-    const std::uint64_t refusals = number_extra(job.spec, refusals_extra) + 1;
+    job_progress& progress = job.spec.settings.progress;
+    const std::uint64_t refusals = progress.refusals.value_or(0) + 1;
     // Workers start after the main peer, which a job without requeues must not start twice.
     if (refusals > max_refusals || (share.first != 0 && job.spec.max_requeues == 0)) {
         finish_job(job, job_phase::failed, 1, reason, wall_ms);
         return false;
     }
-    job.spec.extras[refusals_extra] = std::to_string(refusals);
-    job.spec.extras[refused_by_key(share.daemon)] = std::to_string(wall_ms);
+    progress.refusals = refusals;
+    progress.refused_at_ms[share.daemon] = static_cast<std::uint64_t>(wall_ms);
     return true;
 }
 
@@ -125,15 +121,18 @@ struct rank_trouble {
 
 void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall_ms) {
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
-    if (const auto withdrawn = job.spec.extras.extract(withdrawn_extra)) {
+    job_progress& progress = job.spec.settings.progress;
+    if (const auto withdrawn = std::exchange(progress.withdrawn, std::nullopt)) {
         job.phase = job_phase::queued;
-        job.reason = withdrawn.mapped();
+        job.reason = *withdrawn;
         return;
     }
-    job.spec.extras.erase(refusals_extra);
+    progress.refusals.reset();
     if (main.exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
     if (main.exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, main.exit_code, main.reason, wall_ms);
-    std::string reason = has_ranks(job.spec) ? with_first_failure(job.spec, main.reason) : main.reason;
+    if (has_ranks(job.spec) && !progress.first_failure) progress.first_failure = main.reason;
+    std::string reason = main.reason;
+    if (progress.first_failure && *progress.first_failure != reason) reason += "; at first, " + *progress.first_failure;
     if (job.restarts >= job.spec.max_restarts || (has_ranks(job.spec) && !may_succeed_after_restart(main.exit_code)))
         return finish_job(job, job_phase::failed, main.exit_code, std::move(reason), wall_ms);
     job.phase = job_phase::queued;
@@ -144,13 +143,13 @@ void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall
 /// Call it when no rank runs any more.
 void end_rank_start(job_record& job, const std::optional<rank_trouble>& trouble, std::int64_t wall_ms) {
     using kind = rank_trouble::kind;
-    const auto withdrawn = job.spec.extras.extract(withdrawn_extra);
+    const auto withdrawn = std::exchange(job.spec.settings.progress.withdrawn, std::nullopt);
     const auto has_finished = [&job](const job_share& each) { return find_finished_share(job.spec, each) != nullptr; };
     const bool has_succeeded = std::all_of(job.shares.begin(), job.shares.end(), has_finished);
-    forget_finished_shares(job.spec);
+    job.spec.settings.progress.finished_shares.clear();
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
     if (has_succeeded) return on_main_exit(job, {}, wall_ms);
-    if (!trouble) return requeue(job, withdrawn ? withdrawn.mapped() : "", wall_ms);  // a daemon that was silent has come back
+    if (!trouble) return requeue(job, withdrawn.value_or(""), wall_ms);  // a daemon that was silent has come back
     const attempt_report& cause = trouble->report;
     if (trouble->what == kind::cannot_start) return finish_job(job, job_phase::failed, cause.exit_code, cause.reason, wall_ms);
     if (trouble->what == kind::lost) return requeue(job, cause.reason, wall_ms);
@@ -177,12 +176,12 @@ std::vector<job_record> decode_jobs(const record_map& records) {
 }
 
 bool may_use_storage(const job_record& job, const std::string& storage) {
-    const auto kept = job.spec.extras.find(storage_extra);
-    return kept != job.spec.extras.end() ? kept->second == storage : job.phase != job_phase::running || storage.empty();
+    const std::optional<std::string>& kept = job.spec.settings.history.storage;
+    return kept ? *kept == storage : job.phase != job_phase::running || storage.empty();
 }
 
 std::string who_stops(const job_record& job) {
-    return job.stopped_by.empty() && job.spec.extras.contains(withdrawn_extra) ? "the scheduler" : job.stopped_by;
+    return job.stopped_by.empty() && job.spec.settings.progress.withdrawn ? "the scheduler" : job.stopped_by;
 }
 
 bool is_ahead_in_queue(const job_record* a, const job_record* b) {
@@ -218,7 +217,7 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
             if (share.daemon != daemon) continue;
             all.push_back({job.spec, job.token, share, who_stops(job), main_address(job), {}});
             all.back().spec.needs = needs_of_share(job.spec, share);
-            if (may_grow(job.spec)) set_growth_types(all.back().spec, growth_types(job));
+            if (may_grow(job.spec)) all.back().spec.settings.progress.growth_types = growth_types(job);
             if (has_ranks(job.spec)) {
                 const rank_start start{job.spec.id, job.restarts + job.requeues, job.spec.max_restarts};
                 const auto index = static_cast<unsigned>(&share - job.shares.data());
@@ -274,11 +273,11 @@ void job_scheduler::follow_ranks(job_record& job, time now, std::int64_t wall_ms
         is_over = is_over && report.state != outcome::running;
         if (report.state == outcome::cannot_start || report.is_refused()) {
             here.what = report.is_refused() ? kind::refused : kind::cannot_start;
-            report.reason.insert(0, "cannot start on " + share.name + ": ");
+            report.reason = cannot_start_reason(share, report.reason);
         } else if (report.state == outcome::lost) {
             here.what = kind::lost;
         } else if (report.exit_code == 0) {
-            if (report.state == outcome::exited) note_finished_share(job.spec, share, report.main_address);
+            if (report.state == outcome::exited) job.spec.settings.progress.finished_shares[share.first] = report.main_address;
             continue;
         } else if (report.failure_time() == INT64_MAX && !who_stops(job).empty()) {
             continue;  // it has ended on request
@@ -286,7 +285,7 @@ void job_scheduler::follow_ranks(job_record& job, time now, std::int64_t wall_ms
         if (!first || here < *first) first = std::move(here);
     }
     if (is_over) return end_rank_start(job, first, wall_ms);
-    if (first) job.spec.extras.emplace(withdrawn_extra, first->report.reason);
+    if (first && !job.spec.settings.progress.withdrawn) job.spec.settings.progress.withdrawn = first->report.reason;
 }
 
 /// A start that a daemon has refused for a fault of its own costs the job nothing. The job avoids that daemon for a while, and fails only
@@ -295,15 +294,15 @@ bool job_scheduler::follow_refusals(job_record& job, std::int64_t wall_ms) const
     for (const job_share& share : job.shares) {
         const attempt_report* const attempt = attempt_on(share.daemon, job);
         if (attempt == nullptr || !attempt->is_refused() || !job.stopped_by.empty()) continue;
-        std::string reason = std::string("cannot start on ").append(share.name).append(": ").append(attempt->reason);
+        std::string reason = cannot_start_reason(share, attempt->reason);
         if (is_extra_share(job.spec, share)) {
             note_failed_worker(job, reason);
             continue;
         }
-        if (share.first != 0 && job.spec.extras.contains(withdrawn_extra)) continue;
+        if (share.first != 0 && job.spec.settings.progress.withdrawn) continue;
         if (!note_refusal(job, share, reason, wall_ms)) return true;
         if (share.first != 0) {
-            job.spec.extras[withdrawn_extra] = std::move(reason);
+            job.spec.settings.progress.withdrawn = std::move(reason);
             continue;
         }
         job.phase = job_phase::queued;
@@ -337,7 +336,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     for (const job_share& share : job.shares) {
         const attempt_report* const attempt = attempt_on(share.daemon, job);
         if (attempt == nullptr || attempt->state != attempt_report::outcome::cannot_start) continue;
-        std::string reason = std::string("cannot start on ").append(share.name).append(": ").append(attempt->reason);
+        std::string reason = cannot_start_reason(share, attempt->reason);
         if (!is_extra_share(job.spec, share)) return finish_job(job, job_phase::failed, attempt->exit_code, std::move(reason), wall_ms);
         note_failed_worker(job, reason);
     }
@@ -368,15 +367,13 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
     const auto runs_no_ranks = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; };
     for (job_record* const job : queue) {
         std::vector<host_capacity> open;
-        const bool was_refused = expire_refusals(job->spec, wall_ms);
-        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [job, was_refused](const host_capacity& each) {
-            if (was_refused && job->spec.extras.contains(refused_by_key(each.host->daemon))) return false;
+        const bool was_refused = expire_refusals(job->spec.settings.progress, wall_ms);
+        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [job](const host_capacity& each) {
+            if (job->spec.settings.progress.refused_at_ms.contains(each.host->daemon)) return false;
             return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
         });
         // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
-        const auto is_volume = [](const auto& extra) { return extra.first.starts_with("volume/"); };
-        if (is_replica_id(job->spec.id) || std::any_of(job->spec.extras.begin(), job->spec.extras.end(), is_volume))
-            std::erase_if(open, runs_no_replicas);
+        if (is_replica_id(job->spec.id) || !job->spec.settings.volumes.empty()) std::erase_if(open, runs_no_replicas);
         if (is_replica_id(job->spec.id)) note_crowding(open, job->spec, jobs);
         const bool fits_old_daemons = has_ranks(job->spec) && !place_job(open, *job).empty();
         if (has_ranks(job->spec)) std::erase_if(open, runs_no_ranks);
@@ -389,13 +386,12 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         } else if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
             job->reason = "waits for a daemon without a fault; see peerd state";
         } else if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
-            job->reason = cannot_run_reason + describe_needs(job->spec) + ", even when idle";
+            job->reason = make_reason(reason_kind::fits_nowhere, describe_needs(job->spec) + ", even when idle");
             if (!m_wishes.types.empty())
                 job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
         } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
-            job->reason = job->spec.extras.contains(storage_extra)
-                              ? "waits for daemons with the --storage that it started with; see peerd state"
-                              : "waits for enough daemons with the same --storage; see peerd state";
+            job->reason = job->spec.settings.history.storage ? "waits for daemons with the --storage that it started with; see peerd state"
+                                                             : "waits for enough daemons with the same --storage; see peerd state";
         } else if (shares.empty()) {
             const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
             job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(*job));
@@ -410,8 +406,8 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
             job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));
             job->started_ms = wall_ms;
             job->reason.clear();
-            job->spec.extras.erase(withdrawn_extra);
-            forget_failed_workers(job->spec);
+            job->spec.settings.progress.withdrawn.reset();
+            job->spec.settings.progress.failed_workers.reset();
             reserve_shares(hosts, *job);
         }
     }

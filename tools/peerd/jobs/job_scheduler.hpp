@@ -43,14 +43,6 @@ inline constexpr const char* fault_label = "covey.fault";
 /// Likewise: the daemon can run the replicas of apps, unlike those of earlier versions.
 inline constexpr const char* replicas_label = "covey.replicas";
 
-/// How the reasons of queued jobs begin, if they wait for the autoscaler or fit nowhere. @{
-inline constexpr const char* waits_for_node_reason = "waits for a node of type ";
-inline constexpr const char* cannot_run_reason = "the daemons cannot run ";
-/// @}
-
-/// Key of a replica's extras, set by the scheduler: a successor would run on a daemon that has none of its app.
-inline constexpr const char* crowded_extra = "app/crowded";
-
 struct host_report {
     daemon_id daemon = 0;
     std::uint64_t boot = 0;

@@ -1,7 +1,5 @@
 #include <peerd/jobs/job_service.hpp>
 
-#include <peerd/jobs/cost.hpp>
-#include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/launch/job_report.hpp>
 
@@ -23,14 +21,12 @@ constexpr int record_attempts_max = 20;
 void inherit_job_history(job_record& job, const job_record& ended) {
     job.token = ended.token;
     job.shares = ended.shares;
-    for (const auto& [key, value] : ended.spec.extras) {
-        if (key.starts_with(history_extras) || key == usage_extra) job.spec.extras[key] = value;
-    }
+    job.spec.settings.history = ended.spec.settings.history;
 }
 
 void begin_job_history(job_record& job) {
     job.token = std::max(static_cast<std::uint64_t>(std::max<std::int64_t>(job.submitted_ms, 0)), min_instance_segment);
-    job.spec.extras[instance_extra] = std::to_string(job.token) + "-" + covey::util::to_hex(job.submission >> 32, 8);
+    job.spec.settings.history.instance = std::to_string(job.token) + "-" + covey::util::to_hex(job.submission >> 32, 8);
 }
 
 /// A job's record under either prefix.
@@ -87,8 +83,8 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
             begin_job_history(made.job);
         }
         // As a variable, which daemons of earlier versions pass on too.
-        if (const auto instance = made.job.spec.extras.find(instance_extra); instance != made.job.spec.extras.end())
-            made.job.spec.environment.push_back(instance_variable + ("=" + instance->second));
+        if (const std::optional<std::string>& instance = made.job.spec.settings.history.instance)
+            made.job.spec.environment.push_back(instance_variable + ("=" + *instance));
         record_request request;
         request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
         request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
@@ -145,12 +141,17 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
     for (job_record& job : jobs) {
         job.spec.argv.resize(1);
         job.spec.environment.clear();
-        const bool has_grown = job.has_ended() && may_grow(job.spec);
-        std::erase_if(job.spec.extras, [has_grown](const auto& extra) {
-            return extra.first != usage_extra && extra.first != instance_extra && !(has_grown && tells_of_growth(extra.first));
-        });
+        job_settings all = std::exchange(job.spec.settings, {});
+        job_settings& shown = job.spec.settings;
+        shown.history.usage = all.history.usage;
+        shown.history.instance = all.history.instance;
+        if (job.has_ended() && all.max_peers > job.spec.peers) {
+            shown.max_peers = all.max_peers;
+            shown.progress.peak_peers = all.progress.peak_peers;
+            shown.history.daemons = std::move(all.history.daemons);
+        }
         job.spec.blobs.clear();
-        if (job.reason.starts_with("cannot start on "))
+        if (kind_of_reason(job) == reason_kind::cannot_start)
             job.reason.erase(std::min(job.reason.size(), job.reason.find(':'))).append("; its log has the cause");
     }
     co_return jobs;

@@ -3,10 +3,10 @@
 
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
-#include <peerd/remote/deploy.hpp>
 
 #include <functional>
 #include <optional>
@@ -88,7 +88,7 @@ covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
 /// Returns this daemon's --storage; empty for the default.
 std::string tell_job_storage(covey::context& ctx);
-/// Open to every role, so it leaves out arguments, environment, most extras and a failure's output.
+/// Open to every role, so it leaves out arguments, environment, most settings and a failure's output.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
 
 }  // namespace peerd

@@ -1,6 +1,5 @@
 # peerd-run compiles the little that it needs of covey from headers, so it waits for no part of the runtime.
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
-list(FILTER sources EXCLUDE REGEX "/tool\\.cpp$")
 add_executable(peerd-run ${sources} peerd-run/main.cpp)
 add_executable(covey::peerd-run ALIAS peerd-run)
 target_include_directories(peerd-run PRIVATE ../..)

@@ -11,7 +11,7 @@ namespace peerd {
 control_group::control_group(std::string folder, resource_limits limits) : m_folder(std::move(folder)), m_limits(limits) {
     if (covey::util::create_cgroup(m_folder, limits.cpus, limits.memory_mib)) return;
     const int error = errno;
-    throw std::system_error(error, std::generic_category(), failure_prefix + m_folder);
+    throw host_fault("cannot create the cgroup " + m_folder + ": " + std::generic_category().message(error));
 }
 
 std::string control_group::explain_oom_kill() const {

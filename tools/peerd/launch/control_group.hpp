@@ -1,9 +1,11 @@
 // The cgroup (version 2) of one started program and its descendants.
 #pragma once
 
+#include <covey/process/detail/launch.hpp>
 #include <covey/util/cgroup.hpp>
 
 #include <cstdint>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 
@@ -11,24 +13,23 @@
 
 namespace peerd {
 
+namespace launching = covey::detail::launching;
+
 using covey::util::cgroup_mount;
 using covey::util::cgroup_of;
 using covey::util::kill_cgroup;
 using covey::util::remove_cgroup;
 using covey::util::write_kernel_file;
+using launching::resource_limits;
 
-/// Zero is no limit.
-struct resource_limits {
-    std::uint32_t cpus = 0;
-    std::uint32_t memory_mib = 0;
+/// A failure of this machine, such as a full disk, that is not the job's own.
+struct host_fault : std::runtime_error {
+    using runtime_error::runtime_error;
 };
 
 class control_group {
 public:
-    /// Starts the message of the constructor's errors.
-    static constexpr const char* failure_prefix = "cannot create the cgroup ";
-
-    /// Creates the folder. Its parent must have enabled the controllers of the limits. Throws std::system_error.
+    /// Creates the folder. Its parent must have enabled the controllers of the limits. Throws host_fault.
     control_group(std::string folder, resource_limits limits);
     control_group(const control_group&) = delete;
     control_group& operator=(const control_group&) = delete;

@@ -156,7 +156,6 @@ program job::peer_program(unsigned number) const {
     const unsigned idle = m_options.isolate && m_options.peers > 1 ? 1 : 0;
     share_machine(p.environment, m_options.threads, number - std::min(number, idle), m_options.peers - idle, idle);
     if (idle != 0 && number == 0) p.environment.emplace_back("COVEY_GPUS=0");
-    if (m_options.adjust) m_options.adjust(p);
     return p;
 }
 
@@ -165,6 +164,7 @@ program job::server_program(unsigned number) const {
     p.environment.push_back("COVEY_ROLE=serve");
     p.environment.push_back("COVEY_JOIN=" + m_address);
     p.detached = true;
+    if (m_options.adjust) m_options.adjust(p);
     return p;
 }
 
@@ -173,6 +173,7 @@ void job::start_main() {
     p.environment.push_back("COVEY_ROLE=main");
     p.environment.push_back("COVEY_PEERS=" + std::to_string(all_peers()));
     p.reports_address = true;
+    if (m_options.adjust) m_options.adjust(p);
     m_main.start(p);
     go(phase::starting, std::chrono::seconds(m_options.ready_limit_s));
 }
@@ -456,8 +457,7 @@ std::string peer_name(const std::string& program, unsigned number) {
 void share_cpus_and_memory(std::vector<std::string>& environment, unsigned threads, unsigned count, unsigned idle) {
     if (threads == 0 && std::getenv("COVEY_THREADS") == nullptr) threads = std::max(1u, covey::available_cpus() / count);
     if (threads != 0) environment.push_back("COVEY_THREADS=" + std::to_string(threads));
-    if (std::none_of(environment.begin(), environment.end(),
-                     [](const std::string& each) { return each.starts_with("OMP_NUM_THREADS="); })) {
+    if (!value_in(environment, "OMP_NUM_THREADS")) {
         for (std::string& each : covey::detail::compute_thread_variables(threads != 0 ? threads : covey::default_concurrency()))
             environment.push_back(std::move(each));
     }
@@ -477,16 +477,6 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     if (index >= gpus.size()) environment.push_back("COVEY_GPUS=0");
 }
 
-int run_job(const job_options& options) {
-    try {
-        return options.ranks.empty() ? job(options).run() : run_ranks(options);
-    } catch (const start_failure& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
-        return failure.exit_code;
-    } catch (const std::system_error& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what());
-        return 1;
-    }
-}
+int run_job(const job_options& options) { return options.ranks.empty() ? job(options).run() : run_ranks(options); }
 
 }  // namespace peerd

@@ -54,7 +54,7 @@ struct job_options {
 };
 
 /// Starts the processes, passes their output on, and returns the exit code of the main one; 128 + the signal when the main
-/// process or the launcher was ended by one, 126 or 127 when the program cannot be started. Leaves no process behind.
+/// process or the launcher was ended by one. Leaves no process behind. Throws as `spawn` does.
 /// Call it from the main thread of a process without others.
 int run_job(const job_options& options);
 

@@ -109,9 +109,7 @@ void serve_reports(int listener, const std::shared_ptr<const job_monitor>& monit
 }  // namespace
 
 std::string setting_of(const std::vector<std::string>& argv, const std::vector<std::string>& environment, const std::string& variable) {
-    const std::string prefix = variable + "=";
-    const auto at = std::find_if(environment.rbegin(), environment.rend(), [&](const auto& each) { return each.starts_with(prefix); });
-    return flag_value(argv, variable).value_or(at != environment.rend() ? at->substr(prefix.size()) : std::string());
+    return flag_value(argv, variable).value_or(value_in(environment, variable).value_or(""));
 }
 
 job_listing::job_listing(const std::string& address, const program& main, const std::string& launched_at,

@@ -1,5 +1,7 @@
 #include <peerd/launch/process.hpp>
 
+#include <covey/util/tool.hpp>
+
 #include <algorithm>
 #include <array>
 #include <cerrno>
@@ -8,7 +10,6 @@
 #include <cstring>
 #include <ctime>
 #include <fstream>
-#include <sstream>
 #include <system_error>
 
 #include <fcntl.h>
@@ -22,20 +23,6 @@
 namespace peerd {
 
 namespace {
-
-/// Returns an empty text unless `file` is an executable file, here or in PATH.
-std::string first_line_of_program(const std::string& file) {
-    const char* const path = std::getenv("PATH");
-    std::istringstream folders(file.find('/') == std::string::npos && path != nullptr ? path : ":");
-    for (std::string each; std::getline(folders, each, ':');) {
-        each.append(each.empty() ? "" : "/").append(file);
-        if (access(each.c_str(), X_OK) != 0) continue;
-        std::array<char, 256> line{};
-        std::ifstream(each).get(line.data(), line.size());
-        return line.data();
-    }
-    return "";
-}
 
 /// exec reports a fault of the interpreter as one of the program. Returns an empty text if the program itself is at fault.
 std::string describe_interpreter_error(const std::string& file, int error) {
@@ -63,7 +50,7 @@ start_failure describe_exec_error(const std::string& program, const std::string&
                     127};
         case EACCES: return {program + ": not an executable file (try chmod +x)", 126};
         case ENOEXEC: return {program + ": not a program that this machine can execute", 126};
-        default: return {program + ": cannot be executed: " + std::strerror(error), 126};
+        default: return {program + ": cannot be executed: " + std::strerror(error), 126, error};
     }
 }
 
@@ -78,13 +65,18 @@ rlimit prepare_for_children() {
 }
 
 /// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken. Returns on failure, with errno set.
-void become(const program& what, char* const* argv, char* const* env, pid_t parent, const std::function<bool()>& prepare, rlimit files) {
+void become(const program& what, const launch& how, char* const* argv, char* const* env, pid_t parent, const std::function<bool()>& prepare,
+            rlimit files) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) _exit(1);  // it died before the line above
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
     std::signal(SIGPIPE, SIG_DFL);
+    if (what.wrap != nullptr) {
+        std::signal(SIGTERM, SIG_IGN);
+        std::signal(SIGINT, SIG_IGN);
+    }
 #ifdef SYS_close_range
     // Other threads may have opened something a moment ago that is not marked yet. Who names no file of its own gets those that are meant for all.
     constexpr unsigned mark_to_close = 4;  // CLOSE_RANGE_CLOEXEC, of Linux 5.11
@@ -94,12 +86,12 @@ void become(const program& what, char* const* argv, char* const* env, pid_t pare
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
     if (!prepare()) return;
     setrlimit(RLIMIT_NOFILE, &files);
-    if (!what.directory.empty() && chdir(what.directory.c_str()) != 0) {
+    if (!how.directory.empty() && chdir(how.directory.c_str()) != 0) {
         constexpr char message[] = "peerd: cannot enter the working directory\n";
         [[maybe_unused]] const ssize_t n = write(STDERR_FILENO, message, sizeof message - 1);
         _exit(126);
     }
-    const char* const file = what.file.empty() ? argv[0] : what.file.c_str();
+    const char* const file = how.file.empty() ? argv[0] : how.file.c_str();
     execvpe(file, argv, env);
     // A program that was written a moment ago is busy while a process that another thread has forked meanwhile still has its file.
     for (int i = 0; errno == ETXTBSY && i < 100; ++i) {
@@ -110,6 +102,13 @@ void become(const program& what, char* const* argv, char* const* env, pid_t pare
 }
 
 }  // namespace
+
+std::string first_line_of_program(const std::string& file) {
+    const std::string path = file.find('/') == std::string::npos ? covey::util::find_in_path(file) : file;
+    std::array<char, 256> line{};
+    if (access(path.c_str(), X_OK) == 0) std::ifstream(path).get(line.data(), line.size());
+    return line.data();
+}
 
 void throw_errno(const char* what) { throw std::system_error(errno, std::generic_category(), what); }
 
@@ -129,18 +128,24 @@ descriptor secret_file(const std::string& text, secret whose) {
     return file;
 }
 
+launch launch_of(const program& what) {
+    launch made = launching::derive_launch(what, launching::inspect_host());
+    if (what.wrap != nullptr) what.wrap(made);
+    return made;
+}
+
 pid_t spawn(const program& what, const std::function<bool()>& prepare) {
     static const rlimit files = prepare_for_children();
-    std::vector<std::string> argv_text = what.argv;
-    std::vector<std::string> env_text = covey::detail::changed_environment(what.environment);
-    const std::vector<char*> argv = covey::detail::pointers_to(argv_text);
+    launch how = launch_of(what);
+    std::vector<std::string> env_text = launching::assignments_of(how.variables);
+    const std::vector<char*> argv = covey::detail::pointers_to(how.argv);
     const std::vector<char*> env = covey::detail::pointers_to(env_text);
     pipe_ends failure = make_pipe();
     const pid_t parent = getpid();
     const pid_t pid = fork();
     if (pid < 0) throw_errno("fork");
     if (pid == 0) {
-        become(what, argv.data(), env.data(), parent, prepare, files);
+        become(what, how, argv.data(), env.data(), parent, prepare, files);
         const int error = errno;
         [[maybe_unused]] const ssize_t n = write(failure.write.get(), &error, sizeof error);
         _exit(127);
@@ -153,7 +158,7 @@ pid_t spawn(const program& what, const std::function<bool()>& prepare) {
     } while (n < 0 && errno == EINTR);
     if (n == static_cast<ssize_t>(sizeof error)) {
         waitpid(pid, nullptr, 0);
-        throw describe_exec_error(what.argv[0], what.file.empty() ? what.argv[0] : what.file, error);
+        throw describe_exec_error(how.argv[0], how.file.empty() ? how.argv[0] : how.file, error);
     }
     return pid;
 }
@@ -165,6 +170,16 @@ sigset_t signals_of_a_job() {
     struct sigaction hangup{};
     if (sigaction(SIGHUP, nullptr, &hangup) != 0 || hangup.sa_handler != SIG_IGN) sigaddset(&all, SIGHUP);
     return all;
+}
+
+std::string shell_line(const std::vector<std::string>& words) {
+    std::string line;
+    for (const std::string& word : words) {
+        line += line.empty() ? "'" : " '";
+        for (const char c : word) line += c == '\'' ? std::string("'\\''") : std::string(1, c);
+        line += '\'';
+    }
+    return line;
 }
 
 int exit_code_of(int status) noexcept { return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status); }

@@ -18,6 +18,8 @@
 namespace peerd {
 
 using covey::detail::descriptor;
+using launching::launch;
+using launching::value_in;
 
 [[noreturn]] void throw_errno(const char* what);
 
@@ -35,20 +37,17 @@ enum class secret : bool {
 /// A file in memory that only this user can read, and that children read as /proc/self/fd/N: nothing of it is left on a disk. Throws std::system_error.
 descriptor secret_file(const std::string& text, secret whose);
 
-/// What to start and how.
-struct program {
-    std::vector<std::string> argv;  ///< [0] is looked up in PATH when it has no slash
-    std::string file;               ///< what to execute instead of argv[0]; empty: that
-    std::string directory;          ///< to start in; empty: that of this process
-    /// Changes to this process's environment: "NAME=value" sets, "NAME" removes.
-    std::vector<std::string> environment;
+/// What to start, and how it is supervised.
+struct program : launching::launch_request {
+    /// Needed with an image or mounts: turns the launch into that of its wrapper, which ignores SIGTERM and SIGINT so that it outlives
+    /// its program. It is a pointer to keep images out of peerd-run.
+    void (*wrap)(launch&) = nullptr;
     /// True: a process group of its own, nothing on its standard input, output and errors into pipes.
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
     int inherited_fd = -1;                  ///< one more descriptor that the program gets, under the same number
     int launcher_fd = -1;                   ///< the same for its end of the launcher socket
     bool reports_address = false;           ///< it gets COVEY_READY_FD, for process_group::read_address
-    bool may_daemonize = false;             ///< descendants that leave its process group are left alone
     bool is_preferred_oom_victim = false;   ///< without memory, the kernel kills it rather than this process
     std::shared_ptr<control_group> cgroup;  ///< for it alone; may be null
 };
@@ -58,7 +57,11 @@ struct program {
 struct start_failure {
     std::string what;
     int exit_code;
+    int error = 0;  ///< of exec
 };
+
+/// Returns the command line and variables with which it starts here. Blocks. Throws std::runtime_error.
+launch launch_of(const program& what);
 
 /// Starts a child that the kernel kills when the calling thread ends. `prepare` runs between fork and exec, so it must not allocate, and
 /// returns false with errno set on failure. Throws start_failure, or std::system_error when this machine has no room for a process.
@@ -66,6 +69,11 @@ pid_t spawn(const program& what, const std::function<bool()>& prepare);
 
 /// Returns the signals that a launcher handles. SIGHUP is left out if it is ignored, as under nohup.
 sigset_t signals_of_a_job();
+
+/// Returns an empty text unless `file` is an executable file, here or in PATH.
+std::string first_line_of_program(const std::string& file);
+/// Quotes each word for /bin/sh.
+std::string shell_line(const std::vector<std::string>& words);
 
 using covey::detail::describe_status;
 /// The exit code, or 128 + the signal.

@@ -142,8 +142,9 @@ sigset_t stop_signals() {
 
 }  // namespace
 
-process_group::process_group(program what) : m_is_detached(what.detached), m_cgroup(what.cgroup), m_awaits_address(what.reports_address) {
-    const std::uint64_t launcher = what.may_daemonize ? 0 : launcher_mark();
+process_group::process_group(program what)
+    : m_is_detached(what.detached), m_orphan_grace(what.grace), m_cgroup(what.cgroup), m_awaits_address(what.reports_address) {
+    const std::uint64_t launcher = launcher_mark();
     descriptor out, err, ready;
     if (m_is_detached) {
         out = open_child_pipe(m_out);
@@ -158,7 +159,7 @@ process_group::process_group(program what) : m_is_detached(what.detached), m_cgr
     m_pid = spawn(what, [&] {
         if (m_cgroup && !m_cgroup->enter()) return false;
         if (!oom_score.empty()) write_kernel_file(oom_score_file, oom_score);
-        set_mark(launcher != 0 ? launcher | static_cast<std::uint64_t>(getpid()) : RLIM_INFINITY);
+        set_mark(launcher | static_cast<std::uint64_t>(getpid()));
         if (ready) fcntl(ready.get(), F_SETFD, 0);
         if (!m_is_detached) return true;
         setpgid(0, 0);
@@ -166,7 +167,7 @@ process_group::process_group(program what) : m_is_detached(what.detached), m_cgr
         dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
         return dup2(out.get(), STDOUT_FILENO) >= 0 && dup2(err.get(), STDERR_FILENO) >= 0;
     });
-    if (launcher != 0) m_mark = launcher | static_cast<std::uint64_t>(m_pid);
+    m_mark = launcher | static_cast<std::uint64_t>(m_pid);
     m_awaited = open_pidfd(m_pid);
 }
 
@@ -180,7 +181,7 @@ process_group::~process_group() {
 
 bool process_group::has_member(pid_t pid) const noexcept {
     if (pid == m_pid) return false;
-    return (m_is_detached && getpgid(pid) == m_pid) || (m_mark != 0 && mark_of(pid) == m_mark) || (m_cgroup && m_cgroup->contains(pid));
+    return (m_is_detached && getpgid(pid) == m_pid) || mark_of(pid) == m_mark || (m_cgroup && m_cgroup->contains(pid));
 }
 
 void process_group::enter(phase next, clock::duration limit) noexcept {

@@ -39,8 +39,6 @@ public:
     void signal(int number) const;
     /// Sends SIGTERM to all, once, and SIGKILL to those that remain after `limit`.
     void stop(clock::duration limit = grace);
-    /// Sets the limit for the descendants of a leader that ends by itself.
-    void set_orphan_grace(clock::duration limit) noexcept { m_orphan_grace = limit; }
     void kill();
     /// Extends the time to stop, after a pause.
     void postpone(clock::duration by) noexcept;
@@ -61,13 +59,13 @@ private:
     void enter(phase next, clock::duration limit) noexcept;
 
     const bool m_is_detached;
+    const clock::duration m_orphan_grace;  // for the descendants of a leader that ends by itself
     const std::shared_ptr<control_group> m_cgroup;
     pid_t m_pid = 0;  // the leader is reaped last, so that nobody else gets this number meanwhile
     std::uint64_t m_mark = 0;
     std::optional<int> m_status;
     phase m_phase = phase::running;
     clock::time_point m_deadline = clock::time_point::max();
-    clock::duration m_orphan_grace = grace;
     bool m_has_timed_out = false;
     descriptor m_awaited;  // a pidfd of the leader, and later of any remaining process
     pipe_ends m_tie;

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <charconv>
 #include <chrono>
 #include <cstdlib>
 #include <random>
@@ -64,19 +63,6 @@ bool is_port_free(unsigned port) {
 
 }  // namespace
 
-rank_range parse_rank_range(std::string_view text) {
-    const auto number = [](std::string_view digits) {
-        unsigned value = 0;
-        const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), value);
-        return error == std::errc() && end == digits.data() + digits.size() ? value : 0;
-    };
-    const std::size_t colon = text.find(':');
-    const rank_range range{number(text.substr(0, colon)), number(colon == text.npos ? text : text.substr(colon + 1))};
-    if (range.min == 0 || range.min > range.max || range.max > max_ranks)
-        throw std::invalid_argument("\"" + std::string(text) + "\" is not a number of ranks from 1 to 1024, or a range such as 2:4");
-    return range;
-}
-
 void check_rank_environment(const std::vector<std::string>& variables) {
     std::vector<std::string> reserved = host_variables({}, 0, 0, 0);
     add_rendezvous(reserved, ":");
@@ -117,8 +103,7 @@ void add_rank_variables(std::vector<std::string>& environment, unsigned rank, un
     environment.insert(environment.end(), {"RANK=" + std::to_string(rank), "ROLE_RANK=" + std::to_string(rank),
                                            "LOCAL_RANK=" + std::to_string(local_rank), "LOCAL_WORLD_SIZE=" + std::to_string(count)});
     const auto add_default = [&environment](const std::string& name, const std::string& value) {
-        const auto sets_it = [&name](const std::string& each) { return each.starts_with(name + "="); };
-        if (!value.empty() && std::getenv(name.c_str()) == nullptr && std::none_of(environment.begin(), environment.end(), sets_it))
+        if (!value.empty() && std::getenv(name.c_str()) == nullptr && !value_in(environment, name))
             environment.push_back(name + "=" + value);
     };
     add_default("TORCH_NCCL_ASYNC_ERROR_HANDLING", "1");

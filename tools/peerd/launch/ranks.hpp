@@ -3,7 +3,9 @@
 
 #include <peerd/launch/process.hpp>
 
+#include <charconv>
 #include <cstdint>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -18,7 +20,19 @@ struct rank_range {
     unsigned max = 0;
 };
 /// Reads "N" or "MIN:MAX". Throws std::invalid_argument.
-rank_range parse_rank_range(std::string_view text);
+inline rank_range parse_rank_range(std::string_view text) {
+    const auto number = [](std::string_view digits) {
+        unsigned value = 0;
+        const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), value);
+        return error == std::errc() && end == digits.data() + digits.size() ? value : 0;
+    };
+    const std::size_t colon = text.find(':');
+    const rank_range range{number(text.substr(0, colon)), number(colon == text.npos ? text : text.substr(colon + 1))};
+    if (range.min == 0 || range.min > range.max || range.max > max_ranks)
+        throw std::invalid_argument("\"" + std::string(text) + "\" is not a number of ranks from 1 to 1024, or a range such as 2:4");
+    return range;
+}
+
 /// Throws std::invalid_argument if one of these "NAME" or "NAME=value" is set for each rank.
 void check_rank_environment(const std::vector<std::string>& variables);
 /// Puts python3 before a .py file that cannot be executed as it is named.

@@ -1,9 +1,9 @@
 // A daemon's service for observers: it reports on its jobs, and inspects their meshes on demand. Keys stay on the daemon.
 #pragma once
 
+#include <peerd/hosting/launcher_reports.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/observe/mesh_reader.hpp>
-#include <peerd/remote/launcher_reports.hpp>
 
 #include <condition_variable>
 #include <map>

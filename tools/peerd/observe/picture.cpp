@@ -1,6 +1,6 @@
 #include <peerd/observe/picture.hpp>
 
-#include <peerd/remote/deploy.hpp>
+#include <peerd/hosting/deploy.hpp>
 
 #include <nlohmann/json.hpp>
 

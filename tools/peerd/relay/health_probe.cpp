@@ -23,7 +23,7 @@ void health_probe::step() {
     } else if (m_connection.has_ended()) {
         report(concat({"GET ", m_check.path, " was closed without a response"}));
     } else {
-        report(concat({"GET ", m_check.path, " got no response within ", m_check.timeout.count(), " ms"}));
+        report(concat({"GET ", m_check.path, " got no response within ", m_check.timeout.count(), " ms"}), true);
     }
     finish();
 }
@@ -54,16 +54,16 @@ void health_probe::read_status() {
         if (!input.starts_with(response_prefix) || status.find_first_not_of("0123456789") != std::string_view::npos)
             return report(concat({"GET ", m_check.path, " got a response that is not HTTP"}));
         if (status[0] == '2' || status[0] == '3') return report({});
-        if (status[0] != '1') return report(concat({"GET ", m_check.path, " got status ", status}));
+        if (status[0] != '1') return report(concat({"GET ", m_check.path, " got status ", status}), false, std::stoi(std::string(status)));
         const std::size_t end = input.find("\r\n\r\n");
         if (end == std::string_view::npos) return;
         m_connection.consume(end + 4);
     }
 }
 
-void health_probe::report(std::string failure) {
+void health_probe::report(std::string complaint, bool has_timed_out, int status) {
     if (!m_result) return;
-    m_result->failure = std::move(failure);
+    m_result->found = {std::move(complaint), m_is_connected, has_timed_out, status};
     std::exchange(m_result, nullptr)->is_known.set();
 }
 

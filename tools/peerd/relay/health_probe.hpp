@@ -9,7 +9,7 @@
 namespace peerd::relaying {
 
 struct probe_result {
-    std::string failure = "the check could not be run";  ///< empty if the replica is healthy
+    health_result found{"the check could not be run"};
     covey::event is_known;
 };
 
@@ -23,7 +23,7 @@ private:
     void step() override;
     bool advance();
     void read_status();
-    void report(std::string failure);
+    void report(std::string complaint, bool has_timed_out = false, int status = 0);
 
     health_check m_check;
     std::shared_ptr<probe_result> m_result;  // null once reported

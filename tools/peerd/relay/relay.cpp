@@ -112,10 +112,11 @@ hop_address app_relay::hop(const std::string& bind_host, const std::string& adve
     return m_engine->hops.open(m_engine->loop, bind_host, advertised_host);
 }
 
-covey::task<std::string> app_relay::probe(health_check check) {
+covey::task<health_result> app_relay::probe(health_check check) {
     if (covey::util::has_control(check.path) || check.path.find(' ') != std::string::npos)
-        co_return "the health check's path has a space or a control character";
-    if (!check.path.empty() && covey::util::has_control(check.token)) co_return "the health check's token has a control character";
+        co_return health_result{"the health check's path has a space or a control character"};
+    if (!check.path.empty() && covey::util::has_control(check.token))
+        co_return health_result{"the health check's token has a control character"};
     const auto result = std::make_shared<relaying::probe_result>();
     m_engine->loop.start();
     {
@@ -123,7 +124,7 @@ covey::task<std::string> app_relay::probe(health_check check) {
         m_engine->loop.spawn<relaying::health_probe>(std::move(check), result);
     }
     co_await result->is_known.wait();
-    co_return result->failure;
+    co_return result->found;
 }
 
 }  // namespace peerd

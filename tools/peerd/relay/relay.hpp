@@ -111,6 +111,13 @@ struct health_check {
     std::chrono::milliseconds timeout = std::chrono::seconds(2);
 };
 
+struct health_result {
+    std::string complaint;  ///< empty if the replica is healthy
+    bool has_connected = false;
+    bool has_timed_out = false;  ///< after it has connected
+    int status = 0;              ///< of a response that was not healthy
+};
+
 /// One for each daemon. Thread-safe, and no call waits for I/O. Its thread starts with its first socket.
 class app_relay {
 public:
@@ -134,8 +141,8 @@ public:
     /// changes and each is valid for at least ten minutes, so call this for every report. Throws std::runtime_error.
     hop_address hop(const std::string& bind_host, const std::string& advertised_host);
 
-    /// Returns why the check failed, or an empty string. The replica need not be offered.
-    covey::task<std::string> probe(health_check check);
+    /// The replica need not be offered.
+    covey::task<health_result> probe(health_check check);
 
 private:
     std::shared_ptr<relaying::engine> m_engine;

@@ -1,9 +1,9 @@
 // A launcher's side of autoscaling: it reports its job's demand, and learns the node types.
 #pragma once
 
-#include <peerd/remote/demand.hpp>
-#include <peerd/remote/deploy.hpp>
-#include <peerd/remote/job_scaling.hpp>
+#include <peerd/hosting/demand.hpp>
+#include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/job_scaling.hpp>
 
 namespace peerd {
 

@@ -1,8 +1,8 @@
 #include <peerd/remote/machines.hpp>
 
+#include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/launcher_reports.hpp>
 #include <peerd/launch/supervisor.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/launcher_reports.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/net/key.hpp>
@@ -35,9 +35,7 @@ machines::machines(const across_options& options, bool spreads, unsigned threads
       // An observer hears of members only by comparing tables.
       m_looking(options.mesh, "peerd-run", spreads ? std::vector<std::string>{"push_pull_interval=1s"} : std::vector<std::string>{}),
       m_placement(m_looking.self().address(), [this](const covey::member& m) { return m_demand ? m_demand->type_of(m) : std::nullopt; }),
-      m_news_fd(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)),
       m_calls(m_looking.self().root_context()) {
-    if (!m_news_fd) throw std::system_error(errno, std::generic_category(), "eventfd");
     // All that run here read it, and what these start in turn.
     m_order.key = covey::net::cluster_key::generate().to_text();
     m_key = secret_file(m_order.key, secret::of_all_children);
@@ -45,18 +43,15 @@ machines::machines(const across_options& options, bool spreads, unsigned threads
     if (spreads) m_demand.emplace(threads);
 }
 
-machines::~machines() {
-    m_calls.request_stop();
-    // Who waits for room is let go on.
-    m_news.close();
+void event_queue::close(covey::peer& self, covey::scope& calls) {
+    calls.request_stop();
+    events.close();  // for those that wait for room
     try {
-        m_looking.self().run(join());
+        self.run([](covey::scope& all) -> covey::task<void> { co_await all.join(); }(calls));
     } catch (...) {
         // They were asked to stop.
     }
 }
-
-covey::task<void> machines::join() { co_await m_calls.join(); }
 
 unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers) {
     if (!m_options.bundle.has_image()) path_of(argv[0]);  // report a missing program at once
@@ -183,7 +178,7 @@ covey::task<void> machines::keep_spreading(unsigned next_number) {
         std::vector<machine> chosen = m_placement.spread(*m_looking.self().mesh_view(), current_demand().demand.waiting, next_number);
         for (machine& m : chosen) {
             happening added{happening::what::added, m.first, 0, m.name};
-            covey::task<void> telling = pass_on(std::move(added));
+            covey::task<void> telling = m_news.push(std::move(added));
             co_await std::move(telling);
             m_pauses->add(m.id);
             report_processes_to(m.id);
@@ -239,7 +234,7 @@ covey::task<void> machines::follow(machine on) {
             }
             if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
             was_idle = on.type && next->kind == happening::what::ended && next->status == 0;
-            co_await pass_on(std::move(*next));
+            co_await m_news.push(std::move(*next));
         }
     } catch (const std::exception& e) {
         why = words_of(e);
@@ -251,21 +246,25 @@ covey::task<void> machines::follow(machine on) {
         lost.peer = on.first + i;
         lost.status = happening::lost_status;
         lost.text = why;
-        co_await pass_on(std::move(lost));
+        co_await m_news.push(std::move(lost));
     }
     m_placement.note_end(on.id, was_idle);
 }
 
-covey::task<void> machines::pass_on(happening what) {
-    co_await m_news.send(covey::moved(what));
-    eventfd_write(m_news_fd.get(), 1);
+event_queue::event_queue() : ready(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+    if (!ready) throw_errno("eventfd");
 }
 
-std::optional<happening> machines::next() {
+covey::task<void> event_queue::push(happening what) {
+    co_await events.send(covey::moved(what));
+    eventfd_write(ready.get(), 1);
+}
+
+std::optional<happening> event_queue::pop() {
     eventfd_t ignored = 0;
-    eventfd_read(m_news_fd.get(), &ignored);
-    std::optional<happening> first = m_news.try_receive();
-    if (first) eventfd_write(m_news_fd.get(), 1);  // there may be more
+    eventfd_read(ready.get(), &ignored);
+    std::optional<happening> first = events.try_receive();
+    if (first) eventfd_write(ready.get(), 1);  // there may be more
     return first;
 }
 
@@ -290,22 +289,15 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     across_options options = where;
     options.environment.push_back(std::string(max_restarts_variable) + "=" + std::to_string(job.max_restarts));
     if (job.isolate) options.environment.emplace_back("COVEY_ISOLATE=1");
-    const char* const usual_key = std::getenv("COVEY_KEY_FILE");
-    options.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? std::exchange(job.key_file, {}) : usual_key;
-    try {
-        machines others(options, !is_count_given, job.threads);
-        pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
-        job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0);
-        pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
-        job.others = &others;
-        job.directory = where.bundle.working_directory;
-        if (!job.directory.empty() && !job.adjust) job.file = std::filesystem::absolute(path_of(job.argv[0]));
-        if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
-        return run_job(job);
-    } catch (const start_failure& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
-        return failure.exit_code;
-    }
+    machines others(options, !is_count_given, job.threads);
+    pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
+    job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0);
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    job.others = &others;
+    job.directory = where.bundle.working_directory;
+    if (!job.directory.empty() && !job.adjust) job.file = std::filesystem::absolute(path_of(job.argv[0]));
+    if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
+    return run_job(job);
 }
 
 }  // namespace peerd

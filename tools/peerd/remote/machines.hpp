@@ -1,9 +1,9 @@
 // The other machines of a job: starts its peers there, and passes on what happens to them.
 #pragma once
 
+#include <peerd/bundles/bundle.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/launch/job.hpp>
-#include <peerd/remote/bundle.hpp>
 #include <peerd/remote/demand_reporter.hpp>
 #include <peerd/remote/pause_reporter.hpp>
 #include <peerd/remote/placement.hpp>
@@ -22,6 +22,18 @@ struct across_options {
     bundle_options bundle;
 };
 
+/// Carries events from the observer's threads to the launcher's, which polls `ready`.
+struct event_queue {
+    event_queue();
+    covey::task<void> push(happening what);
+    std::optional<happening> pop();
+    /// Stops the calls that push, and waits for their end.
+    void close(covey::peer& self, covey::scope& calls);
+
+    descriptor ready;
+    covey::channel<happening> events{256};
+};
+
 /// What a job needs of its mesh. Used by one thread; the calls to the machines run beside it.
 class machines final : public other_hosts {
 public:
@@ -30,7 +42,7 @@ public:
     /// for demand, and leaves when it is idle.
     machines(const across_options& options, bool spreads, unsigned threads);
     /// What still runs elsewhere is ended there.
-    ~machines() override;
+    ~machines() override { m_news.close(m_looking.self(), m_calls); }
     machines(const machines&) = delete;
     machines& operator=(const machines&) = delete;
 
@@ -47,8 +59,8 @@ public:
     void stop_spreading() override { m_is_ending = true; }
     void set_suspended(bool suspended) override;
     void end(bool now) override;
-    int news() const override { return m_news_fd.get(); }
-    std::optional<happening> next() override;
+    int news() const override { return m_news.ready.get(); }
+    std::optional<happening> next() override { return m_news.pop(); }
 
 private:
     covey::task<void> bring(machine& to);
@@ -57,9 +69,7 @@ private:
     covey::task<void> follow(machine on);
     void report_processes_to(covey::peer_id daemon);
     covey::task<void> keep_reporting_processes(covey::peer_id daemon);
-    covey::task<void> pass_on(happening what);
     covey::task<void> ask_to_end(covey::peer_id who, bool now);
-    covey::task<void> join();
     launcher_demand current_demand();
     covey::task<void> keep_reporting_demand();
     covey::task<void> keep_spreading(unsigned next_number);
@@ -79,8 +89,7 @@ private:
 
     job_order m_order;  // what is the same for all
     descriptor m_key;
-    descriptor m_news_fd;
-    covey::channel<happening> m_news{256};
+    event_queue m_news;
     covey::scope m_calls;
     std::optional<pause_reporter> m_pauses;
 };

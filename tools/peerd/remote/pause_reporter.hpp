@@ -1,8 +1,8 @@
 // Passes the pauses of a job on to its other machines.
 #pragma once
 
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/launch/pause.hpp>
-#include <peerd/remote/deploy.hpp>
 
 #include <covey/task/scope.hpp>
 

@@ -1,7 +1,7 @@
 // Which machines run how many peers of a job of `peerd run --address`. It does no I/O.
 #pragma once
 
-#include <peerd/remote/demand.hpp>
+#include <peerd/hosting/demand.hpp>
 
 #include <functional>
 #include <mutex>

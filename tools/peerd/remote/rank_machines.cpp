@@ -1,17 +1,13 @@
 #include <peerd/remote/rank_machines.hpp>
 
+#include <peerd/bundles/scripts.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/launch/rank_job.hpp>
-#include <peerd/remote/bundle_transfer.hpp>
-#include <peerd/remote/rank_program.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/event.hpp>
 
 #include <algorithm>
-#include <cstdio>
-#include <cstdlib>
-
-#include <sys/eventfd.h>
 
 namespace peerd {
 
@@ -28,7 +24,6 @@ public:
           m_how(how),
           m_machines(std::move(machines)),
           m_calls(self.root_context()) {
-        if (!m_news_fd) throw_errno("eventfd");
         std::vector<covey::peer_id> daemons;
         for (unsigned i = 0; i < m_machines.size(); ++i) {
             daemons.push_back(m_machines[i].id);
@@ -38,15 +33,7 @@ public:
     }
     remote_rank_start(const remote_rank_start&) = delete;
     remote_rank_start& operator=(const remote_rank_start&) = delete;
-    ~remote_rank_start() {
-        m_calls.request_stop();
-        m_news.close();
-        try {
-            m_self.run(join());
-        } catch (...) {
-            // They were asked to stop.
-        }
-    }
+    ~remote_rank_start() { m_news.close(m_self, m_calls); }
 
     void end(bool now) {
         m_is_ending = true;
@@ -54,27 +41,16 @@ public:
         for (const machine& m : m_machines) m_calls.spawn(ask_to_end(m, now));
     }
     void set_suspended(bool suspended) { m_pauses->set_suspended(suspended); }
-    int news() const noexcept { return m_news_fd.get(); }
+    int news() const noexcept { return m_news.ready.get(); }
 
     std::vector<happening> take_events() {
         constexpr std::size_t max_events = 16;
-        eventfd_t ignored = 0;
-        eventfd_read(news(), &ignored);
         std::vector<happening> events;
-        for (std::optional<happening> next; events.size() < max_events && (next = m_news.try_receive());)
-            events.push_back(std::move(*next));
-        if (!events.empty()) eventfd_write(news(), 1);  // there may be more
+        for (std::optional<happening> next; events.size() < max_events && (next = m_news.pop());) events.push_back(std::move(*next));
         return events;
     }
 
 private:
-    covey::task<void> join() { co_await m_calls.join(); }
-
-    covey::task<void> pass_on(happening what) {
-        co_await m_news.send(covey::moved(what));
-        eventfd_write(news(), 1);
-    }
-
     job_order order_for(unsigned index, const std::string& program) const {
         const machine& on = m_machines[index];
         job_order own = m_order;
@@ -109,7 +85,7 @@ private:
                     m_rendezvous = next->text;
                     m_may_start.set();
                 }
-                co_await pass_on(std::move(*next));
+                co_await m_news.push(std::move(*next));
             }
             last = {happening::what::ended, on.first, happening::lost_status, "its peerd has ended"};
         } catch (const covey::stopped&) {
@@ -119,10 +95,10 @@ private:
         } catch (const std::exception& e) {
             last = {on_refusal, on.first, on_refusal == happening::what::failed ? 1 : happening::lost_status, words_of(e)};
         }
-        if (last.kind == happening::what::failed) co_await pass_on(last);
+        if (last.kind == happening::what::failed) co_await m_news.push(last);
         last.kind = happening::what::ended;
         for (; last.peer - on.first < on.count; ++last.peer) {
-            if (!has_ended[last.peer - on.first]) co_await pass_on(last);
+            if (!has_ended[last.peer - on.first]) co_await m_news.push(last);
         }
     }
 
@@ -136,7 +112,7 @@ private:
         } catch (const std::exception&) {
             // It ends its ranks when it notices that the launcher is out of reach.
         }
-        for (; lost.peer - on.first < on.count; ++lost.peer) co_await pass_on(lost);
+        for (; lost.peer - on.first < on.count; ++lost.peer) co_await m_news.push(lost);
     }
 
     covey::peer& m_self;
@@ -147,8 +123,7 @@ private:
     std::string m_rendezvous;  // valid once the event is set, unless the ranks are ending
     covey::event m_may_start;
     std::atomic<bool> m_is_ending{false};
-    const descriptor m_news_fd{eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
-    covey::channel<happening> m_news{256};
+    event_queue m_news;
     job_pause m_pause;
     covey::scope m_calls;
     std::optional<pause_reporter> m_pauses;
@@ -242,21 +217,14 @@ private:
 
 }  // namespace
 
-int run_ranks_across(const job_options& job, across_options where) {
+int run_ranks_across(const job_options& job, const across_options& where) {
     // As in run_across: the observer's threads take no signals, and until the ranks start, those end this process.
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
-    const char* const usual_key = std::getenv("COVEY_KEY_FILE");
-    where.mesh.key_file = !job.key_file.empty() || usual_key == nullptr ? job.key_file : usual_key;
-    try {
-        rank_machines hosts(job, where);
-        pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
-        hosts.prepare(where.bundle);
-        return run_ranks(job, &hosts);
-    } catch (const start_failure& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
-        return failure.exit_code;
-    }
+    rank_machines hosts(job, where);
+    pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
+    hosts.prepare(where.bundle);
+    return run_ranks(job, &hosts);
 }
 
 }  // namespace peerd

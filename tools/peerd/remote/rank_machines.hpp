@@ -6,6 +6,6 @@
 namespace peerd {
 
 /// As run_ranks.
-int run_ranks_across(const job_options& job, across_options where);
+int run_ranks_across(const job_options& job, const across_options& where);
 
 }  // namespace peerd

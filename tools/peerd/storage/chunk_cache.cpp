@@ -1,6 +1,6 @@
 #include <peerd/storage/chunk_cache.hpp>
 
-#include <peerd/remote/program_store.hpp>
+#include <peerd/bundles/program_store.hpp>
 
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/detail/volume_store.hpp>

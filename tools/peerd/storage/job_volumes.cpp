@@ -1,9 +1,9 @@
 #include <peerd/storage/job_volumes.hpp>
 
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
-#include <peerd/remote/workspace.hpp>
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/mounted_volume.hpp>
 #include <peerd/storage/volume_catalog.hpp>
@@ -35,19 +35,6 @@ using namespace std::chrono_literals;
 constexpr std::uint64_t default_commit_seconds = 5;
 constexpr std::size_t max_kept_results = 1000;
 
-std::uint64_t token_of(const job_order& order) {
-    constexpr std::string_view variable = "COVEY_JOB_TOKEN=";
-    for (const std::string& each : order.environment) {
-        if (each.starts_with(variable)) return std::strtoull(each.c_str() + variable.size(), nullptr, 10);
-    }
-    return 0;
-}
-
-bool has_started_before(const job_spec& spec) {
-    const auto next = spec.extras.lower_bound(std::string(earlier_daemon_extras));
-    return next != spec.extras.end() && next->first.starts_with(earlier_daemon_extras);
-}
-
 /// Waits a while for a daemon that is away, so that the job does not use up its requeues at once.
 covey::task<storage_site> locate_patiently(std::string name) {
     for (const std::chrono::milliseconds give_up = steady_ms() + 10s;;) {
@@ -67,19 +54,19 @@ covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); 
 /// The volumes of one start of a job on this daemon.
 class job_volumes::share final : public job_companion, public std::enable_shared_from_this<share> {
 public:
-    share(job_volumes& owner, covey::scope& tasks, const job_spec& spec, const job_order& order)
+    share(job_volumes& owner, covey::scope& tasks, const job_spec& spec, const job_order& order, std::uint64_t token)
         : m_owner(owner),
           m_tasks(tasks),
-          m_interval(std::min<std::uint64_t>(number_extra(spec, commit_every_extra, default_commit_seconds), INT32_MAX)),
+          m_interval(std::min<std::uint64_t>(spec.settings.commit_every_s.value_or(default_commit_seconds), INT32_MAX)),
           m_leads(order.first == 0 && !is_replica_id(spec.id)),
           m_is_alone(max_peers_of(spec) <= order.count),
           m_commits_jointly(has_ranks(spec) && !m_is_alone) {
         m_result->job = spec.id;
-        m_result->token = is_replica_id(spec.id) ? 0 : token_of(order);
+        m_result->token = is_replica_id(spec.id) ? 0 : token;
     }
 
     covey::task<void> mount(const job_spec& spec, launch_options& launch) {
-        const std::vector<volume_mount> mounts = volume_mounts(spec.extras);
+        const std::vector<volume_mount> mounts = volume_mounts(spec.settings);
         std::vector<std::string> folders;
         const std::function<void()> make = [&] {
             m_workspace = std::make_shared<workspace>(m_owner.m_host.programs(), spec.program);
@@ -91,9 +78,9 @@ public:
             const storage_site site = co_await locate_patiently(name);
             m_volumes.emplace_back(name, volume_store(storage_at(site).sub(volume_folder(name)), journal_name(spec), m_result->token));
             m_result->volumes.push_back(name);
-            co_await m_volumes.back().download(folders[i], m_leads && has_started_before(spec));
+            co_await m_volumes.back().download(folders[i], m_leads && !spec.settings.history.daemons.empty());
         }
-        launch.adjustments.emplace_back([folder = m_workspace](program& what, std::uint32_t) { folder->apply(what); });
+        launch.folder = m_workspace;
     }
 
     void start(const std::shared_ptr<hosted_job>& processes) override {
@@ -293,8 +280,8 @@ private:
 };
 
 covey::task<void> job_volumes::mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks) {
-    if (volume_mounts(spec.extras).empty()) co_return;
-    const auto added = std::make_shared<share>(*this, tasks, spec, order);
+    if (spec.settings.volumes.empty()) co_return;
+    const auto added = std::make_shared<share>(*this, tasks, spec, order, launch.token);
     launch.companion = added;
     co_await added->mount(spec, launch);
 }

@@ -1,8 +1,8 @@
 // --volume on a daemon: copies volumes into a job's workspace, and commits what its processes write there.
 #pragma once
 
+#include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/remote/job_host.hpp>
 #include <peerd/storage/chunk_cache.hpp>
 #include <peerd/storage/storage_access.hpp>
 

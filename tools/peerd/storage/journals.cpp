@@ -7,8 +7,7 @@
 namespace peerd {
 
 std::string journal_name(const job_spec& spec) {
-    const auto instance = spec.extras.find(instance_extra);
-    return instance != spec.extras.end() ? spec.id + "@" + instance->second : spec.id;
+    return spec.settings.history.instance ? spec.id + "@" + *spec.settings.history.instance : spec.id;
 }
 
 covey::durable::detail::table read_journal(covey::peer& self, const covey::storage::store& store) {

@@ -1,7 +1,7 @@
 #include <peerd/storage/mounted_volume.hpp>
 
+#include <peerd/bundles/program_store.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/remote/program_store.hpp>
 
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>

@@ -118,8 +118,8 @@ storage_site choose_site(const std::vector<storage_site>& sites, const std::stri
     return creates ? chosen : storage_site();
 }
 
-bool names_volume(const std::map<std::string, std::string>& extras, const std::string& name) {
-    const std::vector<volume_mount> mounts = volume_mounts(extras);
+bool names_volume(const job_settings& settings, const std::string& name) {
+    const std::vector<volume_mount> mounts = volume_mounts(settings);
     return std::any_of(mounts.begin(), mounts.end(), [&](const volume_mount& each) { return each.name == name; });
 }
 
@@ -130,17 +130,17 @@ bool names_volume(const std::map<std::string, std::string>& extras, const std::s
 void check_recorded_users(const record_map& records, const std::string& name, const std::vector<std::string>& mounted_by) {
     for (const auto& [key, stored] : records) {
         if (key.starts_with(apps_prefix)) {
-            if (names_volume(decode_app_definition(stored.value).versions.at(0).options.extras, name))
+            if (names_volume(decode_settings(decode_app_definition(stored.value).versions.at(0).options.extras), name))
                 refuse_deletion(name, "app " + key.substr(apps_prefix.size()));
             continue;
         }
         if (key.starts_with(schedules_prefix)) {
-            if (names_volume(decode_job(decode_schedule(stored.value).job).spec.extras, name))
+            if (names_volume(decode_job(decode_schedule(stored.value).job).spec.settings, name))
                 refuse_deletion(name, "schedule " + key.substr(schedules_prefix.size()));
             continue;
         }
         const job_spec spec = decode_job(stored.value).spec;
-        if (names_volume(spec.extras, name) || std::count(mounted_by.begin(), mounted_by.end(), journal_name(spec)) != 0)
+        if (names_volume(spec.settings, name) || std::count(mounted_by.begin(), mounted_by.end(), journal_name(spec)) != 0)
             refuse_deletion(name, "job " + spec.id);
     }
 }

@@ -11,8 +11,6 @@ namespace peerd {
 
 namespace {
 
-/// With a path appended: the name of the volume there.
-constexpr std::string_view volume_extras = "volume/";
 constexpr std::size_t max_mounts = 32;
 
 void check_mount(const volume_mount& mount, const std::vector<volume_mount>& others) {
@@ -40,20 +38,19 @@ std::string volume_folder(const std::string& name) {
     return folder;
 }
 
-void add_volume_mount(std::map<std::string, std::string>& extras, const std::string& text) {
+void add_volume_mount(job_settings& settings, const std::string& text) {
     const std::size_t sign = text.rfind('=');
     if (sign == text.npos) throw std::runtime_error("write NAME=PATH, such as models=models");
     volume_mount mount{text.substr(0, sign), std::filesystem::path(text.substr(sign + 1)).lexically_normal()};
     if (mount.path.ends_with('/')) mount.path.pop_back();
-    check_mount(mount, volume_mounts(extras));
-    extras[std::string(volume_extras) + mount.path] = mount.name;
+    check_mount(mount, volume_mounts(settings));
+    settings.volumes[mount.path] = mount.name;
 }
 
-std::vector<volume_mount> volume_mounts(const std::map<std::string, std::string>& extras) {
+std::vector<volume_mount> volume_mounts(const job_settings& settings) {
     std::vector<volume_mount> all;
-    for (const auto& [key, name] : extras) {
-        if (!key.starts_with(volume_extras)) continue;
-        const volume_mount mount{name, key.substr(volume_extras.size())};
+    for (const auto& [path, name] : settings.volumes) {
+        const volume_mount mount{name, path};
         check_mount(mount, all);
         all.push_back(mount);
     }

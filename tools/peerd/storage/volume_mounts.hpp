@@ -1,14 +1,9 @@
-// How a job names its volumes in job_spec::extras.
+// The values of --volume.
 #pragma once
 
-#include <map>
-#include <string>
-#include <vector>
+#include <peerd/jobs/job_settings.hpp>
 
 namespace peerd {
-
-/// The seconds between commits while the job runs; 0: only at its end.
-inline constexpr const char* commit_every_extra = "commit_every";
 
 struct volume_mount {
     std::string name;
@@ -18,8 +13,8 @@ struct volume_mount {
 /// Returns "volumes/NAME". Throws covey::error for an invalid name.
 std::string volume_folder(const std::string& name);
 /// Adds "NAME=PATH". Throws std::runtime_error if that is invalid, or overlaps another mount.
-void add_volume_mount(std::map<std::string, std::string>& extras, const std::string& text);
+void add_volume_mount(job_settings& settings, const std::string& text);
 /// Throws likewise.
-std::vector<volume_mount> volume_mounts(const std::map<std::string, std::string>& extras);
+std::vector<volume_mount> volume_mounts(const job_settings& settings);
 
 }  // namespace peerd

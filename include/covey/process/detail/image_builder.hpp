@@ -1,17 +1,14 @@
 // Builds images as lists of layers, and unpacks them. peerd builds on one machine and unpacks on others. Every function blocks.
 #pragma once
 
-#include <covey/process/detail/image_files.hpp>
+#include <covey/process/detail/bubblewrap.hpp>
 #include <covey/process/image.hpp>
 
 #include <optional>
 
 namespace covey::detail::images {
 
-inline constexpr const char* default_path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// An empty folder in every unpacked image.
-inline constexpr const char* spare_mount_point = "/covey";
-inline constexpr const char* host_files_in_image[] = {"/etc/resolv.conf", "/etc/hosts"};
+using launching::default_path;
 
 struct layer {
     std::string hash;
@@ -61,7 +58,7 @@ public:
     void report(const std::string& line) const;
     /// Runs a program, which ends with this process at the latest. Throws image_error that begins with `failure` and quotes its log.
     std::string run(const words& argv, const std::string& failure, tool_output output = tool_output::returned,
-                    const std::string& directory = ".") const;
+                    const std::string& directory = ".", const words& variables = {}) const;
 
 private:
     prepare_options m_options;

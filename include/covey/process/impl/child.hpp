@@ -21,9 +21,10 @@ public:
     virtual task<end_reason> stop() = 0;
 };
 
-struct launch {
+struct child_order {
     command_spec spec;  ///< for its streams and limits
     order wanted;
+    std::optional<launching::file_view> view;
     bool has_open_input = false;
     bool has_output_reader = false;      ///< standard output waits for `read` from the start
     std::shared_ptr<enclosure> sandbox;  ///< if null, the command gets an agent of its own
@@ -35,16 +36,14 @@ struct launch {
 
 /// Throws errc::bad_argument for a command that cannot be meant.
 void check(const command_spec& spec);
-/// Checks a command, and applies its variables to `inherited`, in which later entries win. Throws errc::bad_argument. Thread-safe.
-launch launch_of(command_spec spec, const std::vector<std::string>& inherited);
-/// Returns this process's variables without covey's own, which hold the cluster key and would make a child join the mesh.
-std::vector<std::string> host_variables();
+/// Checks a command, and derives its launch. `wanted` has what the command does not say. Throws errc::bad_argument. Thread-safe.
+child_order order_of(command_spec spec, launching::launch_request wanted);
 /// Returns the last lines of a program's errors, fit for a message.
 std::string error_tail(std::string_view errors);
 
 class child {
 public:
-    static task<std::shared_ptr<child>> start(launch what);
+    static task<std::shared_ptr<child>> start(child_order what);
 
     task<bool> write(std::string bytes, bool is_last);
     /// Returns an empty text at the end.
@@ -65,7 +64,7 @@ private:
         bool has_reader = false;
     };
 
-    std::vector<descriptor> open_descriptors(launch& what);
+    std::vector<descriptor> open_descriptors(child_order& what);
     void spawn_agent(std::vector<std::string> wrapper, const std::vector<descriptor>& descriptors);
     static task<void> supervise(std::shared_ptr<child> self, std::optional<std::string> input);
     task<std::optional<message>> await_report();

@@ -4,9 +4,9 @@
 #include <covey/task/timeout.hpp>
 #include <covey/util/backoff.hpp>
 #include <covey/util/text.hpp>
+#include <covey/util/tool.hpp>
 
 #include <fcntl.h>
-#include <spawn.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -63,34 +63,6 @@ void check(const command_spec& spec) {
     }
 }
 
-launch launch_of(command_spec spec, const std::vector<std::string>& inherited) {
-    check(spec);
-    std::map<std::string, std::optional<std::string>> variables;
-    for (const std::string& each : inherited) {
-        const std::size_t equals = each.find('=');
-        if (spec.inherits_variables && equals != std::string::npos && is_text(each))
-            variables[each.substr(0, equals)] = each.substr(equals + 1);
-    }
-    for (const auto& [name, value] : spec.variables) variables[name] = value;
-    launch made;
-    for (const auto& [name, value] : variables) {
-        if (value) made.wanted.environment.push_back(name + "=" + *value);
-    }
-    made.wanted.arguments = std::move(spec.arguments);
-    made.wanted.directory = spec.directory;
-    made.wanted.fixed.grace_ms = std::chrono::ceil<std::chrono::milliseconds>(spec.grace).count();
-    made.spec = std::move(spec);
-    return made;
-}
-
-std::vector<std::string> host_variables() {
-    std::vector<std::string> variables;
-    for (char** each = environ; each != nullptr && *each != nullptr; ++each) {
-        if (!std::string_view(*each).starts_with("COVEY_")) variables.emplace_back(*each);
-    }
-    return variables;
-}
-
 std::string error_tail(std::string_view errors) {
     constexpr std::size_t max_bytes = 2000;
     errors = errors.substr(0, errors.find_last_not_of("\r\n ") + 1);
@@ -101,7 +73,7 @@ std::string error_tail(std::string_view errors) {
     return tail + util::printable(errors);
 }
 
-task<std::shared_ptr<child>> child::start(launch what) {
+task<std::shared_ptr<child>> child::start(child_order what) {
     const auto self = std::make_shared<child>();
     std::optional<std::string> input = std::exchange(what.spec.input, std::nullopt);
     what.has_open_input = what.has_open_input || input;
@@ -133,7 +105,7 @@ task<std::shared_ptr<child>> child::start(launch what) {
     co_return self;
 }
 
-std::vector<descriptor> child::open_descriptors(launch& what) {
+std::vector<descriptor> child::open_descriptors(child_order& what) {
     const auto null = [] { return opened(::open("/dev/null", O_RDWR | O_CLOEXEC)); };
     std::vector<descriptor> all;
     descriptor_pair channel = socket_pair(SOCK_SEQPACKET);
@@ -162,31 +134,12 @@ void child::spawn_agent(std::vector<std::string> wrapper, const std::vector<desc
     if (is_wrapped) m_wrapper_errors = opened(::memfd_create("covey-errors", MFD_CLOEXEC));
     const descriptor agent = agent_file();
     wrapper.insert(wrapper.end(), {is_wrapped ? agent_path : "covey-agent", "keep"});
-    std::vector<char*> arguments(wrapper.size() + 1);
-    for (std::size_t i = 0; i < wrapper.size(); ++i) arguments[i] = wrapper[i].data();
-    std::array<char*, 1> no_variables{};
-
-    // posix_spawn copies no page tables, so its cost does not grow with this process.
-    posix_spawn_file_actions_t files;
-    ::posix_spawn_file_actions_init(&files);
-    ::posix_spawn_file_actions_adddup2(&files, control.other.get(), STDIN_FILENO);
-    if (is_wrapped) ::posix_spawn_file_actions_adddup2(&files, m_wrapper_errors.get(), STDERR_FILENO);
-    ::posix_spawn_file_actions_addopen(&files, STDOUT_FILENO, "/dev/null", O_WRONLY, 0);
-    if (!is_wrapped) ::posix_spawn_file_actions_adddup2(&files, STDOUT_FILENO, STDERR_FILENO);
-    ::posix_spawn_file_actions_adddup2(&files, agent.get(), 3);
-    posix_spawnattr_t attributes;
-    ::posix_spawnattr_init(&attributes);
-    sigset_t all;
-    ::sigfillset(&all);
-    ::posix_spawnattr_setsigdefault(&attributes, &all);
-    ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGDEF);  // Ctrl-C must not reach it
-    errno = ::posix_spawnp(&m_agent, is_wrapped ? arguments[0] : agent_path, &files, &attributes, arguments.data(), no_variables.data());
-    const int failure = errno;
-    ::posix_spawnattr_destroy(&attributes);
-    ::posix_spawn_file_actions_destroy(&files);
-    if (failure == ENOENT && is_wrapped) throw process_error("cannot start " + m_name + " in an image: install bubblewrap on this host");
-    errno = failure;
-    if (failure != 0) throw_system_failure(failure == ENOENT ? "posix_spawn, which needs /proc" : "posix_spawn");
+    const int pid =
+        util::spawn(is_wrapped ? wrapper[0] : agent_path, wrapper, {}, {control.other.get(), -1, m_wrapper_errors.get(), agent.get()});
+    if (pid < 0 && errno == ENOENT && is_wrapped)
+        throw process_error("cannot start " + m_name + " in an image: install bubblewrap on this host");
+    if (pid < 0) throw_system_failure(errno == ENOENT ? "posix_spawn, which needs /proc" : "posix_spawn");
+    m_agent = pid;
 }
 
 task<void> child::supervise(std::shared_ptr<child> self, std::optional<std::string> input) {

@@ -31,14 +31,12 @@ private:
 
 /// Returns the printable name of a command's program.
 std::string name_of(const command_spec& spec);
-/// Sets CUDA_VISIBLE_DEVICES to the GPUs that the enclosing call holds, unless it holds none or the command sets that variable.
-void show_held_gpus(command_spec& spec, const task_context& here);
 /// Builds the image, if there is one, and returns how to start the command on this host.
-task<launch> prepare_launch(command_spec spec);
+task<child_order> prepare_launch(command_spec spec);
 /// Calls prepare_image without holding a worker. The caller's cancellation ends the build.
 task<prepared_image> await_image(image description);
 /// Also stores the command in `started`, unless that is null. That pointer does not keep it running.
-task<std::shared_ptr<link>> start_here(launch what, std::shared_ptr<child>* started = nullptr);
+task<std::shared_ptr<link>> start_here(child_order what, std::shared_ptr<child>* started = nullptr);
 /// Kills a command without waiting. Thread-safe.
 void kill_in_background(std::shared_ptr<child> running);
 /// Finishes a command. If that is cancelled or fails, it stops the command first.

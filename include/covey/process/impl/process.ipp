@@ -130,7 +130,7 @@ task<void> send_signal(std::shared_ptr<link> running, int number) {
 
 std::string name_of(const command_spec& spec) { return spec.arguments.empty() ? "" : util::printable(spec.arguments.front(), 200); }
 
-task<std::shared_ptr<link>> start_here(launch what, std::shared_ptr<child>* started) {
+task<std::shared_ptr<link>> start_here(child_order what, std::shared_ptr<child>* started) {
     std::string name = util::printable(what.wanted.arguments.front(), 200);
     const std::uint64_t max_output = what.spec.max_output;
     task<std::shared_ptr<child>> starting = child::start(std::move(what));
@@ -170,8 +170,8 @@ task<command_result> process::run(command what) {
 
 task<command_result> process::try_run(command what) {
     using namespace detail::processes;
-    task<launch> preparing = prepare_launch(what.spec());
-    launch prepared = co_await std::move(preparing);
+    task<child_order> preparing = prepare_launch(what.spec());
+    child_order prepared = co_await std::move(preparing);
     run_permit permit;
     co_await permit.acquire();
     auto starting = start_here(std::move(prepared));
@@ -181,8 +181,8 @@ task<command_result> process::try_run(command what) {
 
 task<process> process::start(command what) {
     using namespace detail::processes;
-    task<launch> preparing = prepare_launch(what.spec());
-    launch prepared = co_await std::move(preparing);
+    task<child_order> preparing = prepare_launch(what.spec());
+    child_order prepared = co_await std::move(preparing);
     prepared.has_open_input = true;
     auto starting = start_here(std::move(prepared));
     auto running = co_await std::move(starting);

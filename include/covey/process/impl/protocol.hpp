@@ -1,6 +1,7 @@
 // The messages between a program and its agents. Both sides come from one build, so the layout has no version.
 #pragma once
 
+#include <covey/process/detail/launch.hpp>
 #include <covey/util/files.hpp>
 
 #include <sys/socket.h>
@@ -16,10 +17,9 @@
 
 namespace covey::detail::processes {
 
+using launching::default_path;
+using launching::sandbox_home;
 using util::descriptor;
-
-inline constexpr const char* sandbox_home = "/sandbox";
-inline constexpr const char* default_path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 enum class message_type : std::uint32_t {
     // On an agent's standard input:

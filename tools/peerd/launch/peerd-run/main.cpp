@@ -2,6 +2,8 @@
 #include <peerd/launch/run_options.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
+#include <covey/process/impl/launching/derive.ipp>
+#include <covey/process/impl/launching/host.ipp>
 
 #include <algorithm>
 #include <cstdio>
@@ -91,6 +93,9 @@ int main(int argc, char** argv) {
     } catch (const std::invalid_argument& e) {
         std::fprintf(stderr, "peerd: %s; see peerd-run --help\n", e.what());
         return misused;
+    } catch (const peerd::start_failure& failure) {
+        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        return failure.exit_code;
     } catch (const std::exception& e) {
         std::fprintf(stderr, "peerd: %s\n", e.what());
         return 1;

@@ -138,13 +138,7 @@ std::string layered_image::digest() const {
     return hash_of_fields({hash_of_fields(hashes()), hash_of_fields(environment), directory, has_base ? "base" : "host"});
 }
 
-std::string layered_image::variable(const std::string& name) const {
-    std::string value;
-    for (const std::string& each : environment) {
-        if (each.starts_with(name + "=")) value = each.substr(name.size() + 1);
-    }
-    return value;
-}
+std::string layered_image::variable(const std::string& name) const { return launching::value_in(environment, name).value_or(""); }
 
 void layered_image::set_variable(const std::string& name, const std::string& value) {
     std::erase_if(environment, [&](const std::string& each) { return each.starts_with(name + "="); });

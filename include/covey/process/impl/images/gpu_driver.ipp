@@ -46,4 +46,10 @@ std::vector<gpu_driver_file> gpu_driver_files() {
     return found;
 }
 
+std::shared_ptr<const detail::launching::image_facts> detail::launching::inspect_image(std::string root, bool has_base, words variables) {
+    image_facts found{std::move(root), has_base, std::move(variables)};
+    for (const gpu_driver_file& each : gpu_driver_files()) found.driver["/" + each.name].source = each.source;
+    return std::make_shared<const image_facts>(std::move(found));
+}
+
 }  // namespace covey

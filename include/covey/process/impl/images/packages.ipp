@@ -56,9 +56,10 @@ nowhere_else = ["--no-user", "--target=", "--root=/", "--prefix", to]  # whateve
 os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *nowhere_else, *sys.argv[2:]])
 )py";
 
+using launching::mount_kind;
+
 words host_variables() {
-    words all;
-    for (char** each = environ; *each != nullptr; ++each) all.emplace_back(*each);
+    words all = launching::inspect_host().variables;
     std::sort(all.begin(), all.end());
     return all;
 }
@@ -157,67 +158,37 @@ private:
     std::set<std::string> m_variables;
 };
 
-/// A command line of bubblewrap for one installation.
-class installation {
-public:
-    /// `root`: of the image, or empty for the host's. The installer fills `prefix`, which `pack` then turns into a layer of `folder`.
-    installation(std::string root, const std::string& prefix, std::string folder) : m_root(std::move(root)), m_folder(std::move(folder)) {
-        make_directories(tree() + prefix);
-        m_mounts[prefix] = {"--bind", tree() + prefix};
-        if (m_root.empty()) return;
-        make_directories(m_folder + ".tmp");
-        m_mounts["/tmp"] = {"--bind", m_folder + ".tmp"};
-        for (const char* const each : {"/dev", "/proc", "/sys"}) m_mounts[each] = {"--dev-bind-try", each};
-        for (const char* const each : host_files_in_image) share(each, false);
+/// The launch of an installer.
+struct installation : launching::launch_request {
+    /// The installer fills `prefix`, which `pack` then turns into a layer of `entry`.
+    installation(const std::string& prefix, std::string its_entry) : entry(std::move(its_entry)) {
+        make_directories(entry + ".tree" + prefix);
+        mounts[prefix] = {mount_kind::writable, entry + ".tree" + prefix};
     }
 
-    void mount(const std::string& path, const char* option, const std::string& source) { m_mounts[path] = {option, source}; }
-    void share(const std::string& path, bool is_writable) {
-        if (path.size() > 1 && path.starts_with('/') && type_of_target(path) != 0) mount(path, is_writable ? "--bind" : "--ro-bind", path);
+    void share(const std::string& path, mount_kind kind) {
+        if (path.size() > 1 && path.starts_with('/')) mounts[path] = {kind, path};
     }
-    void add_options(std::initializer_list<std::string> options) { m_options.insert(m_options.end(), options); }
 
-    words command(const words& program) const {
-        words argv{"bwrap", "--die-with-parent"};
-        show_entries("", argv);
-        for (const auto& [path, mounted] : m_mounts) argv.insert(argv.end(), {mounted.first, mounted.second, path});
-        argv.insert(argv.end(), m_options.begin(), m_options.end());
-        argv.emplace_back("--");
-        argv.insert(argv.end(), program.begin(), program.end());
-        return argv;
+    std::string run(const build_context& context, const words& program, const std::string& failure, tool_output output) const {
+        launching::launch made = launching::derive_launch(*this, launching::inspect_host());
+        launching::wrapping how{.directory = made.directory};
+        how.variables.insert(made.variables.extract("LD_LIBRARY_PATH"));
+        how.variables.insert(made.variables.extract("LD_PRELOAD"));
+        words command = launching::bubblewrap_command(made.view.value(), how);
+        command.insert(command.end(), program.begin(), program.end());
+        words changes = launching::variables_named("");
+        for (std::string& each : launching::assignments_of(made.variables)) changes.push_back(std::move(each));
+        return context.run(command, failure, output, ".", changes);
     }
 
     layered_image pack(const build_context& context) const {
         layered_image result;
-        result.layers.push_back(pack_layer(context, tree(), m_folder));
+        result.layers.push_back(pack_layer(context, entry + ".tree", entry));
         return result;
     }
 
-private:
-    std::string tree() const { return m_folder + ".tree"; }
-
-    /// Rebuilds from their entries the folders that need new mount points.
-    void show_entries(const std::string& directory, words& argv) const {
-        for (const std::string& name : names_in(m_root + directory + "/")) {
-            std::string path = directory;
-            path.append("/").append(name);
-            if (m_mounts.contains(path) || (m_root.empty() && path == prepared_image::packages_path)) continue;
-            const auto below = m_mounts.lower_bound(path + "/");
-            const unsigned type = type_of(m_root + path);
-            if (type == S_IFLNK) {
-                argv.insert(argv.end(), {"--symlink", link_target(m_root + path), path});
-            } else if (type == S_IFDIR && below != m_mounts.end() && below->first.starts_with(path + "/")) {
-                show_entries(path, argv);
-            } else {
-                argv.insert(argv.end(), {m_root.empty() ? "--dev-bind-try" : "--ro-bind", m_root + path, path});
-            }
-        }
-    }
-
-    std::string m_root;
-    std::string m_folder;
-    std::map<std::string, std::pair<const char*, std::string>> m_mounts;  // by path: the option and the source
-    words m_options;
+    std::string entry;
 };
 
 /// Passes this host's proxies and settings of pip into an image, with the certificates and folders that they name, and the variables
@@ -231,20 +202,20 @@ void share_pip_settings(installation& inside, const std::set<std::string>& also)
         const std::string name = name_of_variable(each);
         if (name.starts_with("PIP_")) settings.append(each).append("\n");
         const bool is_kept = name.starts_with("PIP_") || name.ends_with("_PROXY") || name.ends_with("_proxy") || also.contains(name);
-        if (!is_kept) inside.add_options({"--unsetenv", name});
+        if (is_kept && !launching::value_in(inside.image->variables, name)) inside.environment.push_back(each);
     }
     for (const std::string& each :
          words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
         if (each.empty() || (type_of_target(each) != S_IFREG && each != "/dev/null")) continue;
-        inside.mount("/tmp/.pip.conf", "--ro-bind", each);
-        inside.add_options({"--setenv", "PIP_CONFIG_FILE", each == "/dev/null" ? each : "/tmp/.pip.conf"});
+        inside.mounts["/tmp/.pip.conf"].source = each;
+        inside.environment.push_back("PIP_CONFIG_FILE=" + (each == "/dev/null" ? each : "/tmp/.pip.conf"));
         settings += read_text(each, 1 << 16);
         break;
     }
     for (const std::string& word : split(settings, "= \t\r\n")) {
-        if (!word.starts_with("/dev/")) inside.share(word.starts_with("file://") ? word.substr(7) : word, false);
+        if (!word.starts_with("/dev/")) inside.share(word.starts_with("file://") ? word.substr(7) : word, mount_kind::read_only);
     }
-    inside.add_options({"--setenv", "HOME", "/tmp"});
+    inside.environment.emplace_back("HOME=/tmp");
 }
 
 /// Without a base, the hosts may have another Python or none, so the image gets this machine's.
@@ -256,7 +227,7 @@ void add_host_python(const build_context& context, layered_image& to) {
         context.report("copying this machine's Python");
         make_directories(folder + ".tree" + prefix);
         context.run({"python3", "-c", copy_python_script, folder + ".tree" + prefix}, failure, tool_output::shown);
-        return installation("", prefix, folder).pack(context);
+        return installation(prefix, folder).pack(context);
     };
     add_layers(to, cached_build(context, hash_of_fields({"python", identity, copy_python_script}), context.options().rebuilds, copy));
     to.prepend("PATH", prefix + "/bin");
@@ -293,12 +264,12 @@ void add_conda(const build_context& context, layered_image& to, const words& arg
         const std::string program = require_tool("micromamba", failure);
         context.report("installing with micromamba: " + joined(arguments));
         // micromamba wants to create the prefix itself.
-        installation on_host("", prepared_image::packages_path, folder);
-        on_host.add_options({"--unsetenv", "PYTHONPATH", "--setenv", "PYTHONNOUSERSITE", "1"});
+        installation on_host(prepared_image::packages_path, folder);
+        on_host.environment = {"PYTHONPATH", "PYTHONNOUSERSITE=1", "LD_PRELOAD"};
         words command{program, "create", "--yes", "--always-copy", "--prefix", prefix};
         command.insert(command.end(), arguments.begin(), arguments.end());
-        context.run(on_host.command(command), failure, tool_output::shown);
-        const std::string printed = context.run(on_host.command({program, "run", "--prefix", prefix, "env", "-0"}), failure);
+        on_host.run(context, command, failure, tool_output::shown);
+        const std::string printed = on_host.run(context, {program, "run", "--prefix", prefix, "env", "-0"}, failure, tool_output::returned);
         layered_image result = on_host.pack(context);
         result.environment = activated_variables(printed);
         return result;
@@ -329,26 +300,28 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
     local_inputs inputs(arguments, to.has_base ? root.path : "");
     const layer_maker install = [&](const std::string& folder) {
         context.report("installing with pip: " + joined(arguments));
-        installation inside(to.has_base ? root.path : "", prefix, folder);
+        installation inside(prefix, folder);
+        inside.image = launching::inspect_image(root.path, to.has_base, to.environment);
+        inside.inherits = launching::inheritance::image;
         if (to.has_base) {
+            make_directories(folder + ".tmp");
+            inside.mounts["/tmp"] = {mount_kind::writable, folder + ".tmp"};
             share_pip_settings(inside, inputs.variables());
-            for (const std::string& each : inputs.paths()) inside.share(each, true);
-            const std::string start = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;
-            inside.add_options({"--dir", start, "--chdir", start, "--setenv", "PATH", to.search_path()});
+            for (const std::string& each : inputs.paths()) inside.share(each, mount_kind::writable);
+            inside.directory = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;
+            if (type_of(root.path + resolve_in(root.path, inside.directory)) == 0)
+                inside.mounts.emplace(inside.directory, launching::mount{mount_kind::in_memory});
         } else {
+            // The new prefix needs a mount point beside the lower ones.
+            inside.mounts[prepared_image::packages_path] = {mount_kind::in_memory};
             const std::string packages = prepared_image::packages_path + std::string("/");
             for (const std::string& each : names_in(root.path + packages))
-                inside.mount(packages + each, "--ro-bind", root.path + packages += each);
-            inside.add_options({"--unsetenv", "PYTHONPATH", "--unsetenv", "PYTHONHOME"});
-        }
-        for (const std::string& each : to.environment) {
-            const std::string name = name_of_variable(each);
-            const char* const further = !to.has_base && (name == "PATH" || name == "LD_LIBRARY_PATH") ? std::getenv(name.c_str()) : nullptr;
-            inside.add_options({"--setenv", name, to.variable(name) + (further != nullptr ? std::string(":") + further : "")});
+                inside.mounts[packages + each].source = root.path + packages += each;
+            inside.environment = {"PYTHONPATH", "PYTHONHOME", "LD_PRELOAD"};
         }
         words command{python, "-c", pip_script, prefix};
         command.insert(command.end(), arguments.begin(), arguments.end());
-        context.run(inside.command(command), failure, tool_output::shown);
+        inside.run(context, command, failure, tool_output::shown);
         return inside.pack(context);
     };
     const std::string key = hash_of_fields({"pip", to.digest(), inputs.finish_key(), pip_script});

@@ -2,11 +2,11 @@
 #include <covey/process/detail/image_builder.hpp>
 #include <covey/process/detail/image_inputs.hpp>
 
-#include <atomic>
 #include <cerrno>
 #include <system_error>
 
 #include <fcntl.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 namespace covey::detail::images {
@@ -17,17 +17,6 @@ std::string root_path(const build_context& context, const words& hashes, std::si
     hasher name;
     for (std::size_t i = 0; i < count; ++i) name.add(hashes[i]);
     return context.cache() + "/images-v1/" + name.finish();
-}
-
-bool has_working_bubblewrap(const build_context& context) {
-    static std::atomic<bool> has_worked{false};
-    try {
-        if (!has_worked) context.run({"bwrap", "--ro-bind", "/", "/", "/bin/sh", "-c", ":"}, "cannot run bubblewrap");
-        has_worked = true;
-    } catch (const image_error&) {
-        // A machine that only submits jobs need not have it.
-    }
-    return has_worked;
 }
 
 /// Layers replace files and never change them, so two roots can share theirs.
@@ -58,13 +47,13 @@ std::size_t start_root(const build_context& context, const words& hashes, const 
 
 /// The root is mounted read-only, so mount points must exist beforehand.
 void add_mount_points(const std::string& root) {
-    for (const char* const each : {spare_mount_point, "/dev", "/proc", "/sys", "/tmp", "/etc"}) {
+    for (const char* const each : {launching::folder_in_image, "/dev", "/proc", "/sys", "/tmp", "/etc"}) {
         if (type_of(root + each) == S_IFDIR) continue;
         remove_tree(root + each);
         make_directories(root + each);
     }
     chmod((root + "/tmp").c_str(), 01777);  // for the commands of later steps
-    for (const char* const each : host_files_in_image) write_text(root + each, "");
+    for (const char* const each : launching::host_files_in_image) write_text(root + each, "");
 }
 
 }  // namespace
@@ -75,11 +64,19 @@ void extract_archive(const build_context& context, const std::string& archive, c
     require_tool("tar", failure);
     make_directories(to);
     words argv;
-    if (has_working_bubblewrap(context))
-        argv = {"bwrap", "--ro-bind", "/", "/", "--bind", to, to, "--cap-drop", "ALL", "--die-with-parent"};
+    // A machine that only submits jobs need not have it.
+    if (launching::bubblewrap_obstacle().empty())
+        argv = launching::bubblewrap_command({.mounts = {{to, {launching::mount_kind::writable, to}}}});
     argv.insert(argv.end(), {"tar", "--extract", "--force-local", "--file", archive, "--directory", to, "--no-same-owner",
                              "--no-same-permissions", "--delay-directory-restore", "--anchored", "--exclude=dev/*", "--exclude=./dev/*"});
-    context.run(argv, failure + " with tar");
+    try {
+        context.run(argv, failure + " with tar");
+    } catch (const image_error&) {
+        struct statvfs disk{};
+        if (statvfs(to.c_str(), &disk) != 0 || disk.f_blocks == 0 || (disk.f_bavail > 256 && (disk.f_files == 0 || disk.f_favail != 0)))
+            throw;
+        throw std::system_error(ENOSPC, std::generic_category(), failure + " in " + to);
+    }
 }
 
 void merge_layer(const std::string& from, const std::string& root) {

@@ -64,8 +64,8 @@ task<command_result> run_for_caller(context& call, command what) {
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<actor<process_actor>> start_for_caller(context& call, command what) {
     require_member(call);
-    task<launch> preparing = prepare_launch(what.spec());
-    launch prepared = co_await std::move(preparing);
+    task<child_order> preparing = prepare_launch(what.spec());
+    child_order prepared = co_await std::move(preparing);
     prepared.has_open_input = true;
     std::shared_ptr<child> started;
     auto starting = start_here(std::move(prepared), &started);

@@ -51,7 +51,7 @@ task<sandbox> create_for_caller(context& call, image environment, box_settings s
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<actor<process_actor>> sandbox_actor::start(context& call, command what, bool is_streamed, file_transfer transfer) {
     require_member(call);
-    launch prepared = m_box->launch_inside(what.spec());
+    child_order prepared = m_box->launch_inside(what.spec());
     prepared.has_open_input = is_streamed;
     prepared.has_output_reader = is_streamed && transfer.what == action::read_file;  // a download
     prepared.wanted.fixed.what = transfer.what;

@@ -22,8 +22,10 @@ void check_for_sandbox(const command_spec& spec);
 std::string create_sandbox_cgroup(const box_settings& settings);
 /// Returns the seccomp program. Throws sandbox_error on an architecture that has none.
 std::string system_call_filter();
-/// Returns how to start the sandbox's runtime, without its input and cgroup. Blocks.
-launch runtime_launch(const prepared_image& prepared, const box_settings& settings);
+/// Returns what all commands of a sandbox have in common. `user` applies under root. Blocks.
+launching::launch_request sandbox_request(const prepared_image& prepared, const box_settings& settings, std::uint32_t user);
+/// Returns how to start the sandbox's runtime, without its input and cgroup. Blocks. Throws std::system_error.
+child_order runtime_order(const launching::launch_request& inside, const box_settings& settings);
 
 /// Its tasks run on io_thread(), except for `create`.
 class box final : public enclosure, public std::enable_shared_from_this<box> {
@@ -31,7 +33,7 @@ public:
     static task<std::shared_ptr<box>> create(image description, box_settings settings);
 
     /// Thread-safe.
-    launch launch_inside(command_spec spec);
+    child_order launch_inside(command_spec spec);
     const std::shared_ptr<child>& runtime() const noexcept { return m_runtime; }
     bool is_memory_sampled() const noexcept { return m_cgroup.empty(); }
 
@@ -43,11 +45,12 @@ public:
     task<std::uint16_t> publish(std::uint16_t port, endpoint address);
 
 private:
-    task<void> start(launch runtime, box_settings settings);
+    task<void> start(child_order runtime, box_settings settings);
     static task<void> accept_connections(std::shared_ptr<box> self, std::shared_ptr<async_file> listener, std::uint16_t port);
     task<void> forward(descriptor client, std::uint16_t port);
 
-    std::vector<std::string> m_variables;
+    launching::launch_request m_inside;
+    std::uint32_t m_user = 0;
     std::string m_cgroup;
     std::shared_ptr<child> m_runtime;
     async_file m_control;

@@ -5,6 +5,7 @@
 #include <covey/util/text.hpp>
 
 #include <random>
+#include <system_error>
 
 namespace covey::detail::processes {
 namespace {
@@ -39,13 +40,18 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
         const auto limit = [&] { self->m_cgroup = create_sandbox_cgroup(settings); };
         co_await blocking(limit);
         const prepared_image prepared = co_await await_image(std::move(description));
-        self->m_variables = prepared.environment;
-        self->m_variables.insert(self->m_variables.end(), {std::string("HOME=") + sandbox_home, "USER=sandbox"});
-        const auto plan = [&] { return runtime_launch(prepared, settings); };
-        launch runtime = co_await blocking(plan);
+        self->m_user = unused_user();
+        const auto plan = [&] {
+            self->m_inside = sandbox_request(prepared, settings, self->m_user);
+            return runtime_order(self->m_inside, settings);
+        };
+        child_order runtime = co_await blocking(plan);
+        runtime.hold = prepared.hold;
         task<void> starting = self->start(std::move(runtime), settings);
         co_await on_io_thread(std::move(starting));
         co_return self;
+    } catch (const std::system_error& cause) {
+        failure = std::make_exception_ptr(sandbox_error(std::string("cannot create a sandbox: ") + cause.what()));
     } catch (...) {
         failure = std::current_exception();
     }
@@ -54,13 +60,12 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
     std::rethrow_exception(failure);
 }
 
-task<void> box::start(launch runtime, box_settings settings) {
+task<void> box::start(child_order runtime, box_settings settings) {
     const std::string prefix = "cannot create a sandbox: ";
     descriptor_pair control = socket_pair(SOCK_SEQPACKET);
     m_control.open(std::move(control.own));
-    const message setup{
-        .type = message_type::setup,
-        .values = {unused_user(), settings.max_processes, settings.disk_mib, is_memory_sampled() ? settings.memory_mib : 0}};
+    const message setup{.type = message_type::setup,
+                        .values = {m_user, settings.max_processes, settings.disk_mib, is_memory_sampled() ? settings.memory_mib : 0}};
     send_message(m_control.get(), setup);
     runtime.input = std::move(control.other);
     runtime.wanted.cgroup = m_cgroup;
@@ -78,9 +83,9 @@ task<void> box::start(launch runtime, box_settings settings) {
                         error_tail(result.output));
 }
 
-launch box::launch_inside(command_spec spec) {
+child_order box::launch_inside(command_spec spec) {
     check_for_sandbox(spec);
-    launch made = launch_of(std::move(spec), m_variables);
+    child_order made = order_of(std::move(spec), m_inside);
     made.sandbox = shared_from_this();
     return made;
 }

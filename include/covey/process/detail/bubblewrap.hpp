@@ -1,0 +1,21 @@
+// The part of a launch that needs images. Every function blocks.
+#pragma once
+
+#include <covey/process/detail/launch.hpp>
+
+namespace covey::detail::launching {
+
+std::shared_ptr<const image_facts> inspect_image(std::string root, bool has_base, words variables);
+
+struct wrapping {
+    bool dies_with_parent = true;  ///< false for an agent, which must first end its descendants
+    std::string directory{};       ///< to start in; empty: the current one
+    variable_map variables{};      ///< that must not affect bubblewrap itself. Other users can read them
+};
+/// Returns a command line that runs what is appended to it with this view. A sandbox's gets its system-call filter as descriptor 4 and
+/// its /etc/hosts as 5. Throws std::system_error.
+words bubblewrap_command(const file_view& view, const wrapping& how = {});
+/// Returns why bubblewrap does not work on this host, or an empty text.
+std::string bubblewrap_obstacle();
+
+}  // namespace covey::detail::launching

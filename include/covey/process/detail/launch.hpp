@@ -1,0 +1,114 @@
+// How any program is started: by `peerd run`, as a job, rank or replica, as a command, or in a sandbox.
+//
+//   launch_request + host_facts  --derive_launch-->  launch  --bubblewrap_command, if it has a view-->  process
+//
+// This part needs no image code, so that peerd-run stays small.
+#pragma once
+
+#include <covey/process/detail/image_files.hpp>
+
+#include <chrono>
+#include <cstdint>
+#include <map>
+#include <optional>
+
+namespace covey::detail::launching {
+
+using images::words;
+using variable_map = std::map<std::string, std::string>;
+
+inline constexpr const char* default_path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// An empty folder in every unpacked image, at which a program sees its private folder.
+inline constexpr const char* folder_in_image = "/covey";
+inline constexpr const char* packages_path = "/covey-env";
+inline constexpr const char* sandbox_home = "/sandbox";
+inline constexpr const char* host_files_in_image[] = {"/etc/resolv.conf", "/etc/hosts"};
+
+enum class mount_kind : std::uint8_t { read_only, writable, devices, in_memory, reserved };
+/// It is left out if its source is missing.
+struct mount {
+    mount_kind kind = mount_kind::read_only;
+    std::string source{};  ///< none for the last two kinds
+};
+/// By absolute path, so outer ones come first.
+using mount_table = std::map<std::string, mount>;
+
+/// What a sandbox takes away.
+struct isolation {
+    std::uint32_t disk_mib = 0;
+    bool has_host_network = false;
+    /// The user that the sandbox becomes under a full root. Otherwise this is 0, and it gets a user namespace.
+    std::uint32_t user = 0;
+};
+
+/// The files that a program sees.
+struct file_view {
+    std::string root{};  ///< an unpacked image; empty: this host's
+    mount_table mounts{};
+    bool is_writable = false;  ///< the root itself
+    std::optional<isolation> sandbox{};
+};
+
+/// Zero is no limit.
+struct resource_limits {
+    std::uint32_t cpus = 0;
+    std::uint32_t memory_mib = 0;
+};
+
+/// An unpacked image on this host. See inspect_image.
+struct image_facts {
+    std::string root;
+    bool has_base = true;  ///< false: it only adds packages to the host
+    words variables{};
+    mount_table driver{};  ///< the host's GPU driver
+};
+
+struct host_facts {
+    words variables{};
+};
+host_facts inspect_host();
+/// Returns the names of this process's variables that begin so.
+words variables_named(std::string_view prefix);
+
+enum class inheritance : std::uint8_t {
+    all,      ///< the host's variables, and over them the image's
+    image,    ///< in an image with a base, only the image's
+    nothing,  ///< and no defaults either
+};
+
+/// What the user asks for, and what the kind of launch adds.
+struct launch_request {
+    words argv;             ///< [0] is looked up in PATH when it has no slash
+    std::string file;       ///< what to execute instead of argv[0]; empty: that
+    std::string directory;  ///< to start in, as the program sees it; empty: that of this process
+    words environment;      ///< "NAME=value" sets, "NAME" removes; the last change counts
+    inheritance inherits = inheritance::all;
+    std::optional<std::string> gpus;           ///< that it holds, as CUDA_VISIBLE_DEVICES names them
+    std::shared_ptr<const image_facts> image;  ///< may be null
+    mount_table mounts;
+    std::string folder;     ///< private, and removed after the job
+    std::string libraries;  ///< the folder of those that were sent with the program, as that sees it
+    std::optional<isolation> sandbox;
+    resource_limits limits;
+    std::chrono::milliseconds grace{3000};  ///< between SIGTERM and SIGKILL
+};
+
+struct launch {
+    words argv;
+    std::string file;
+    std::string directory;
+    variable_map variables;         ///< all of them
+    std::optional<file_view> view;  ///< nothing: the host's files as they are
+    resource_limits limits;
+    std::chrono::milliseconds grace{};
+};
+
+/// Does no I/O.
+launch derive_launch(const launch_request& wanted, const host_facts& host);
+
+/// Returns the value that the last change of a variable gives it.
+std::optional<std::string> value_in(const words& changes, std::string_view name);
+/// Returns "NAME=value" for each.
+words assignments_of(const variable_map& variables);
+
+}  // namespace covey::detail::launching

@@ -1,0 +1,105 @@
+#include <peerd/bundles/image.hpp>
+
+#include <peerd/bundles/libraries.hpp>
+
+#include <covey/util/tool.hpp>
+
+#include <stdexcept>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace images = covey::detail::images;
+
+images::build_context context_of_user(bool rebuilds) {
+    return images::build_context({.progress_fd = STDERR_FILENO, .checks_registry = true, .rebuilds = rebuilds});
+}
+
+/// A program inherits the signals that its wrapper ignores, and an image may have nothing that resets them. So the host's env does that,
+/// in an image with the host's loader and libraries. The commands are empty if it cannot; a program is then killed after its grace period.
+struct signal_reset {
+    launching::words on_host;
+    launching::words in_image;
+    launching::mount_table mounts;
+
+    signal_reset() {
+        const std::string env = "/usr/bin/env";
+        const std::string option = "--default-signal=TERM,INT";
+        const std::string folder = launching::folder_in_image + std::string("/host");
+        try {
+            covey::util::tool({env, option, "/bin/sh", "-c", ":"}).finish(env);
+            on_host = {env, option};
+            std::map<std::string, std::string> files = find_libraries(env, {});
+            files["env"] = env;
+            if (const std::string loader = read_elf(env).interpreter; !loader.empty()) {
+                files["loader"] = loader;
+                in_image = {folder + "/loader", "--library-path", folder};
+            }
+            in_image.insert(in_image.end(), {folder + "/env", option});
+            mounts[folder].kind = launching::mount_kind::in_memory;
+            for (const auto& [name, path] : files) mounts[(folder + '/').append(name)].source = path;
+        } catch (const std::runtime_error&) {
+            // See above.
+        }
+    }
+};
+
+}  // namespace
+
+std::string require_blob(program_store& store, const std::string& hash) {
+    std::optional<std::string> path = store.find(hash);
+    if (!path) throw std::runtime_error("the program was evicted from the cache; run it again, or raise peerd up --programs-mib");
+    return std::move(*path);
+}
+
+std::shared_ptr<const layered_image> build_image(const bundle_options& options) {
+    if (options.built) return options.built;
+    covey::image wanted;
+    if (!options.image.empty()) wanted = covey::image::from(options.image == "scratch" ? "./scratch" : options.image);
+    if (!options.conda.empty()) wanted = wanted.conda({"--file", images::absolute_path(options.conda)});
+    if (!options.pip.empty()) wanted = wanted.pip({"--requirement", images::absolute_path(options.pip)});
+    return std::make_shared<const layered_image>(images::builder::build(context_of_user(options.rebuilds), wanted));
+}
+
+held_folder unpack_image(const layered_image& what) { return images::unpack(context_of_user(false), what); }
+
+held_folder unpack_image(program_store& store, const std::vector<std::string>& layers) {
+    const images::build_context context({.cache_directory = store.directory(), .max_unused_bytes = std::uint64_t{4} << 30});
+    return images::unpack(context, layers, [&](std::size_t i) { return require_blob(store, layers[i]); });
+}
+
+std::string program_in_image(const layered_image& what, const std::string& name) {
+    if (!name.starts_with('/') && name.find('/') != std::string::npos) return {};
+    return images::find_program(what, unpack_image(what).path, name);
+}
+
+void wrap_in_view(launch& what) {
+    static const signal_reset reset;
+    launching::file_view& view = what.view.value();
+    const bool is_in_image = !view.root.empty();
+    if (!what.file.empty()) what.argv[0] = std::exchange(what.file, {});
+    launching::words inside = is_in_image ? reset.in_image : reset.on_host;
+    // env would take such a name for a variable.
+    if (what.argv[0].find('=') != std::string::npos) {
+        if (is_in_image) inside.clear();
+        if (!is_in_image) inside.insert(inside.end(), {"/bin/sh", "-c", R"(exec "$@")", "sh"});
+    }
+    launching::wrapping how;
+    if (is_in_image) {
+        view.mounts.insert(reset.mounts.begin(), reset.mounts.end());
+        how.directory = std::exchange(what.directory, {});
+        // These name the image's libraries, which the wrappers must not load.
+        how.variables.insert(what.variables.extract("LD_LIBRARY_PATH"));
+        auto preload = what.variables.extract("LD_PRELOAD");
+        if (preload && !inside.empty()) inside.push_back("LD_PRELOAD=" + preload.mapped());
+        if (inside.empty()) how.variables.insert(std::move(preload));
+    }
+    launching::words argv = launching::bubblewrap_command(view, how);
+    argv.insert(argv.end(), inside.begin(), inside.end());
+    what.argv.insert(what.argv.begin(), argv.begin(), argv.end());
+}
+
+}  // namespace peerd

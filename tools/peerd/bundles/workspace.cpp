@@ -1,0 +1,210 @@
+#include <peerd/bundles/workspace.hpp>
+
+#include <peerd/bundles/image.hpp>
+#include <peerd/bundles/libraries.hpp>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdlib>
+#include <filesystem>
+#include <map>
+#include <stdexcept>
+#include <system_error>
+
+#include <elf.h>
+#include <fcntl.h>
+#include <sys/sendfile.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::uint64_t bytes, const fs::path& to, bool is_executable) {
+    const descriptor source(open(blob.c_str(), O_RDONLY | O_CLOEXEC));
+    descriptor target(open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, is_executable ? 0700 : 0600));
+    if (!source || !target) throw std::system_error(errno, std::generic_category(), "cannot create " + to.string());
+    for (auto at = static_cast<off_t>(offset); bytes != 0;) {
+        const ssize_t n = sendfile(target.get(), source.get(), &at, std::min<std::uint64_t>(bytes, 1u << 30));
+        if (n < 0) throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
+        if (n == 0) throw std::runtime_error("invalid bundle: a file is longer than its blob");
+        bytes -= static_cast<std::uint64_t>(n);
+    }
+    return target;
+}
+
+/// DT_RPATH outranks LD_LIBRARY_PATH, so the host's files would replace the shipped ones. A copy gets DT_RUNPATH, which ranks below.
+void place_binary(const std::string& blob, const fs::path& to) {
+    const std::uint64_t tag = read_elf(blob).absolute_rpath_tag;
+    if (tag == 0 && link(blob.c_str(), to.c_str()) == 0) return;
+    const descriptor copy = copy_blob_range(blob, 0, fs::file_size(blob), to, true);
+    const Elf64_Sxword run_path = DT_RUNPATH;
+    if (tag != 0 && pwrite(copy.get(), &run_path, sizeof run_path, static_cast<off_t>(tag)) < 0)
+        throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
+}
+
+using launching::mount_kind;
+const std::string workspace_in_image = launching::folder_in_image;
+
+void require_bubblewrap(const std::string& failure) {
+    if (const std::string obstacle = launching::bubblewrap_obstacle(); !obstacle.empty())
+        throw std::runtime_error(failure + ": " + obstacle);
+}
+
+/// Returns false if only "/" exists of that path.
+bool check_mount_point(const std::string& root, const std::string& path) {
+    for (fs::path each = covey::detail::images::resolve_in(root, path); each != "/"; each = each.parent_path()) {
+        if (fs::is_directory(root + each.string())) return true;
+        if (fs::exists(root + each.string()))
+            throw std::runtime_error("cannot put a volume at " + path + ": " + each.string() + " is not a folder");
+    }
+    return false;
+}
+
+}  // namespace
+
+workspace::workspace(program_store& store, const std::string& hash) : m_file(require_blob(store, hash)) {
+    const std::optional<bundle_manifest> manifest = read_manifest(m_file);
+    if (!manifest) return;
+    if (store.directory().find_first_of(":;$") != std::string::npos)
+        throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
+    m_folder.emplace(store.workspaces());
+    fill(store, *manifest);
+    if (manifest->layers.empty()) return;
+    use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
+    if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
+}
+
+workspace::workspace(const std::string& file, bool is_in_image, const bundle_options& options) : m_file(file), m_is_local(true) {
+    use_image(unpack_image(*options.built), options.built->has_base, options.built->environment);
+    if (!has_base()) return;
+    m_folder.emplace(covey::detail::images::user_cache_directory() + "/images/workspaces");
+    if (is_in_image && options.files.empty() && options.working_directory.empty() && options.built->directory.size() > 1)
+        m_directory = options.built->directory;
+    m_mounts[workspace_in_image + "/work"] = {mount_kind::writable,
+                                              fs::absolute(options.working_directory.empty() ? "." : options.working_directory)};
+    m_mounts[workspace_in_image + "/bin"].kind = m_mounts[m_libraries].kind = mount_kind::in_memory;
+    if (is_in_image) return;
+    m_file = workspace_in_image + "/bin" + file.substr(file.rfind('/'));
+    m_mounts[m_file].source = file;
+    if (options.no_libraries) return;
+    for (const auto& [name, path] : find_libraries(file, options.libraries)) {
+        if (source_of_library(name) != library_source::host) m_mounts[(m_libraries + '/').append(name)].source = fs::absolute(path);
+    }
+}
+
+void workspace::use_image(const held_folder& root, bool has_base, const std::vector<std::string>& variables) {
+    require_bubblewrap(has_base ? "cannot run in an image" : "--conda and --pip need bubblewrap and user namespaces");
+    m_image_hold = root.hold;
+    m_image = launching::inspect_image(root.path, has_base, variables);
+    if (!has_base) return;
+    m_libraries = workspace_in_image + "/lib";
+    m_directory = workspace_in_image + "/work";
+}
+
+workspace::~workspace() = default;
+
+/// Creates only directories and regular files, so no path can lead through a link.
+void workspace::fill(program_store& store, const bundle_manifest& manifest) {
+    const fs::path root = m_folder->path();
+    for (const char* const each : {"bin", "lib", "work"}) fs::create_directory(root / each);
+    const bool is_on_host = manifest.layers.empty() || !manifest.has_base;
+    m_libraries = root / "lib";
+    m_file = manifest.command;
+    if (m_file.empty()) {
+        m_file = (is_on_host ? m_folder->path() : workspace_in_image) + "/bin/" + manifest.name;
+        place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
+    }
+    std::map<std::string, fs::path> placed;  // all names of a library must lead to one file, or it is loaded twice
+    for (const bundle_manifest::library& each : manifest.libraries) {
+        if (each.is_fallback && is_on_host && host_has_library(each.name)) continue;
+        const auto [first, is_new] = placed.emplace(each.blob, root / "lib" / each.name);
+        if (is_new) {
+            place_binary(require_blob(store, each.blob), first->second);
+        } else {
+            fs::create_symlink(first->second.filename(), root / "lib" / each.name);
+        }
+    }
+    std::map<std::string, std::string> blobs;
+    for (const bundle_manifest::file& each : manifest.files) {
+        const fs::path path = root / "work" / each.path;
+        fs::create_directories(each.blob.empty() ? path : path.parent_path());
+        if (each.blob.empty()) continue;
+        std::string& blob = blobs[each.blob];
+        if (blob.empty()) blob = require_blob(store, each.blob);
+        copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
+    }
+    if (!manifest.files.empty()) m_directory = root / "work";
+}
+
+std::string workspace::add_folder(program_store& store, const std::string& path) {
+    if (!m_folder) m_folder.emplace(store.workspaces());
+    const bool is_absolute = path.starts_with('/');
+    std::string folder = m_folder->path() + (is_absolute ? "/mounts/" + std::to_string(m_mounts.size()) : "/work/" + path);
+    if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
+        throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
+    fs::create_directories(folder);
+    if (!is_absolute) {
+        m_directory = (has_base() ? workspace_in_image : m_folder->path()) + "/work";
+        return folder;
+    }
+    const bool has_parent = check_mount_point(has_base() ? m_image->root : "", path);
+    if (!has_base()) {
+        require_bubblewrap("a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead");
+        if (fs::canonical(folder).string().starts_with(fs::weakly_canonical(path).string() + "/"))
+            throw std::runtime_error("cannot put a volume at " + path + ": it would hide the job's program");
+        // A folder such as /tmp must stay writable, so it gets a real mount point.
+        std::error_code not_writable;
+        if (has_parent) fs::create_directories(path, not_writable);
+    }
+    m_mounts[path] = {mount_kind::writable, folder};
+    return folder;
+}
+
+/// Mounts in an image the host's files that the launcher names in variables.
+void workspace::share_launcher_files(program& what) const {
+    const auto share = [&what](const char* variable, const std::string& inside, launching::mount source, const std::string& file = {}) {
+        what.mounts[workspace_in_image + inside] = std::move(source);
+        what.environment.push_back(variable + ("=" + workspace_in_image) + inside + file);
+    };
+    const std::string storage = value_in(what.environment, "COVEY_JOB_STORAGE").value_or("");
+    if (storage.starts_with('/') && !storage.starts_with("/dev/null/")) {
+        fs::create_directories(storage);
+        share("COVEY_JOB_STORAGE", "/storage", {mount_kind::writable, storage});
+    }
+    if (const fs::path apps = value_in(what.environment, "COVEY_APPS_FILE").value_or(""); apps.string().ends_with(app_addresses_file))
+        share("COVEY_APPS_FILE", "/app-addresses", {mount_kind::read_only, apps.parent_path()}, "/" + apps.filename().string());
+    const char* const inherited = std::getenv("COVEY_KEY_FILE");
+    const std::string key = value_in(what.environment, "COVEY_KEY_FILE").value_or(inherited != nullptr ? inherited : "");
+    if (m_is_local && !key.empty() && !key.starts_with("/proc/"))
+        share("COVEY_KEY_FILE", "/bin/.key", {mount_kind::read_only, fs::absolute(key)});
+}
+
+/// The image is read-only, but programs keep caches in their home. What the build has put into root's stays visible there.
+void workspace::add_home(program& what) const {
+    const char* const inherited = std::getenv("HOME");
+    const auto is_in_home = [&](const auto& mount) { return (mount.first + "/").starts_with(std::string(inherited) + "/"); };
+    if (value_in(m_image->variables, "HOME") || (inherited != nullptr && std::any_of(m_mounts.begin(), m_mounts.end(), is_in_home))) return;
+    what.environment.insert(what.environment.begin(), "HOME=" + workspace_in_image + "/home");
+    const std::string home = what.folder + "/home/";
+    if (!fs::create_directory(home) || !fs::is_directory(fs::symlink_status(m_image->root + "/root"))) return;
+    for (const std::string& name : covey::detail::images::names_in(m_image->root + "/root"))
+        fs::create_symlink("/root/" + name, home + name);
+}
+
+void workspace::apply(program& what) const {
+    what.file = m_file;
+    what.libraries = m_libraries;
+    what.image = m_image;
+    what.mounts = m_mounts;
+    if (m_folder) what.folder = m_folder->path();
+    if (!m_directory.empty()) what.directory = m_directory;
+    if (m_image || !m_mounts.empty()) what.wrap = wrap_in_view;
+    if (!has_base()) return;
+    share_launcher_files(what);
+    add_home(what);
+}
+
+}  // namespace peerd

@@ -1,0 +1,57 @@
+// The private folder in which a job's processes find their program, libraries and files.
+#pragma once
+
+#include <peerd/bundles/bundle.hpp>
+#include <peerd/launch/process.hpp>
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace covey::detail::images {
+struct held_folder;
+}
+
+namespace peerd {
+
+/// The daemon's COVEY_APPS_FILE, below its state directory. It has its own folder, so that a mount of that shows each replacement.
+inline constexpr const char* app_addresses_file = "/app-addresses/list";
+
+/// The folder is removed with the object. Thread-safe.
+class workspace {
+public:
+    /// `hash` names a bundle or a plain program. Blocks. Throws std::runtime_error, for example if a part has been evicted.
+    workspace(program_store& store, const std::string& hash);
+    /// For the processes of `peerd run` on its own machine, which use the original files. `file` is the absolute path of the program, and
+    /// `options.built` is the image. Blocks. Throws std::runtime_error.
+    workspace(const std::string& file, bool is_in_image, const bundle_options& options);
+    ~workspace();
+    workspace(const workspace&) = delete;
+    workspace& operator=(const workspace&) = delete;
+
+    /// Returns a new folder that the processes see at `path`, which is absolute or below their working directory. Call it before `apply`,
+    /// on one thread. Blocks. Throws std::runtime_error.
+    std::string add_folder(program_store& store, const std::string& path);
+
+    /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files.
+    void apply(program& what) const;
+
+private:
+    void fill(program_store& store, const bundle_manifest& manifest);
+    void use_image(const covey::detail::images::held_folder& root, bool has_base, const std::vector<std::string>& variables);
+    bool has_base() const noexcept { return m_image && m_image->has_base; }
+    void share_launcher_files(program& what) const;
+    void add_home(program& what) const;
+
+    std::optional<scratch_directory> m_folder;  // empty for a plain program without added folders
+    std::string m_file;                         // as the processes see it, as are the next two
+    std::string m_libraries;
+    std::string m_directory;
+    launching::mount_table m_mounts;
+    std::shared_ptr<const launching::image_facts> m_image;
+    std::shared_ptr<const void> m_image_hold;
+    bool m_is_local = false;
+};
+
+}  // namespace peerd

@@ -1,0 +1,183 @@
+#include <peerd/hosting/deploy.hpp>
+
+#include <peerd/common/services.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/job_host.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/service.hpp>
+#include <covey/net/certificate.hpp>
+#include <covey/net/hello.hpp>
+#include <covey/peer.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
+
+#include <chrono>
+#include <cstdio>
+#include <optional>
+#include <stdexcept>
+#include <utility>
+
+namespace peerd {
+
+namespace {
+
+job_host& host() {
+    auto* const here = find_service<job_host>();
+    if (here == nullptr) throw std::runtime_error("this machine does not accept jobs; start its `peerd up` with --deploy");
+    return *here;
+}
+
+/// For those who may start programs here.
+job_host& host_for(const covey::context& ctx) {
+    job_host& here = host();
+    if (here.wants_certificate() && ctx.caller_role() != covey::net::link_role::deploy) {
+        throw std::runtime_error(
+            "starting jobs, stopping them and reading logs needs a certificate for the role deploy; make one with `peerd certs issue "
+            "AUTHORITY NAME --role deploy`");
+    }
+    return here;
+}
+
+/// Ends the job when nobody hears of it any more.
+class hearer {
+public:
+    hearer(job_host& at, std::shared_ptr<hosted_job> of) : m_host(at), m_job(std::move(of)) {}
+    hearer(const hearer&) = delete;
+    hearer& operator=(const hearer&) = delete;
+    ~hearer() { m_host.end(*m_job, false, false); }
+
+private:
+    job_host& m_host;
+    std::shared_ptr<hosted_job> m_job;
+};
+
+}  // namespace
+
+void require_deploy_role(const covey::context& ctx) { host_for(ctx); }
+
+covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces) {
+    for (;;) {
+        const std::optional<std::string> piece = co_await pieces.next();
+        if (!piece) break;
+        arriving.add(*piece);
+    }
+    const auto keep = [&] { arriving.keep(); };
+    co_await covey::blocking(keep);
+}
+
+covey::task<bool> has_program(covey::context& ctx, std::string hash) {
+    job_host& here = host_for(ctx);
+    const auto look = [&] { return here.programs().find(hash).has_value(); };
+    co_return co_await covey::blocking(look);
+}
+
+covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces) {
+    program_store::arrival arriving = host_for(ctx).programs().receive(hash, bytes);
+    co_await keep_pieces(arriving, pieces);
+}
+
+bool takes_ranks(covey::context& ctx) { return !host_for(ctx).is_closing(); }
+
+covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
+    job_host& here = host_for(ctx);
+    launch_options launch;
+    launch.runs_ranks = order.key.empty();
+    happening failure{happening::what::failed, order.first, 1, {}};
+    try {
+        co_await add_workspace(here.programs(), order.program, launch);
+    } catch (const std::runtime_error& e) {
+        failure.text = e.what();
+    }
+    if (!failure.text.empty()) {
+        co_yield covey::moved(failure);
+        co_return;
+    }
+    if (ctx.stop_token().stop_requested()) throw covey::stopped{};
+    const std::shared_ptr<hosted_job> job = here.start(std::move(order), std::move(launch));
+    const hearer until_then(here, job);
+    // Whoever looks after this machine can read who ran what on it.
+    const job_part what = job->describe();
+    const auto shown = [](const std::string& text) { return covey::net::printable(text, 200); };
+    std::fprintf(stderr, "job %s of %s: %zu of %u peers of %s\n", shown(what.job).c_str(), shown(what.by).c_str(), what.here.size(),
+                 what.peers, shown(what.program).c_str());
+    for (;;) {
+        std::optional<happening> next = job->next();
+        if (next) {
+            here.has_read();
+            co_yield covey::moved(*next);
+        } else if (job->has_ended()) {
+            co_return;
+        } else {
+            co_await job->changed().wait();
+        }
+    }
+}
+
+covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, bool now) {
+    job_host& here = host_for(ctx);
+    const std::shared_ptr<hosted_job> found = here.find(job);
+    if (found == nullptr || found->has_ended()) co_return false;
+    if (!by.empty()) here.say_stopped(*found, by);
+    here.end(*found, now, true);
+    co_return true;
+}
+
+covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence) {
+    const covey::task_context& around = co_await covey::get_context();
+    static std::mutex in_order;
+    const std::lock_guard lock(in_order);
+    if (!host_for(ctx).set_state(job, state, sequence)) co_return;
+    covey::service_of<covey::call_service>(*around.peer).expect_silence(ctx.caller(), state == job_state::suspended);
+}
+
+covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool follow) {
+    const std::shared_ptr<hosted_job> found = host_for(ctx).find(job);
+    if (found == nullptr) co_return;
+    std::uint64_t from = 0;
+    for (;;) {
+        const bool is_last = !follow || found->describe().here.empty();
+        const std::uint64_t end = found->log_end();  // it may be written faster than it is read
+        while (from < end) {
+            std::optional<happening> next = found->logged(from);
+            if (!next) break;
+            co_yield covey::moved(*next);
+        }
+        if (is_last) co_return;
+        // Who starts the job has the event.
+        co_await covey::schedule_after(std::chrono::milliseconds(200));
+    }
+}
+
+std::vector<job_part> tell_jobs(covey::context&) {
+    std::vector<job_part> all;
+    for (const std::shared_ptr<hosted_job>& job : host().jobs()) all.push_back(job->describe());
+    std::erase_if(all, [](const job_part& each) { return each.job.starts_with("app:"); });  // `peerd app` lists those
+    return all;
+}
+
+std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::peer_config& config) {
+    if (!options.takes_programs) return nullptr;
+    const bool has_certificate = !config.certificate_files().empty();
+    if (config.key_file.empty() && !has_certificate) {
+        throw std::runtime_error(
+            std::string(options.enabled_by) +
+            " needs a key or certificates, or anyone who reaches this port could run programs: run `peerd keygen cluster.key` and "
+            "pass --key-file cluster.key");
+    }
+    config.add_label(std::string(deploy_label) + "=yes");
+    const std::string directory = options.directory.empty() ? program_store::usual_directory() : options.directory;
+    const std::string bound_host = config.advertise.empty() ? "" : config.bind.substr(0, config.bind.rfind(':'));
+    return std::make_unique<job_host>(directory, std::uint64_t{options.directory_mib} << 20, has_certificate, bound_host);
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::has_program>;
+template struct covey::expose<peerd::take_program>;
+template struct covey::expose<peerd::takes_ranks>;
+template struct covey::expose<peerd::run_peers>;
+template struct covey::expose<peerd::end_job>;
+template struct covey::expose<peerd::set_job_state>;
+template struct covey::expose<peerd::tell_log>;
+template struct covey::expose<peerd::tell_jobs>;

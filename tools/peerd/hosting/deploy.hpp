@@ -1,0 +1,87 @@
+// What a machine does for jobs that were started elsewhere (`peerd up --deploy`), and how it is asked to.
+#pragma once
+
+#include <peerd/bundles/program_store.hpp>
+#include <peerd/common/options.hpp>
+#include <peerd/launch/happening.hpp>
+
+#include <covey/call/context.hpp>
+#include <covey/peer_config.hpp>
+#include <covey/task/stream.hpp>
+#include <covey/task/task.hpp>
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+// ---- what travels
+
+/// Peers of a job, to be started on one machine.
+struct job_order {
+    std::string job;                       ///< its id, 8 hex digits
+    std::string program;                   ///< the SHA-256 of its file
+    std::vector<std::string> argv;         ///< as it was started where the job began
+    std::vector<std::string> environment;  ///< "NAME=value"
+    std::string key;                       ///< of the job's own mesh, as a key file has it; empty for ranks
+    std::string bind;                      ///< the address that they listen at, of this machine
+    std::string by;                        ///< who started the job, for people
+    std::uint32_t first = 0;               ///< the number of the first one
+    std::uint32_t count = 0;
+    std::uint32_t peers = 0;    ///< of the whole job
+    std::uint32_t threads = 0;  ///< of each; 0: the machine's are shared out
+};
+
+enum class job_state : std::uint8_t {
+    running,
+    main_stopped,  ///< the workers run, but their timeouts wait
+    suspended,     ///< the workers and the launcher are stopped
+};
+
+/// What a machine knows of a job.
+struct job_part {
+    std::string job;
+    std::string program;  ///< its name, without its arguments, which may hold secrets
+    std::string by;
+    std::int64_t since = 0;  ///< seconds since 1970
+    std::uint32_t peers = 0;
+    std::vector<std::uint32_t> here;  ///< the numbers of those that run here; none: it has ended here
+};
+
+// ---- what a machine is asked; all but tell_jobs by those who may start programs. They throw std::runtime_error, with the cure.
+
+covey::task<bool> has_program(covey::context& ctx, std::string hash);
+/// `pieces`: the bytes of the program, so many.
+covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces);
+/// Returns false if the daemon is shutting down. Daemons that lack this function would take ranks for peers.
+bool takes_ranks(covey::context& ctx);
+/// Starts them, and tells what happens to them until the last has ended. When nobody reads that any more, because who did has gone, they are ended.
+covey::stream<happening> run_peers(covey::context& ctx, job_order order);
+/// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no
+/// such job here.
+covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, bool now);
+/// Called by the job's launcher. The state with the highest `sequence` counts.
+covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence);
+/// What they printed last, and with `follow` what they print from now on, until they have ended.
+covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool follow);
+std::vector<job_part> tell_jobs(covey::context& ctx);
+
+/// By this label others know that a member takes programs.
+constexpr const char* deploy_label = "deploy";
+
+// ---- the machine
+
+class job_host;
+
+/// Throws std::runtime_error unless the caller may start programs here.
+void require_deploy_role(const covey::context& ctx);
+
+/// Adds all pieces to the file, and keeps it.
+covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces);
+
+/// Null unless `--deploy` was given. Call it before there are threads. Adds the label. Throws std::runtime_error without a key or a certificate.
+std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::peer_config& config);
+
+}  // namespace peerd

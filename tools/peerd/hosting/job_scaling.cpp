@@ -1,0 +1,86 @@
+#include <peerd/hosting/job_scaling.hpp>
+
+#include <peerd/hosting/drain.hpp>
+
+#include <covey/impl/scaling_file.hpp>
+
+#include <algorithm>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+using covey::detail::scaling_file;
+
+struct hosted_scaling {
+    struct entry {
+        std::string main_of;  ///< empty: only workers run here
+        std::weak_ptr<job_scaling> file;
+    };
+    std::mutex mutex;
+    std::vector<entry> all;
+};
+
+hosted_scaling& hosted_scaling_files() {
+    static hosted_scaling files;
+    return files;
+}
+
+}  // namespace
+
+job_scaling::job_scaling()
+    : m_file(secret_file("", secret::of_one_child)), m_path("/proc/" + std::to_string(getpid()) + "/fd/" + std::to_string(m_file.get())) {}
+
+std::string job_scaling::variable() const { return std::string(scaling_file::variable) + "=" + m_path; }
+
+std::optional<covey::job_demand> job_scaling::demand() {
+    const std::lock_guard lock(m_mutex);
+    if (std::optional<covey::job_demand> latest = scaling_file(m_path).read_demand()) m_demand = std::move(latest);
+    return m_demand;
+}
+
+void job_scaling::set_node_types(const std::vector<covey::node_type>& types) {
+    const std::lock_guard lock(m_mutex);
+    scaling_file(m_path).write_node_types(types);
+}
+
+void job_scaling::set_drain_limit(std::chrono::milliseconds limit) {
+    const std::lock_guard lock(m_mutex);
+    scaling_file(m_path).write_drain_ms(static_cast<std::uint32_t>(limit.count()));
+}
+
+std::function<void(program&, std::uint32_t)> job_scaling::launch_step(const std::string& job, bool has_main) {
+    const auto file = std::make_shared<job_scaling>();
+    hosted_scaling& files = hosted_scaling_files();
+    const std::lock_guard lock(files.mutex);
+    std::erase_if(files.all, [](const hosted_scaling::entry& each) { return each.file.expired(); });
+    files.all.push_back({has_main ? job : "", file});
+    return [file](program& process, std::uint32_t) {
+        process.environment.push_back(file->variable());
+        // For a signal that reaches the worker before the daemon.
+        if (value_in(process.environment, covey::detail::drain_timeout_variable)) return;
+        process.environment.push_back(std::string(covey::detail::drain_timeout_variable) + "=" +
+                                      std::to_string(worker_drain_limit().count()) + "ms");
+    };
+}
+
+std::shared_ptr<job_scaling> job_scaling::of_main(const std::string& job) {
+    hosted_scaling& files = hosted_scaling_files();
+    const std::lock_guard lock(files.mutex);
+    const auto at = std::find_if(files.all.rbegin(), files.all.rend(), [&job](const auto& each) { return each.main_of == job; });
+    return at != files.all.rend() ? at->file.lock() : nullptr;
+}
+
+std::vector<std::shared_ptr<job_scaling>> job_scaling::hosted() {
+    hosted_scaling& files = hosted_scaling_files();
+    const std::lock_guard lock(files.mutex);
+    std::vector<std::shared_ptr<job_scaling>> alive;
+    for (const hosted_scaling::entry& each : files.all) {
+        if (std::shared_ptr<job_scaling> file = each.file.lock()) alive.push_back(std::move(file));
+    }
+    return alive;
+}
+
+}  // namespace peerd

@@ -1,0 +1,308 @@
+// The part of job_runner that starts the processes of one attempt, follows them and writes their log.
+#include <peerd/jobs/job_runner.hpp>
+
+#include <peerd/hosting/host_faults.hpp>
+#include <peerd/jobs/job_growth.hpp>
+#include <peerd/records/record_store.hpp>
+
+#include <covey/net/hello.hpp>
+#include <covey/net/key.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <cstdio>
+
+#include <sys/wait.h>
+
+namespace peerd {
+
+namespace {
+
+/// Limits a peer to what the scheduler has given it, whatever the job's own environment says. A rank sees the GPUs of its whole share:
+/// it selects its own by LOCAL_RANK, and NCCL needs the others for direct transfers.
+void grant_resources(program& process, const job_resources& needs, const job_share& share, std::uint32_t number, bool is_rank) {
+    std::string gpus;
+    const std::size_t first = is_rank ? 0 : std::size_t{number - share.first} * needs.gpus;
+    for (std::size_t i = 0; i < (is_rank ? share.gpus.size() : needs.gpus); ++i)
+        gpus.append(i == 0 ? "" : ",").append(share.gpus.at(first + i));
+    const auto set = [&process](const std::string& name, const std::string& value) { process.environment.push_back(name + "=" + value); };
+    process.gpus = gpus;
+    set("COVEY_GPUS", std::to_string(needs.gpus));
+    if (needs.memory_mib != 0) set("COVEY_MEMORY_MIB", std::to_string(needs.memory_mib));
+    std::string custom;
+    for (const auto& [name, count] : needs.custom)
+        custom.append(custom.empty() ? "" : ",").append(name).append("=").append(std::to_string(count));
+    if (!custom.empty()) set("COVEY_RESOURCES", custom);
+}
+
+std::chrono::milliseconds as_limit(std::uint64_t seconds) { return std::chrono::seconds(std::min<std::uint64_t>(seconds, UINT32_MAX)); }
+
+std::string own_log_line(const std::string& text) { return "peerd: " + covey::net::printable(text, attempt_reason_bytes_max) + "\n"; }
+
+std::string crash_line(const std::string& encoded) {
+    crash_report crash;
+    covey::wire::decode_into(covey::as_bytes_view(encoded), crash);
+    return own_log_line("this process was ended by " + describe_crash(crash));
+}
+
+}  // namespace
+
+job_order job_runner::order_of(const attempt& each) const {
+    const job_assignment& assignment = each.assignment;
+    const job_spec& spec = assignment.spec;
+    const std::string token = std::to_string(assignment.token);
+    job_order order;
+    order.job = spec.id;
+    order.program = spec.program;
+    order.argv = spec.argv;
+    order.environment.push_back(std::string(max_restarts_variable) + "=32");
+    order.environment.insert(order.environment.end(), {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + spec.id, "COVEY_JOB_TOKEN=" + token,
+                                                       "COVEY_JOB_STORAGE=" + m_setup.storage});
+    // A daemon of an earlier version keeps only the setting when it resumes a job.
+    if (spec.settings.history.instance) order.environment.push_back(instance_variable + ("=" + *spec.settings.history.instance));
+    order.environment.insert(order.environment.end(), spec.environment.begin(), spec.environment.end());
+    if (each.policy.runs_ranks) {
+        if (!each.has_main()) add_rendezvous(order.environment, assignment.main_address);
+    } else {
+        if (!each.has_main()) order.environment.push_back("COVEY_JOIN=" + assignment.main_address);
+        order.key = each.has_main() ? covey::net::cluster_key::generate().to_text() : assignment.key;
+    }
+    order.bind = m_setup.address + ":0";
+    order.by = spec.by;
+    order.first = assignment.share.first;
+    order.count = assignment.share.count;
+    order.peers = spec.peers;
+    order.threads = spec.needs.cpus;
+    return order;
+}
+
+/// Blocks.
+job_log_writer& job_runner::log_of(attempt& each) const {
+    check_job_id(each.report.id);
+    const log_start start{each.assignment.spec.settings.history.first_log_segment(), each.assignment.token, each.has_main()};
+    return each.log ? *each.log : each.log.emplace(m_setup.log_directory, each.report.id, start);
+}
+
+/// Blocks. Takes the text of output.
+void job_runner::write_to_log(attempt& each, happening& what) const {
+    job_log_writer& log = log_of(each);
+    const std::int64_t now = wall_clock_ms();
+    if (each.policy.is_replica && what.peer == 0) {
+        constexpr std::size_t max_error_bytes = 1000;
+        std::unique_lock lock(m_mutex);
+        if (what.kind == happening::what::error_output) each.last_errors += what.text;
+        each.last_errors.erase(0, each.last_errors.size() - std::min(each.last_errors.size(), max_error_bytes));
+        if (what.kind == happening::what::ended) {
+            const std::string line = each.last_line.empty() ? "the program ended with " + what.text : each.last_line;
+            lock.unlock();
+            log.end_lines(0, now);
+            log.append({now, 0, true, own_log_line(line)});
+        }
+    }
+    if (what.kind == happening::what::output || what.kind == happening::what::error_output)
+        return log.append({now, what.peer, what.kind == happening::what::error_output, std::move(what.text)});
+    if (what.kind == happening::what::rank_failed) {
+        log.end_lines(what.peer, now);
+        log.append({now, what.peer, true,
+                    own_log_line("rank " + std::to_string(what.peer) + " ended with " + rank_failure::decode(what.text).how)});
+    }
+    if (what.kind != happening::what::ended && what.kind != happening::what::crashed && what.kind != happening::what::failed) return;
+    log.end_lines(what.peer, now);
+    if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
+    if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
+    if (each.policy.runs_ranks) return;  // `save_log` ends the log
+    const bool has_lacked_memory = what.kind == happening::what::ended && each.processes->has_main_lacked_memory();
+    if (has_lacked_memory && what.peer == 0 && !each.policy.is_replica)
+        log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
+    if (what.kind == happening::what::ended && what.peer == 0) log.finish(what.status != 0);
+    if (what.kind == happening::what::failed) log.finish(false);
+}
+
+covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
+    const auto append = [&] { log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)}); };
+    try {
+        co_await covey::blocking(append);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+}
+
+/// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
+covey::task<void> job_runner::save_log(attempt& each) {
+    const auto sync = [&each]() -> std::optional<std::uint64_t> {
+        if (!each.log) return std::nullopt;
+        each.log->finish(each.policy.runs_ranks && each.processes && !each.processes->has_succeeded());
+        return each.log->sync();
+    };
+    try {
+        const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
+        if (first && each.policy.is_scheduled) co_await m_setup.copy_log(each.report.id, *first);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+    const std::lock_guard lock(m_mutex);
+    if (each.stage != attempt_stage::saving_log) co_return;
+    each.stage = attempt_stage::running;
+    m_setup.on_change();
+}
+
+covey::task<void> job_runner::launch(attempt& each) {
+    const job_spec& spec = each.assignment.spec;
+    check_job_id(spec.id);
+    job_order order = order_of(each);
+    launch_options options;
+    options.runs_ranks = each.policy.runs_ranks;
+    options.has_main = each.has_main() && !options.runs_ranks;
+    options.limits = {spec.needs.cpus, spec.needs.memory_mib};
+    options.token = each.assignment.token;
+    if (spec.settings.stop_grace_s) options.stop_grace = as_limit(*spec.settings.stop_grace_s);
+    const auto grant = [needs = spec.needs, share = each.assignment.share, is_rank = options.runs_ranks](
+                           program& process, std::uint32_t number) { grant_resources(process, needs, share, number, is_rank); };
+    if (each.policy.is_scheduled) options.adjustments.emplace_back(grant);
+    co_await m_setup.prepare(spec, order, options);
+    if (const auto& left = spec.settings.history.left_storage; left && each.has_main()) {
+        std::string warning = "warning: the last start used the default storage of daemon " + *left + ". Unless " + m_setup.identity.name +
+                              " now has that folder, its durable steps will RUN AGAIN; give all daemons the same --storage";
+        co_await add_to_log(each, std::move(warning));
+    }
+    const std::lock_guard lock(m_mutex);
+    if (steady_ms() >= m_lease_end) expire();
+    if (each.is_over()) co_return;
+    if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
+    std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
+                 order.peers, covey::net::printable(spec.argv[0], 200).c_str());
+    if (spec.settings.time_limit_s && each.policy.is_essential) each.time_limit_end = steady_ms() + as_limit(*spec.settings.time_limit_s);
+    std::shared_ptr<job_companion> companion = std::move(options.companion);
+    each.processes = m_host.start(std::move(order), std::move(options));
+    each.stage = attempt_stage::running;
+    if (companion) companion->start(each.processes);
+    each.companion = std::move(companion);
+}
+
+void job_runner::note(attempt& each, const happening& what) {
+    const std::lock_guard lock(m_mutex);
+    if (what.kind == happening::what::failed) {
+        each.stage = attempt_stage::saving_log;
+        settle_failed_start(each, what.status != 0 ? what.status : 1, what.text, each.has_main() && what.peer != 0,
+                            each.processes->has_host_fault());
+    } else if (what.kind == happening::what::rank_failed) {
+        const rank_failure failure = rank_failure::decode(what.text);
+        note_rank_failure(each, exit_code_of(what.status),
+                          "rank " + std::to_string(what.peer) + " on " + m_setup.identity.name + " ended with " + failure.how,
+                          failure.at_us);
+    } else if (what.kind == happening::what::ended && what.peer == 0 && !each.policy.runs_ranks) {
+        each.stage = attempt_stage::saving_log;
+        settle(each, attempt_outcome::exited, exit_code_of(what.status), what.text);
+    } else if (what.kind == happening::what::listening) {
+        each.report.main_address = what.text;
+        m_setup.on_change();
+    }
+}
+
+covey::task<void> job_runner::follow(attempt& each) {
+    hosted_job& processes = *each.processes;
+    const auto drain = [&] {
+        log_of(each);
+        // Only this task changes the stage of an attempt that has processes.
+        for (std::optional<happening> next; each.stage != attempt_stage::saving_log && (next = processes.next());) {
+            m_host.has_read();
+            if (each.companion && next->kind == happening::what::ended && next->peer == 0 && !each.policy.runs_ranks) {
+                const std::lock_guard lock(m_mutex);
+                each.time_limit_end = std::chrono::milliseconds::max();
+                each.main_end = next;
+                continue;
+            }
+            write_to_log(each, *next);
+            note(each, *next);
+        }
+        if (each.companion) log_for_companion(each);
+    };
+    for (;;) {
+        co_await covey::blocking(drain);
+        if (each.stage == attempt_stage::saving_log) {
+            co_await save_log(each);
+            continue;
+        }
+        if (processes.has_ended()) co_return;
+        co_await processes.changed().wait();
+    }
+}
+
+/// Blocks.
+void job_runner::log_for_companion(attempt& each) const {
+    for (const std::string& line : each.companion->take_log_lines()) {
+        log_of(each).end_lines(each.assignment.share.first, wall_clock_ms());
+        log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
+    }
+}
+
+covey::task<void> job_runner::finish_companion(attempt& each) {
+    m_host.end(*each.processes, true, true);  // they have ended, unless following them has failed
+    const std::string failure = co_await each.companion->finish();
+    if (each.policy.runs_ranks && !failure.empty()) {
+        const std::lock_guard lock(m_mutex);
+        note_rank_failure(each, 1, "on " + m_setup.identity.name + ": " + failure, INT64_MAX - 1);
+    }
+    std::optional<happening>& ended = each.main_end;
+    if (ended && !failure.empty()) {
+        ended->text = ended->status == 0 ? failure : ended->text + "; " + failure;
+        if (ended->status == 0) ended->status = W_EXITCODE(1, 0);
+    }
+    const auto write = [&] {
+        log_for_companion(each);
+        if (ended) write_to_log(each, *ended);
+    };
+    try {
+        co_await covey::blocking(write);
+    } catch (const std::exception&) {
+        // The job does not depend on its log.
+    }
+    if (ended) note(each, *ended);
+    each.companion.reset();
+}
+
+covey::task<void> job_runner::run(std::shared_ptr<attempt> each) {
+    bool is_lost = false, is_fault_of_host = false;
+    std::string failure;
+    int exit_code = 1;
+    try {
+        co_await launch(*each);
+        if (each->processes) co_await follow(*each);
+    } catch (const start_failure& e) {
+        failure = e.what;
+        exit_code = e.exit_code;
+        is_fault_of_host = is_host_fault(e.error);
+    } catch (const covey::error& e) {
+        failure = e.what();
+        is_lost = e.code() == covey::errc::unreachable;
+    } catch (const std::exception& e) {
+        failure = e.what();
+        is_fault_of_host = is_host_fault(e);
+    }
+    // Storage reports a full disk as any other failure.
+    if (!failure.empty() && !is_lost && !is_fault_of_host) co_await check_disks();
+    if (each->policy.runs_ranks) {
+        const std::lock_guard lock(m_mutex);
+        each->time_limit_end = std::chrono::milliseconds::max();
+    }
+    if (each->companion) co_await finish_companion(*each);
+    if (!failure.empty() && !is_lost) {
+        std::string line = "cannot start: " + failure;
+        co_await add_to_log(*each, std::move(line));
+    }
+    co_await save_log(*each);
+    each->log.reset();
+    const std::lock_guard lock(m_mutex);
+    if (is_lost) {
+        if (!each->policy.is_essential) each->wish = attempt_wish::drop;
+        settle(*each, attempt_outcome::lost, exit_code, failure);
+    } else if (!failure.empty()) {
+        settle_failed_start(*each, exit_code, failure, each->has_main() && each->processes != nullptr, is_fault_of_host);
+    }
+    if (!failure.empty()) end(*each, true);
+    if (each->policy.runs_ranks) settle_ranks(*each);
+    if (is_extra_share(each->assignment.spec, each->assignment.share)) settle(*each, attempt_outcome::exited, 0, "");
+    each->mark_over();
+    m_setup.on_change();
+}
+
+}  // namespace peerd

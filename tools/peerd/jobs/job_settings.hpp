@@ -1,0 +1,115 @@
+// The options and the history of a job that came after the first format of its record.
+//
+// Records and calls have them as a map of strings, the extras, which daemons of every version pass on.
+#pragma once
+
+#include <peerd/launch/ranks.hpp>
+
+#include <covey/call/demand.hpp>
+#include <covey/wire/codec.hpp>
+#include <covey/wire/schema.hpp>
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+using job_extras = std::map<std::string, std::string>;
+using setting = std::optional<std::uint64_t>;
+
+struct job_resources {
+    std::uint32_t cpus = 0;
+    std::uint32_t gpus = 0;
+    std::uint32_t memory_mib = 0;
+    std::map<std::string, std::uint32_t> custom;
+};
+
+struct job_usage {
+    double node_seconds = 0;
+    double cost = 0;  ///< in the currency of the daemons' prices
+
+    friend bool operator==(const job_usage&, const job_usage&) = default;
+};
+
+struct usage_meter {
+    job_usage total;
+    std::int64_t at_ms = 0;  ///< since 1970
+    job_usage per_second;
+};
+
+struct replica_settings {
+    setting version, build, rollout;  ///< identify those of its app
+    setting ready_limit_s, health_timeout_s, drain_timeout_s;
+    std::optional<std::string> health_path;  ///< nothing: the implicit check; empty: it need only listen
+    setting avoided_daemon;                  ///< it gets that only if no other fits
+    bool is_local = false;
+    bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
+};
+
+/// What a resumed job keeps.
+struct job_history {
+    /// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. Earlier versions set none.
+    std::optional<std::string> instance;
+    std::optional<std::string> storage;          ///< the --storage of the first start that had one
+    std::optional<std::string> left_storage;     ///< the name of the daemon whose default storage the latest start has left behind
+    std::map<std::string, std::string> daemons;  ///< the names of those of earlier starts and of workers that have left, by decimal id
+    std::optional<usage_meter> usage;
+
+    /// Returns the number of the instance, or 0.
+    std::uint64_t first_log_segment() const { return std::strtoull(instance.value_or("").c_str(), nullptr, 10); }
+};
+
+/// What the scheduler keeps between its decisions.
+struct job_progress {
+    setting refusals;                                      ///< starts in a row
+    std::map<std::uint64_t, std::uint64_t> refused_at_ms;  ///< by daemon
+    std::optional<std::string> withdrawn;                  ///< why a running job is ended in order to start again
+    std::optional<std::string> first_failure;              ///< of its ranks
+    /// The shares of ranks that have succeeded, which their daemons may forget, by their first rank. The value is the rendezvous address,
+    /// for shares that start after rank 0 has ended.
+    std::map<std::uint64_t, std::string> finished_shares;
+    std::optional<std::uint32_t> peak_peers, failed_workers;    ///< of a job that grows
+    std::map<std::uint64_t, job_resources> extra_workers;       ///< what each has reserved, by its number
+    std::optional<std::vector<covey::node_type>> growth_types;  ///< only in assignments: where the job could get an extra worker
+};
+
+struct job_settings {
+    std::optional<rank_range> ranks;
+    setting max_peers, time_limit_s, stop_grace_s;
+    setting commit_every_s;                      ///< 0: only at the end
+    std::map<std::string, std::string> volumes;  ///< their names, by normalized path
+    std::vector<std::string> secrets;
+    setting setbacks;  ///< how often its schedule has followed a clock that was set back
+    replica_settings replica;
+    job_history history;
+    job_progress progress;
+    job_extras unknown;  ///< of newer versions, or damaged: that must not stop the scheduler
+};
+
+job_extras encode_settings(const job_settings& settings);
+job_settings decode_settings(job_extras extras);
+
+}  // namespace peerd
+
+template <>
+struct covey::wire::layout<peerd::job_settings> {
+    using parts = type_list<peerd::job_extras>;
+
+    template <class Out>
+    static void save(Out& out, const peerd::job_settings& settings) {
+        out(peerd::encode_settings(settings));
+    }
+    template <class In>
+    static void load(In& in, peerd::job_settings& settings) {
+        peerd::job_extras extras;
+        in(extras);
+        settings = peerd::decode_settings(std::move(extras));
+    }
+};
+
+/// Other versions must see the type that they know.
+template <>
+struct covey::wire::detail::schema_of<peerd::job_settings> : schema_of<peerd::job_extras> {};
