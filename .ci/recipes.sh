@@ -79,19 +79,22 @@ long_simulations() {
 }
 
 mixed_releases() {
-    local release=b5e6f32
-    local copy=$top/build/releases/$release
-    local old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
+    local release copy old
     need_to_build
     need_to_test
-    need git "has the sources of the last release" have git
+    need git "has the sources of earlier releases" have git
     install_missing
-    if [[ ! -x $old ]]; then
-        mkdir -p "$copy" && git archive "$release" | tar -x -C "$copy" || return
-        (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd) || return
-    fi
-    configure release && build release peerd &&
-        PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old"
+    configure release && build release peerd || return
+    for release in b5e6f32 ecad3f18; do
+        copy=$top/build/releases/$release
+        old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
+        if [[ ! -x $old ]]; then
+            mkdir -p "$copy" && git archive "$release" | tar -x -C "$copy" || return
+            (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd) || return
+        fi
+        PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old" || return
+        [[ -z ${COVEY_OLD_PEERD:-} ]] || break
+    done
 }
 
 soak() {

@@ -27,6 +27,8 @@ endforeach()
 if(COVEY_BUILD_TOOLS)
   add_dependencies(peerd peerd-run)  # so that a build of the target peerd can be installed
   install(TARGETS peerd peerd-run RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd)
+  install(TARGETS peerd-sandbox RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd OPTIONAL)
+  install(FILES tools/deploy/bwrap.apparmor DESTINATION ${CMAKE_INSTALL_DATADIR}/covey COMPONENT peerd)
   install(FILES tools/deploy/peerd.service DESTINATION lib/systemd/system COMPONENT peerd)
   # Where shells look for what the Tab key completes.
   install(FILES tools/peerd/cli/completion/peerd.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME peerd COMPONENT peerd)

@@ -1,4 +1,4 @@
-# Gives a project that includes covey the targets `peerd` and `peerd-run`. Each is built only on request:
+# Gives a project that includes covey the targets `peerd`, `peerd-run` and `peerd-sandbox`. Each is built only on request:
 #   cmake --build DIR --target peerd-run
 include(peerd_dependencies)
 if(covey_peerd_missing)
@@ -11,5 +11,5 @@ if(covey_peerd_missing)
 endif()
 add_subdirectory(tools EXCLUDE_FROM_ALL)
 if(NOT CMAKE_RUNTIME_OUTPUT_DIRECTORY)
-  set_target_properties(peerd PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
+  set_target_properties(peerd peerd-sandbox PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 endif()

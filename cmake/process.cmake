@@ -50,4 +50,5 @@ if(TARGET nlohmann_json::nlohmann_json)
   target_link_libraries(covey_process_images PRIVATE nlohmann_json::nlohmann_json)
 endif()
 # Lets peerd drop the functions that it does not use.
-set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:-ffunction-sections>)
+set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_images.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_launching.cpp
+  APPEND PROPERTY COMPILE_OPTIONS $<$<CONFIG:Release>:-ffunction-sections> $<$<AND:$<CONFIG:Release>,$<CXX_COMPILER_ID:Clang>>:-Oz>)

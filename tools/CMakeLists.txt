@@ -96,6 +96,13 @@ endif()
 covey_own_target(peerd)
 set_property(GLOBAL APPEND PROPERTY covey_programs peerd)
 
+# The work of `peerd sandbox`.
+add_executable(peerd-sandbox peerd/cli/peerd-sandbox/main.cpp)
+target_link_libraries(peerd-sandbox PRIVATE covey::compiled covey::process)
+target_compile_options(peerd-sandbox PRIVATE $<$<CONFIG:Release>:-Os>)
+covey_own_target(peerd-sandbox)
+set_property(GLOBAL APPEND PROPERTY covey_programs peerd-sandbox)
+
 # The dashboard's page and the scripts for shells become part of the program. cmake/install.cmake installs the scripts as well.
 set(embedded "#include <peerd/cli/embedded_files.hpp>\n")
 foreach(file dashboard.html completion/peerd.bash completion/peerd.zsh completion/peerd.fish)

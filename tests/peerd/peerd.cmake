@@ -37,7 +37,7 @@ endfunction()
 # ---- Bundles, schedules, secrets and apps
 
 set(job_folders launch common bundles hosting remote records jobs)
-covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp bundles/bundles.cpp bundles/program_store.cpp FOLDERS ${job_folders} relay apps)
+covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp bundles/*.cpp FOLDERS ${job_folders} relay apps)
 target_link_libraries(test_apps PRIVATE httplib::httplib)
 
 # apps_probe finds its library in "private libs" next to itself, through DT_RPATH with an absolute entry, as conda's programs do.
@@ -63,7 +63,8 @@ endif()
 
 if(has_sqlite)
   covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
-  covey_add_peerd_test(test_scheduler sim SOURCES jobs/formats.cpp jobs/logs.cpp jobs/scheduler.cpp jobs/simulation.cpp FOLDERS ${job_folders})
+  covey_add_peerd_test(test_scheduler sim SOURCES jobs/formats.cpp jobs/logs.cpp jobs/rank_spread.cpp jobs/scheduler.cpp jobs/simulation.cpp
+    FOLDERS ${job_folders})
   covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
   covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
   if(TARGET nightly)

@@ -223,7 +223,9 @@ TEST_CASE("a command runs in an image") {
     busybox.folder().write("data/in", "shared");
     output_of(inside("cp in out").share(busybox.folder().file("data"), "/etc/new/data").directory("/etc/new/data"));
     CHECK(covey_test::read_file(busybox.folder().file("data/out")) == "shared");
-    CHECK_THAT(attempt(inside("touch /lost")).errors, Contains("Read-only"));
+    const bool has_layer = attempt(shell("bwrap --ro-bind / / --overlay-src /etc --tmp-overlay /etc touch /etc/covey-layer")).status.ok();
+    CHECK(attempt(inside("touch /lost")).status.ok() == has_layer);
+    CHECK(attempt(inside("test ! -e /lost && touch $HOME/file $TMPDIR/file && whoami")).status.ok());
     CHECK(attempt(inside("kill -USR1 $$")).status.signal == SIGUSR1);
     CHECK_THROWS_WITH(attempt(command("cmake").in(busybox.image())), Contains("no such program"));
     CHECK_THROWS_WITH(attempt(inside("true").share("/covey-missing")), Contains("cannot share"));

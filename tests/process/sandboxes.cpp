@@ -67,6 +67,13 @@ TEST_CASE("a sandbox runs commands and keeps its files") {
     CHECK_THROWS_WITH(self.run(box.run(command("missing"))), Contains("no such program"));
     CHECK_THROWS_AS(self.run(box.run(command("true").output(covey::output_mode::inherit))), covey::error);
 
+    CHECK(on.output_of(box, "whoami") == "sandbox\n");
+    on.output_of(box, "(until [ -e go ]; do sleep 0.1; done; seq 100000 && touch printed) &");
+    CHECK(eventually([&] { return on.attempt(box, "touch go; test -e printed").status.ok(); }));
+    fs::create_directories(busybox.folder().file("project/empty"));
+    self.run(box.upload(busybox.folder().file("project"), "project"));
+    CHECK(on.attempt(box, "touch project/empty/file").status.ok());
+
     const sleeper background, marked;
     on.output_of(box, background.line() + " &");
     self.run(cancel_when_running(box.run(shell(marked.family()).grace(0s)), &marked, 3));

@@ -62,7 +62,7 @@ public:
     task<void> write_file(const std::string& path, std::string contents, bool is_executable = false) const;
     /// Returns the contents of a regular file of at most `max_bytes`.
     task<std::string> read_file(const std::string& path, std::uint64_t max_bytes = 64 << 20) const;
-    /// Copies a file of this host, or the files below a folder, to `path`. It refuses symbolic links in a folder.
+    /// Copies a file of this host, or all below a folder, to `path`. It refuses symbolic links in a folder.
     task<void> upload(std::string local_path, std::string path) const;
     /// Copies a regular file of at most `max_bytes` to this host. `local_path` is replaced only by a complete copy.
     task<void> download(std::string path, std::string local_path, std::uint64_t max_bytes = 1 << 30) const;

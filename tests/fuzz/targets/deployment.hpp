@@ -1,9 +1,10 @@
-// What peerd parses for deployments: cron expressions, ELF files, manifests and records. Each input is tried as all.
+// What peerd parses for deployments: cron expressions, ELF files, .gitignore, manifests and records. Each input is tried as all.
 #pragma once
 
 #include <peerd/apps/cron.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/bundles/bundle.hpp>
+#include <peerd/bundles/ignore_rules.hpp>
 #include <peerd/bundles/libraries.hpp>
 
 #include <fuzz/targets/support.hpp>
@@ -38,6 +39,15 @@ inline void check_elf(std::string_view text) {
     require(tag == 0 || tag + 16 <= text.size(), "a tag is outside the file");
 }
 
+inline void check_ignore_rules(std::string_view text) {
+    const std::string_view path = text.substr(text.rfind('\n') + 1, 200);
+    peerd::ignore_rules rules;
+    rules.add_lines(text);
+    require(!rules.is_ignored(path, false) || rules.is_ignored(path, true), "a pattern matches a file, but not a folder");
+    rules.add_lines("!*");
+    require(rules.is_ignored(path, false) == false, "the last line does not decide");
+}
+
 inline void check_records(std::string_view text) {
     if (text.starts_with("covey-app")) require(!peerd::decode_app_definition(text).versions.empty(), "an app has no build");
     if (text.starts_with("covey-rollout")) require(!peerd::decode_rollout(text).app.versions.empty(), "a rollout has no build");
@@ -46,7 +56,7 @@ inline void check_records(std::string_view text) {
 }
 
 inline void deployment(bytes_view bytes) {
-    for (const auto check : {check_cron, check_manifest, check_elf, check_records}) {
+    for (const auto check : {check_cron, check_manifest, check_elf, check_ignore_rules, check_records}) {
         try {
             check({reinterpret_cast<const char*>(bytes.data()), bytes.size()});
         } catch (const std::runtime_error&) {

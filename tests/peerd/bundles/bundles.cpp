@@ -29,6 +29,7 @@ struct bundle_host {
         what.argv = {"sh", "-c", script};
         what.environment = environment;
         folder.apply(what);
+        peerd::use_scratch(what, scratch);
         peerd::launch how = peerd::launch_of(what);
         if (!how.file.empty()) how.argv[0] = how.file;
         covey_test::process child(words{"/usr/bin/env", "-iC", how.directory.empty() ? "/" : how.directory} +
@@ -38,6 +39,7 @@ struct bundle_host {
     }
 
     temporary_directory files;
+    peerd::scratch_folder scratch = peerd::launching::make_temporary_folder();
     peerd::program_store store{files.file("cache"), 1u << 30};
 };
 
@@ -81,8 +83,7 @@ TEST_CASE("the parts that a library loads with dlopen are shipped with it") {
     fs::create_symlink(host.files.write("mkl/" + name, library), host.files.file("libblas.so.3"));
     peerd::bundle_options options;
     options.libraries = {host.files.file("libblas.so.3")};
-    CHECK(host.run(options, R"(cd "${LD_LIBRARY_PATH%%:*}"; echo lib[bimo]*)") ==
-          "libblas.so.3 libiomp5.so libmkl_avx2.so.3 libmkl_rt.so.3\n");
+    CHECK(host.run(options, R"(cd "${0%/*}/../lib"; echo lib[bimo]*)") == "libblas.so.3 libiomp5.so libmkl_avx2.so.3 libmkl_rt.so.3\n");
 }
 
 TEST_CASE("each job gets its own copy of the shipped files") {
@@ -186,10 +187,10 @@ TEST_CASE("a program runs in an OCI image with whiteouts, and in a root file sys
     peerd::bundle_options options;
     options.files = {files.write("note", "")};
     options.image = layout;
-    const std::string script = "echo /opt/* /srv/* * $FROM_IMAGE; { echo > /opt/kept; } 2> /dev/null || echo read-only";
-    CHECK(host.run(options, script) == "/opt/kept /srv/new note yes\nread-only\n");
+    const std::string script = "echo /opt/* /srv/* * $FROM_IMAGE; { echo > /opt/lost; } 2> /dev/null";
+    for (int i = 0; i < 2; ++i) CHECK(host.run(options, script) == "/opt/kept /srv/new note yes\n");
     options.image = files.file("lower");
-    CHECK(host.run(options, script) == "/opt/gone /opt/kept /srv/old note\nread-only\n");
+    CHECK(host.run(options, script) == "/opt/gone /opt/kept /srv/old note\n");
     CHECK(peerd::collect_bundle("/bin/sh", options).hash == peerd::collect_bundle("/bin/sh", options).hash);
     options.image = files.write("not-an-archive", std::string(2000, 'x'));
     CHECK_THROWS_WITH(host.run(options, script), Contains("cannot unpack the image"));

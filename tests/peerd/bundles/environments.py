@@ -41,6 +41,17 @@ def make_root(root, *programs):
     copy_libraries(root, *(shutil.copy(str(shutil.which(name)), f"{root}/bin/{name}") for name in programs))
 
 
+def make_python_root(root):
+    """Makes a root file system with a shell, and Debian's Python and pip."""
+    make_root(root, "sh")
+    standard = Path("/usr/lib", Path("/usr/bin/python3").resolve().name)
+    for folder in (standard, Path("/usr/lib/python3/dist-packages/pip")):
+        shutil.copytree(folder, f"{root}{folder}", ignore=shutil.ignore_patterns("test", "*.a"), ignore_dangling_symlinks=True)
+    Path(root, "usr/bin").mkdir()
+    shutil.copy("/usr/bin/python3", f"{root}/usr/bin/python3")
+    copy_libraries(root, "/usr/bin/python3", *standard.glob("lib-dynload/*.so"))
+
+
 def need(*programs):
     for name in programs:
         if not shutil.which(name):
@@ -395,11 +406,8 @@ def pip_in_image():
     options = ["--image", "root", "--pip", "requirements.txt"]
     assert "the image has no python3" in refused(*options, "upper")
 
-    for folder in (standard.parent, Path("/usr/lib/python3/dist-packages/pip")):
-        shutil.copytree(folder, f"root{folder}", ignore=shutil.ignore_patterns("test", "*.a"), ignore_dangling_symlinks=True)
-    Path("root/usr/bin").mkdir()
-    shutil.copy("/usr/bin/python3", "root/usr/bin/python3")
-    copy_libraries("root", "/usr/bin/python3", *standard.parent.glob("lib-dynload/*.so"))
+    shutil.rmtree("root")
+    make_python_root("root")
     make_wheel(".", "lower", "of the image")
     with zipfile.ZipFile("lower-1-py3-none-any.whl") as wheel:
         wheel.extractall("root/usr/lib/python3/dist-packages")

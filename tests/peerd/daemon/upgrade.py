@@ -3,11 +3,13 @@
 import json
 import os
 import sys
+from pathlib import Path
 
 from app_clients import Load, addresses, deploy, settled
 from harness import PEERD, Process, peerd, run_case, until
 
 OLD = os.path.abspath(sys.argv[1])
+HAS_RANKS = "--ranks" in peerd("submit", "--help", program=OLD)  # and replicas
 
 
 def start(program, name, *options):
@@ -34,6 +36,9 @@ def use_everything(program, daemon, target):
     wait_for_voters(program)
     run("secret", "set", "TOKEN", stdin=daemon.address)
     assert daemon.address in run("submit", "--where", f"name={target}", "--secret", "TOKEN", "sh", "-c", "echo $TOKEN")
+    script = Path(f"script-{daemon.address}.py")
+    script.write_text("print('a script')")
+    assert run("submit", "--where", f"name={target}", "--files", str(script), "python3", str(script)) == "a script\n"
     job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 600").strip()
     until(lambda: run("logs", job), lambda text: "started" in text)
     assert job in run("top")
@@ -55,8 +60,12 @@ def upgrade():
     use_everything(OLD, new, "b")
     use_everything(PEERD, old, "b")
     for daemon in (old, new):
-        assert "too old for --ranks" in peerd("submit", "--address", daemon.address, "--ranks", "2", "true", code=1)
-    assert peerd("run", "--address", old.address, "--ranks", "1:3", "printenv", "WORLD_SIZE") == "1\n"
+        ranks = ["submit", "--address", daemon.address, "--ranks", "2"]
+        assert "too old for --ranks" in peerd(*ranks, "--ranks-per-host", "1", "true", code=1)
+        if not HAS_RANKS:
+            assert "too old for --ranks" in peerd(*ranks, "true", code=1)
+    sizes = peerd("run", "--address", old.address, "--ranks", "1:3", "sh", "-c", "[ $RANK != 0 ] || echo $WORLD_SIZE")
+    assert sizes == ("3\n" if HAS_RANKS else "1\n")
 
     # The old leader is drained and upgraded in place. The other old daemon is drained too, once a new one leads.
     peerd("drain", "a")
@@ -75,7 +84,7 @@ def upgrade():
         raise AssertionError("no new daemon became the leader")
     use_everything(OLD, old, "c")
     use_everything(PEERD, upgraded, "c")
-    assert len(json.loads(peerd("ps", "--all", "--json"))) == 9
+    assert len(json.loads(peerd("ps", "--all", "--json"))) == 13
 
 
 def upgrade_app():
@@ -99,7 +108,7 @@ def upgrade_app():
     replace("b", "a")
     until(lambda: json.loads(peerd("app", "list", "--json", program=OLD)), lambda apps: apps[0]["state"] != "down")
     load = Load(port)
-    assert "need a newer peerd" in deploy("replicated", "--min 3", code=1)
+    assert HAS_RANKS or "need a newer peerd" in deploy("replicated", "--min 3", code=1)
     for name in "ac":
         replace(name, "b")
         assert load.texts() == {"current"}

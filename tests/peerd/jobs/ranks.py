@@ -28,7 +28,8 @@ def check_layout(output, counts, start=0):
     for number, (each, (host, local)) in enumerate(zip(ranks, places, strict=True)):
         expected = {"RANK": number, "ROLE_RANK": number, "WORLD_SIZE": len(places), "ROLE_WORLD_SIZE": len(places), "ROLE_NAME": "default",
                     "GROUP_RANK": host, "GROUP_WORLD_SIZE": len(counts), "LOCAL_RANK": local, "LOCAL_WORLD_SIZE": counts[host],
-                    "MASTER_ADDR": "127.0.0.1", "GLOO_SOCKET_IFNAME": "lo", "TORCH_NCCL_ASYNC_ERROR_HANDLING": 1,
+                    "MASTER_ADDR": "127.0.0.1", "GLOO_SOCKET_IFNAME": "lo", "NCCL_SOCKET_IFNAME": "=lo",
+                    "TORCH_NCCL_ASYNC_ERROR_HANDLING": 1,
                     "TORCHELASTIC_RUN_ID": ranks[0]["TORCHELASTIC_RUN_ID"]}
         assert {name: each[name] for name in expected} == {name: str(value) for name, value in expected.items()}
         assert "COVEY_JOIN" not in each and int(each["OMP_NUM_THREADS"]) >= 1
@@ -141,7 +142,7 @@ def across():
     # The host of rank 0, which is also at --address, is killed. Then another shuts down, whose rank exits with 0.
     handler = "import signal; signal.signal(15, lambda *_: os._exit(0)); print('ready'); size == 1 or follow_others()"
     job = Process(PEERD, *run, "1:3", *RANK, handler)
-    wait_for_ranks(job.output, 3)
+    until(job.output, lambda text: text.count("ready") == 3)
     daemons["a"].kill()
     job.expect(r"(a was lost).*; restart 1 of 3")
     until(job.output, lambda text: text.count("ready") == 5)
@@ -169,7 +170,12 @@ def submitted():
     until(lambda: cluster.job("other"), lambda job: job["gpus"] == {"a": ["0"]})
     ranks = check_layout(peerd("submit", "--ranks", "2:16", "--gpus", "1", *RANK), [3, 3, 2])
     assert [each["CUDA_VISIBLE_DEVICES"] for each in ranks] == ["0,1,2"] * 6 + ["1,2"] * 2
-    check_layout(peerd("run", "--address", daemons["a"].address, "--ranks", "4", *RANK), [3, 1])
+    check_layout(peerd("run", "--address", daemons["a"].address, "--ranks", "4", *RANK), [2, 2])
+    check_layout(peerd("submit", "--ranks", "4", "--gpus", "1", *RANK), [2, 2])
+    for command in (["submit", "--gpus", "1"], ["run", "--address", daemons["a"].address]):
+        check_layout(peerd(*command, "--ranks", "2:16", "--ranks-per-host", "2", *RANK), [2, 2, 2])
+        assert "multiple of" in peerd(*command, "--ranks", "3", "--ranks-per-host", "2", "true", code=2)
+    assert "needs 4 daemons" in peerd("run", "--address", daemons["a"].address, "--ranks", "4", "--ranks-per-host", "1", "true", code=1)
     assert "offer 9" in peerd("run", "--address", daemons["a"].address, "--ranks", "10", "true", code=1)
 
     peerd("submit", "-d", "--id", "long", "--ranks", "3", *RANK, "time.sleep(240)")

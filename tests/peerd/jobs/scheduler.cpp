@@ -330,4 +330,19 @@ TEST_CASE_METHOD(scene, "ranks avoid older daemons, and those with GPUs share a 
     CHECK(jobs["a"].shares.at(0).gpus == std::vector<std::string>{"0", "1"});
 }
 
+TEST_CASE_METHOD(scene, "each host gets exactly the ranks that --ranks-per-host names, or the job waits") {
+    for (host_report& host : hosts) host.labels[ranks_label] = "yes";
+    settings.ranks = {2, 4};
+    settings.ranks_per_host = 1;
+    submit("a", 2, 1);
+    CHECK((jobs["a"].spec.peers == 2 && jobs["a"].shares.size() == 2));
+    settings.ranks_per_host = 2;
+    submit("b", 2, 1);
+    CHECK(jobs["b"].reason == "waits for capacity for 2 peers with gpus=1, ranks_per_host=2");
+    settings.ranks = {3, 3};
+    settings.ranks_per_host = 1;
+    submit("c", 3, 1);
+    CHECK(jobs["c"].reason.ends_with("even when idle"));
+}
+
 }  // namespace covey_test_job_scheduler

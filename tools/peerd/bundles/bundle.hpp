@@ -28,6 +28,12 @@ struct bundle_options {
     std::string pip;    ///< a requirements file
     bool rebuilds = false;
     std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
+    std::vector<std::string> excluded;           ///< from `working_directory`, as lines of .gitignore
+    /// The script that the command line names.
+    struct script_file {
+        std::string source;
+        std::string destination;  ///< other files with that name are preferred; empty: it goes among the libraries
+    } script;
 
     bool has_image() const { return !image.empty() || !conda.empty() || !pip.empty(); }
 };
@@ -96,6 +102,8 @@ struct bundle {
 bundle collect_bundle(const std::string& program, const bundle_options& options);
 /// The same for a program of the image, at the path `command`.
 bundle collect_image_bundle(const std::string& command, const bundle_options& options);
+/// The same for the text of a starter_script.
+bundle collect_starter_bundle(const std::string& text, const bundle_options& options);
 
 /// Returns nothing if the file is a plain program. Throws as `decode`.
 std::optional<bundle_manifest> read_manifest(const std::string& path);

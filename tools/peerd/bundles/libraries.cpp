@@ -1,5 +1,6 @@
 #include <peerd/bundles/libraries.hpp>
 
+#include <covey/process/detail/image_files.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
@@ -15,7 +16,6 @@
 #include <elf.h>
 #include <fcntl.h>
 #include <sys/mman.h>
-#include <sys/utsname.h>
 
 namespace peerd {
 
@@ -161,28 +161,20 @@ library_source source_of_library(std::string_view name) {
     return library_source::bundle;
 }
 
-bool host_has_library(const std::string& name) {
-    utsname system{};
-    uname(&system);
-    const std::string multiarch = std::string(system.machine) + "-linux-gnu";
-    const std::filesystem::path directories[] = {"/usr/lib/" + multiarch, "/lib/" + multiarch, "/usr/lib64", "/lib64", "/usr/local/lib"};
-    return std::any_of(std::begin(directories), std::end(directories),
-                       [&](const auto& each) { return access((each / name).c_str(), R_OK) == 0; });
-}
-
 std::map<std::string, std::string> find_libraries(const std::string& program, const std::vector<std::string>& plugins) {
     std::map<std::string, std::string> found;
-    const std::string loader = read_elf(program).interpreter;
+    const bool is_script = program.empty() || covey::detail::images::read_text(program, 2) == "#!";
+    const std::string loader = read_elf(is_script ? "/bin/sh" : program).interpreter;
     if (loader.empty() && !plugins.empty()) throw std::runtime_error("--library needs a dynamically linked program");
     if (loader.empty()) return found;
-    add_loader_list(loader, program, found);
+    if (!is_script) add_loader_list(loader, program, found);
     for (const std::string& plugin : plugins) {
         add_loader_list(loader, plugin, found);
         found.emplace(std::filesystem::path(plugin).filename(), plugin);
         if (const std::string soname = read_elf(plugin).soname; !soname.empty()) found.emplace(soname, plugin);
     }
     const std::map<std::string, std::string> listed = found;
-    add_library_aliases(program, found);
+    if (!is_script) add_library_aliases(program, found);
     for (const auto& [name, path] : listed) add_library_aliases(path, found);
     for (const auto& [name, path] : listed) add_library_parts(path, found);
     return found;

@@ -28,11 +28,9 @@ enum class library_source : std::uint8_t {
     host_if_present,  ///< it loads plugins that must match the host
 };
 library_source source_of_library(std::string_view name);
-/// Returns true if one of the system's library directories has a file of that name.
-bool host_has_library(const std::string& name);
 
 /// Returns the paths of the libraries that the loader finds for `program` and `plugins`, by each name that they are needed under.
-/// Adds the parts that well-known libraries load with dlopen.
+/// Adds the parts that well-known libraries load with dlopen. For a script or an empty `program`, only `plugins` count.
 /// Runs the program's loader, but not the program. Throws std::runtime_error with the loader's message.
 std::map<std::string, std::string> find_libraries(const std::string& program, const std::vector<std::string>& plugins);
 

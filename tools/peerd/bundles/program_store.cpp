@@ -14,6 +14,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -36,6 +37,14 @@ std::string program_store::usual_directory() {
     const std::string cache = covey::detail::images::user_cache_directory();
     if (cache.empty()) throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
     return cache + "/programs";
+}
+
+std::string find_exec_fault(const std::string& directory) {
+    struct statvfs disk{};
+    for (fs::path each = fs::absolute(directory); statvfs(each.c_str(), &disk) != 0 && each != "/";) each = each.parent_path();
+    if ((disk.f_flag & ST_NOEXEC) == 0) return {};
+    return "the program cache " + directory + " is mounted noexec; give peerd up another with --programs DIRECTORY, or under systemd " +
+           "add it to the unit's ExecPaths=";
 }
 
 program_store::program_store(std::string directory, std::uint64_t bytes_max)

@@ -21,6 +21,9 @@ using covey::detail::images::is_hash;
 using covey::detail::images::remove_tree;
 using covey::detail::images::scratch_directory;
 
+/// Returns why no program in that folder can run and what helps, or an empty text. The folder need not exist.
+std::string find_exec_fault(const std::string& directory);
+
 /// A folder that only its owner may enter. A file is hashed before its first use, and again whenever it has been modified. Files with
 /// further hard links are in use and are not evicted. Thread-safe; several processes may share the folder.
 class program_store {

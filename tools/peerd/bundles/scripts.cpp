@@ -1,19 +1,25 @@
 #include <peerd/bundles/scripts.hpp>
 
+#include <peerd/bundles/image.hpp>
 #include <peerd/bundles/local_program.hpp>
-#include <peerd/launch/process.hpp>
+#include <peerd/bundles/starter.hpp>
+#include <peerd/launch/ranks.hpp>
+
+#include <covey/util/tool.hpp>
 
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
-#include <fstream>
 #include <sstream>
-#include <stdexcept>
 
 namespace peerd {
 
 namespace {
 
-bool is_python_name(const std::string& name) {
+namespace fs = std::filesystem;
+
+bool is_python_name(const std::string& path) {
+    const std::string name = path.substr(path.rfind('/') + 1);
     return name.starts_with("python") && name.find_first_not_of("0123456789.t", std::string_view("python").size()) == name.npos;
 }
 
@@ -45,71 +51,145 @@ std::string interpreter_of_script(const std::string& path) {
     return "";
 }
 
-/// Makes sure that the working directory has the script, and returns its path there. One that is not here must be on the hosts.
-std::string ship_script(const std::string& script, bundle_options& options) {
-    namespace fs = std::filesystem;
-    const fs::path folder = options.working_directory;
-    const fs::path given = fs::path(script).lexically_normal();
-    if (!folder.empty() && is_contained_path(given.string()) && fs::exists(folder / given)) return script;
-    if (!fs::is_regular_file(script)) return script;
-    if (!folder.empty()) {
-        std::string inside = fs::canonical(script).lexically_relative(fs::canonical(folder));
-        if (is_contained_path(inside)) return inside;
-    }
-    options.files.push_back(script);
-    return is_contained_path(given.string()) ? given : given.filename();
+/// Returns the absolute path of a program without following links, or an empty text.
+std::string local_interpreter(const std::string& name) {
+    const std::string found = name.find('/') != std::string::npos ? name : covey::util::find_in_path(name);
+    return !found.empty() && fs::exists(found) ? fs::absolute(found).lexically_normal().string() : "";
 }
 
-/// Returns the folder of an interpreter in a virtual environment or the like, which the hosts may have too, or an empty text.
-std::string private_folder_of(const std::string& interpreter) {
-    try {
-        std::string folder = std::filesystem::absolute(path_of(interpreter)).lexically_normal().parent_path();
-        return folder == "/usr/bin" || folder == "/bin" || folder == "/usr/local/bin" ? "" : folder;
-    } catch (const start_failure&) {
-        return "";
+/// Returns the folder with the programs of the active virtual or conda environment, or an empty text.
+std::string active_environment() {
+    for (const char* const name : {"VIRTUAL_ENV", "CONDA_PREFIX"}) {
+        const char* const prefix = std::getenv(name);
+        if (prefix != nullptr && *prefix == '/') return std::string(prefix) + "/bin";
     }
+    return "";
 }
+
+class command_collector {
+public:
+    command_collector(std::vector<std::string>& argv, bundle_options options, const job_outline& job)
+        : m_argv(argv), m_options(std::move(options)), m_job(job) {}
+
+    bundle collect() {
+        add_default_interpreter(m_argv);
+        const std::string name = fs::path(m_argv[0]).filename();
+        if (is_python_name(name) || name == "sh" || name == "bash") {
+            use_interpreter();
+        } else if (name != m_argv[0] ? fs::exists(m_argv[0]) : !m_options.has_image()) {
+            use_executable(path_of(m_argv[0]));
+        }
+        if (m_command.empty()) return collect_program(m_argv[0], m_options);
+        return collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
+    }
+
+private:
+    bool has_own_path() const { return m_options.has_image() || value_in(m_job.environment, "PATH"); }
+
+    void use_interpreter() {
+        const bool is_python = is_python_name(m_argv[0]);
+        const bool is_relative = m_argv[0].find('/') != std::string::npos && !m_argv[0].starts_with('/');
+        const std::string interpreter = is_relative ? fs::absolute(m_argv[0]).lexically_normal().string() : m_argv[0];
+        const std::size_t at = index_of_script(m_argv, is_python);
+        const bool needs_copy = at != 0 && place_script(m_argv[at]);
+        if (m_options.has_image() && !needs_copy) return;  // the image has the interpreter, and perhaps no shell
+        if (!is_python && !needs_copy && !m_job.has_ranks && (has_own_path() || active_environment().empty())) return;
+        std::vector<std::string> candidates{interpreter};
+        if (is_python && !has_own_path()) candidates.insert(candidates.begin(), local_interpreter(interpreter));
+        if (!m_job.has_ranks) candidates.push_back(is_python ? "python3" : fs::path(interpreter).filename());
+        choose_interpreter(interpreter, candidates);
+        if (needs_copy) m_starter.fall_back_to_copy(at, m_argv[at]);
+        m_command = starter_script::chosen_interpreter;
+    }
+
+    void use_executable(const std::string& path) {
+        const std::string interpreter = interpreter_of_script(path);
+        if (interpreter.empty()) return warn_of_inner_python();
+        if (m_job.has_ranks) {
+            m_command = shell_line({"./" + ship_script(path)});
+        } else if (!has_own_path() && (is_python_name(interpreter) || !active_environment().empty())) {
+            m_options.script = {path, ""};
+            m_command = starter_script::copy_of(path);
+        }
+        if (!m_command.empty()) choose_interpreter(interpreter, {interpreter});
+    }
+
+    void choose_interpreter(const std::string& name, const std::vector<std::string>& candidates) {
+        const std::string python = is_python_name(name) && !has_own_path() ? local_interpreter(name) : "";
+        const std::string folder = !python.empty() ? fs::path(python).parent_path().string() : has_own_path() ? "" : active_environment();
+        if (!folder.empty() && folder != "/usr/bin" && folder != "/bin" && folder != "/usr/local/bin")
+            m_starter.prefer_folder(folder, python.empty());
+        m_starter.choose_interpreter(candidates, name);
+        if (python.empty()) return;
+        m_starter.compare_python(python);
+        const char* const modules = std::getenv("PYTHONPATH");
+        if (modules != nullptr && *modules != '\0' && !value_in(m_job.environment, "PYTHONPATH"))
+            std::fputs("peerd: warning: the job does not get your PYTHONPATH; pass it with --env PYTHONPATH\n", stderr);
+    }
+
+    /// As in `timeout 1h python train.py`.
+    void warn_of_inner_python() const {
+        const auto is_python = [](const std::string& word) { return word.find('/') == std::string::npos && is_python_name(word); };
+        if (has_own_path() || active_environment().empty() || std::ranges::none_of(m_argv, is_python)) return;
+        std::fputs("peerd: warning: the job's python is the hosts' own, not that of your virtual environment; use --env PATH or --pip\n",
+                   stderr);
+    }
+
+    /// Returns true if the job keeps its working directory and prefers the host's own script, so that the starter needs a copy.
+    bool place_script(std::string& script) {
+        const std::string name = fs::path(script).lexically_normal();
+        const auto holds_it = [&name](const std::string& volume) { return name.starts_with(volume + "/"); };
+        if (std::ranges::any_of(m_job.volumes, holds_it)) return false;
+        const bool has_files = !m_options.files.empty() || !m_options.working_directory.empty();
+        if (!m_job.has_ranks && !(has_files && is_contained_path(name))) {
+            if (!fs::is_regular_file(script) || is_in_image(name)) return false;
+            m_options.script = {script, ""};
+            if (m_options.image.empty()) return true;
+        }
+        const std::string shipped = ship_script(script);
+        script = shipped != script && shipped.starts_with('-') ? "./" + shipped : shipped;  // or it would be an option
+        return false;
+    }
+
+    bool is_in_image(const std::string& path) {
+        if (m_options.image.empty()) return false;
+        m_options.built = build_image(m_options);
+        const held_folder root = unpack_image(*m_options.built);
+        const std::string inside = path.starts_with('/') ? path : m_options.built->directory + "/" + path;
+        return fs::exists(root.path + covey::detail::images::resolve_in(root.path, inside));
+    }
+
+    /// Makes sure that the working directory has the script, and returns its path there. One that is not here must be on the hosts.
+    std::string ship_script(const std::string& script) {
+        const fs::path folder = m_options.working_directory;
+        const fs::path given = fs::path(script).lexically_normal();
+        const bool is_contained = is_contained_path(given.string());
+        if (!folder.empty() && is_contained && fs::exists(folder / given)) {
+            if (fs::is_regular_file(folder / given)) m_options.script = {folder / given, given};  // .gitignore may name it
+            return script;
+        }
+        if (!fs::is_regular_file(script)) return script;
+        const std::string inside = folder.empty() ? "" : fs::canonical(script).lexically_relative(fs::canonical(folder)).string();
+        if (is_contained_path(inside) || is_contained) {
+            m_options.script = {script, is_contained_path(inside) ? inside : given.string()};
+            return m_options.script.destination;
+        }
+        m_options.script = {};
+        m_options.files.push_back(script);
+        return given.filename();
+    }
+
+    std::vector<std::string>& m_argv;
+    bundle_options m_options;
+    const job_outline& m_job;
+    starter_script m_starter;
+    std::string m_command;  // empty: there is no starter
+};
 
 }  // namespace
 
-bundle collect_rank_program(std::vector<std::string>& argv, bundle_options options, const std::vector<std::string>& environment) {
-    namespace fs = std::filesystem;
-    const std::string name = fs::path(argv[0]).filename();
-    std::string interpreter, command;
-    if (is_python_name(name) || name == "sh" || name == "bash") {
-        const bool is_relative_path = name != argv[0] && !argv[0].starts_with('/');
-        command = interpreter = is_relative_path ? fs::absolute(argv[0]).lexically_normal().string() : argv[0];
-        if (const std::size_t at = index_of_script(argv, is_python_name(name))) {
-            const std::string shipped = ship_script(argv[at], options);
-            argv[at] = shipped != argv[at] && shipped.starts_with('-') ? "./" + shipped : shipped;  // or it would be an option
-        }
-        if (options.has_image()) command.clear();  // the image has the interpreter, and perhaps no shell
-    } else if (name != argv[0] ? fs::exists(argv[0]) : !options.has_image()) {
-        const std::string path = path_of(argv[0]);
-        interpreter = interpreter_of_script(path);
-        if (!interpreter.empty()) command = "./" + ship_script(path, options);
-    }
-    if (command.empty()) return collect_program(argv[0], options);
-
-    const auto sets_path = [](const std::string& each) { return each.starts_with("PATH="); };
-    const bool has_own_path = options.has_image() || std::any_of(environment.begin(), environment.end(), sets_path);
-    const std::string preferred = has_own_path ? "" : private_folder_of(interpreter);
-    const std::string text = "#!/bin/sh\n" + (preferred.empty() ? "" : "PATH=" + shell_line({preferred}) + ":$PATH\n") + "command -v " +
-                             shell_line({interpreter}) + " > /dev/null && exec " + shell_line({command}) + " \"$@\"\n" +
-                             "printf 'peerd: this host has no %s; install it, or use --image or --conda\\n' " + shell_line({interpreter}) +
-                             " >&2\nexit 127\n";
-    const scratch_directory folder(fs::path(program_store::usual_directory()).replace_filename("archives"));
-    const std::string starter = folder.path() + "/start-rank";
-    if (!(std::ofstream(starter) << text << std::flush)) throw std::runtime_error("cannot write " + starter);
-    fs::permissions(starter, fs::perms::owner_all);
-    options.no_libraries = true;
-    bundle all = collect_program(starter, options);
-    for (bundle::blob& each : all.blobs) {
-        if (each.path != starter) continue;
-        each.path.clear();  // the file is about to be removed
-        each.data = text;
-    }
-    return all;
+bundle collect_command_line(std::vector<std::string>& argv, bundle_options options, const job_outline& job) {
+    return command_collector(argv, std::move(options), job).collect();
 }
 
 }  // namespace peerd

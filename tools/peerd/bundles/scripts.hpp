@@ -1,12 +1,18 @@
-// What is sent to the hosts of ranks. An interpreter does not work without the folders around it, so the hosts use their own.
+// What is sent for a command line. An interpreter does not work without the folders around it, so the hosts use their own.
 #pragma once
 
 #include <peerd/bundles/bundle.hpp>
 
 namespace peerd {
 
-/// As collect_program. For `python train.py` and for a script with a #! line, it collects the script as a file of the working directory,
-/// and a shell script that starts it there. It changes `argv` to match. `environment`: of the job.
-bundle collect_rank_program(std::vector<std::string>& argv, bundle_options options, const std::vector<std::string>& environment);
+struct job_outline {
+    std::vector<std::string> environment;
+    bool has_ranks = false;              ///< their script is always a file of the working directory
+    std::vector<std::string> volumes{};  ///< their paths
+};
+
+/// As collect_program. For `python train.py` and for a script with a #! line, it also collects the script, and if needed a starter_script
+/// in place of the interpreter. It changes `argv` to match.
+bundle collect_command_line(std::vector<std::string>& argv, bundle_options options, const job_outline& job);
 
 }  // namespace peerd

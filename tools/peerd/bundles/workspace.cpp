@@ -66,14 +66,14 @@ bool check_mount_point(const std::string& root, const std::string& path) {
 }  // namespace
 
 workspace::workspace(program_store& store, const std::string& hash) : m_file(require_blob(store, hash)) {
+    if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw std::runtime_error(fault);
     const std::optional<bundle_manifest> manifest = read_manifest(m_file);
     if (!manifest) return;
     if (store.directory().find_first_of(":;$") != std::string::npos)
         throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
     m_folder.emplace(store.workspaces());
+    if (!manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
     fill(store, *manifest);
-    if (manifest->layers.empty()) return;
-    use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
     if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
 }
 
@@ -85,23 +85,25 @@ workspace::workspace(const std::string& file, bool is_in_image, const bundle_opt
         m_directory = options.built->directory;
     m_mounts[workspace_in_image + "/work"] = {mount_kind::writable,
                                               fs::absolute(options.working_directory.empty() ? "." : options.working_directory)};
-    m_mounts[workspace_in_image + "/bin"].kind = m_mounts[m_libraries].kind = mount_kind::in_memory;
+    const std::string libraries = workspace_in_image + "/lib";
+    m_mounts[workspace_in_image + "/bin"].kind = m_mounts[libraries].kind = mount_kind::in_memory;
     if (is_in_image) return;
     m_file = workspace_in_image + "/bin" + file.substr(file.rfind('/'));
     m_mounts[m_file].source = file;
     if (options.no_libraries) return;
     for (const auto& [name, path] : find_libraries(file, options.libraries)) {
-        if (source_of_library(name) != library_source::host) m_mounts[(m_libraries + '/').append(name)].source = fs::absolute(path);
+        const library_source source = source_of_library(name);
+        const bool is_needed = source == library_source::host_if_present && launching::find_system_library(m_image->root, name).empty();
+        if (source == library_source::bundle || is_needed) m_mounts[(libraries + '/').append(name)].source = fs::absolute(path);
     }
+    m_libraries = search_path_for(file, "lib");
 }
 
 void workspace::use_image(const held_folder& root, bool has_base, const std::vector<std::string>& variables) {
     require_bubblewrap(has_base ? "cannot run in an image" : "--conda and --pip need bubblewrap and user namespaces");
     m_image_hold = root.hold;
     m_image = launching::inspect_image(root.path, has_base, variables);
-    if (!has_base) return;
-    m_libraries = workspace_in_image + "/lib";
-    m_directory = workspace_in_image + "/work";
+    if (has_base) m_directory = workspace_in_image + "/work";
 }
 
 workspace::~workspace() = default;
@@ -110,22 +112,11 @@ workspace::~workspace() = default;
 void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     const fs::path root = m_folder->path();
     for (const char* const each : {"bin", "lib", "work"}) fs::create_directory(root / each);
-    const bool is_on_host = manifest.layers.empty() || !manifest.has_base;
-    m_libraries = root / "lib";
     m_file = manifest.command;
     if (m_file.empty()) {
-        m_file = (is_on_host ? m_folder->path() : workspace_in_image) + "/bin/" + manifest.name;
+        m_file = folder_as_seen() + "/bin/" + manifest.name;
         place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
-    }
-    std::map<std::string, fs::path> placed;  // all names of a library must lead to one file, or it is loaded twice
-    for (const bundle_manifest::library& each : manifest.libraries) {
-        if (each.is_fallback && is_on_host && host_has_library(each.name)) continue;
-        const auto [first, is_new] = placed.emplace(each.blob, root / "lib" / each.name);
-        if (is_new) {
-            place_binary(require_blob(store, each.blob), first->second);
-        } else {
-            fs::create_symlink(first->second.filename(), root / "lib" / each.name);
-        }
+        place_libraries(store, manifest);
     }
     std::map<std::string, std::string> blobs;
     for (const bundle_manifest::file& each : manifest.files) {
@@ -136,8 +127,43 @@ void workspace::fill(program_store& store, const bundle_manifest& manifest) {
         if (blob.empty()) blob = require_blob(store, each.blob);
         copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
     }
-    if (!manifest.files.empty()) m_directory = root / "work";
+    if (!manifest.files.empty()) m_directory = folder_as_seen() + "/work";
 }
+
+/// A fallback counts only if the loader finds no other, so it goes last in the search path, and nowhere if the system has one.
+void workspace::place_libraries(program_store& store, const bundle_manifest& manifest) {
+    const fs::path root = m_folder->path();
+    std::map<std::string, fs::path> placed;  // all names of a library must lead to one file, or it is loaded twice
+    for (const bundle_manifest::library& each : manifest.libraries) {
+        if (each.is_fallback && !launching::find_system_library(has_base() ? m_image->root : "", each.name).empty()) continue;
+        const std::string folder = each.is_fallback ? "spare" : "lib";
+        if (std::string& path = each.is_fallback ? m_spare_libraries : m_libraries; path.empty()) {
+            fs::create_directory(root / folder);
+            path = search_path_for(root / "bin" / manifest.name, folder);
+        }
+        const auto [first, is_new] = placed.emplace(each.blob, fs::path(folder) / each.name);
+        if (is_new) {
+            place_binary(require_blob(store, each.blob), root / first->second);
+        } else {
+            fs::create_symlink(".." / first->second, root / folder / each.name);
+        }
+    }
+}
+
+/// Child processes inherit LD_LIBRARY_PATH. With $ORIGIN it serves only the programs of this workspace, so that those of the host or
+/// image keep their own libraries. A script's interpreter is elsewhere, and musl's loader does not expand $ORIGIN there.
+std::string workspace::search_path_for(const std::string& program, const std::string& folder) const {
+    constexpr int max_depth = 4;
+    const std::string loader = read_elf(program).interpreter;
+    if (loader.empty() || loader.find("ld-musl") != std::string::npos) return folder_as_seen() + "/" + folder;
+    const std::string alias = launching::private_library_folder();
+    fs::create_symlink(folder, m_folder->path() + "/" + alias);
+    std::string path, origin = "$ORIGIN/";
+    for (int depth = 0; depth < max_depth; ++depth) path.append(depth == 0 ? "" : ":").append(origin += "../").append(alias);
+    return path;
+}
+
+std::string workspace::folder_as_seen() const { return has_base() ? workspace_in_image : m_folder->path(); }
 
 std::string workspace::add_folder(program_store& store, const std::string& path) {
     if (!m_folder) m_folder.emplace(store.workspaces());
@@ -147,7 +173,7 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
         throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
     fs::create_directories(folder);
     if (!is_absolute) {
-        m_directory = (has_base() ? workspace_in_image : m_folder->path()) + "/work";
+        m_directory = folder_as_seen() + "/work";
         return folder;
     }
     const bool has_parent = check_mount_point(has_base() ? m_image->root : "", path);
@@ -182,29 +208,18 @@ void workspace::share_launcher_files(program& what) const {
         share("COVEY_KEY_FILE", "/bin/.key", {mount_kind::read_only, fs::absolute(key)});
 }
 
-/// The image is read-only, but programs keep caches in their home. What the build has put into root's stays visible there.
-void workspace::add_home(program& what) const {
-    const char* const inherited = std::getenv("HOME");
-    const auto is_in_home = [&](const auto& mount) { return (mount.first + "/").starts_with(std::string(inherited) + "/"); };
-    if (value_in(m_image->variables, "HOME") || (inherited != nullptr && std::any_of(m_mounts.begin(), m_mounts.end(), is_in_home))) return;
-    what.environment.insert(what.environment.begin(), "HOME=" + workspace_in_image + "/home");
-    const std::string home = what.folder + "/home/";
-    if (!fs::create_directory(home) || !fs::is_directory(fs::symlink_status(m_image->root + "/root"))) return;
-    for (const std::string& name : covey::detail::images::names_in(m_image->root + "/root"))
-        fs::create_symlink("/root/" + name, home + name);
-}
-
 void workspace::apply(program& what) const {
     what.file = m_file;
     what.libraries = m_libraries;
+    what.spare_libraries = m_spare_libraries;
     what.image = m_image;
     what.mounts = m_mounts;
-    if (m_folder) what.folder = m_folder->path();
     if (!m_directory.empty()) what.directory = m_directory;
     if (m_image || !m_mounts.empty()) what.wrap = wrap_in_view;
     if (!has_base()) return;
+    what.folder = m_folder->path();
+    if (m_is_local) what.temporary = what.folder + "/tmp";
     share_launcher_files(what);
-    add_home(what);
 }
 
 }  // namespace peerd

@@ -36,17 +36,20 @@ public:
 
     /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files.
     void apply(program& what) const;
+    /// Returns true if the processes see an image's files in place of the host's.
+    bool has_base() const noexcept { return m_image && m_image->has_base; }
 
 private:
     void fill(program_store& store, const bundle_manifest& manifest);
     void use_image(const covey::detail::images::held_folder& root, bool has_base, const std::vector<std::string>& variables);
-    bool has_base() const noexcept { return m_image && m_image->has_base; }
+    void place_libraries(program_store& store, const bundle_manifest& manifest);
+    std::string search_path_for(const std::string& program, const std::string& folder) const;
+    std::string folder_as_seen() const;
     void share_launcher_files(program& what) const;
-    void add_home(program& what) const;
 
     std::optional<scratch_directory> m_folder;  // empty for a plain program without added folders
-    std::string m_file;                         // as the processes see it, as are the next two
-    std::string m_libraries;
+    std::string m_file;                         // as the processes see it, as are the next three
+    std::string m_libraries, m_spare_libraries;
     std::string m_directory;
     launching::mount_table m_mounts;
     std::shared_ptr<const launching::image_facts> m_image;

@@ -7,9 +7,15 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
     command.add_option("--files", options.files, "File or directory to copy into the job's working directory; may be repeated")
         ->type_name("PATH[=NAME]")
         ->allow_extra_args(false);
-    command.add_option("--working-dir", options.working_directory, "Directory whose copy is the job's working directory")
+    command
+        .add_option("--working-dir", options.working_directory,
+                    "Directory whose copy, without virtual environments and what .gitignore names, is the job's working directory")
         ->type_name("DIRECTORY")
         ->check(CLI::ExistingDirectory);
+    command.add_option("--exclude", options.excluded, "What to leave out of --working-dir, as a line of .gitignore; may be repeated")
+        ->type_name("PATTERN")
+        ->allow_extra_args(false)
+        ->needs("--working-dir");
     CLI::Option* const library =
         command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
             ->type_name("FILE")

@@ -1,7 +1,9 @@
 // `peerd doctor`: what on this machine is in the way of a mesh, and what to do about it.
+#include <peerd/bundles/program_store.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
+#include <peerd/hosting/host_checks.hpp>
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
@@ -199,11 +201,33 @@ finding look_at_fabric() {
 #endif
 }
 
-int run_doctor(const mesh_options& mesh) {
+/// Many hosts need neither images nor GPUs, so a fault is only a note.
+finding as_finding(const char* about, host_check result) {
+    return {about, result.advice.empty() ? verdict::good : verdict::note, std::move(result.found), std::move(result.advice)};
+}
+
+struct doctor_options {
+    mesh_options mesh;
+    std::string state_directory, programs;
+};
+
+finding look_at_programs(const doctor_options& options) {
+    std::string directory = options.programs;
+    if (directory.empty() && !options.state_directory.empty()) directory = options.state_directory + "/programs";
+    const verdict on_fault = directory.empty() ? verdict::note : verdict::bad;
+    if (directory.empty()) directory = covey::detail::images::user_cache_directory() + "/programs";
+    const std::string fault = find_exec_fault(directory);
+    if (fault.empty()) return {"programs", verdict::good, directory + " is not mounted noexec"};
+    return {"programs", on_fault, fault, "until then, every job fails here"};
+}
+
+int run_doctor(const doctor_options& options) {
+    const mesh_options& mesh = options.mesh;
     std::vector<finding> all{look_at_port(mesh), look_at_key(mesh)};
     if (!mesh.certificates.empty()) all.push_back(look_at_certificate(mesh));
     for (finding (*const look)() : {look_at_clock, look_at_files, look_at_shared_memory, look_at_fabric, look_at_cgroup})
         all.push_back(look());
+    all.insert(all.end(), {look_at_programs(options), as_finding("images", check_images()), as_finding("GPUs", check_gpu_driver())});
     int code = worked;
     std::vector<std::vector<std::string>> rows;
     nlohmann::json list = nlohmann::json::array();
@@ -225,13 +249,16 @@ int run_doctor(const mesh_options& mesh) {
 }  // namespace
 
 void add_doctor(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("doctor", "Check this machine's setup and suggest fixes", run_doctor);
+    auto [command, options] = line.add<doctor_options>("doctor", "Check this machine's setup and suggest fixes", run_doctor);
+    mesh_options& mesh = options.mesh;
     command.footer("The exit code is 1 if a check is bad. Notes are informational.");
     command.add_option("--bind", mesh.address, "The listen address to check")
         ->envname("COVEY_BIND")
         ->type_name("ADDRESS:PORT")
         ->transform(as_address())
         ->capture_default_str();
+    add_value(command, "--state-dir", "DIRECTORY", options.state_directory, "That of peerd up, to check its program cache");
+    add_value(command, "--programs", "DIRECTORY", options.programs, "The program cache to check");
     add_trust_options(command, mesh);
     add_json_option(command, mesh.json, "an array");
 }

@@ -39,6 +39,7 @@ void add_run(command_line& line) {
                 !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
         if (!chosen.job.ranks.empty()) {
             check_rank_environment(chosen.across.environment);
+            check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
             if (!chosen.across.mesh.address.empty()) return run_ranks_across(chosen.job, chosen.across);
         }
         use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty());
@@ -62,6 +63,7 @@ void add_run(command_line& line) {
         ->type_name("NAME=VALUE")
         ->check(check_by(variable_name))
         ->allow_extra_args(false);
+    add_ranks_per_host_option(command, [&across](unsigned count) { across.ranks_per_host = count; })->needs("--address");
     add_bundle_options(command, across.bundle);
     for (const char* const name : {"--files", "--working-dir"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);

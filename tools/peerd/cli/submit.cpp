@@ -6,6 +6,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -124,16 +125,30 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     spec.settings.secrets = options.secrets;
     if (has_ranks(spec)) {
         check_rank_environment(options.secrets);
-        add_default_interpreter(spec.argv);
-        require_rank_support(looking, daemon);
+        check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));
+        require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
     }
-    const bundle files =
-        has_ranks(spec) ? collect_rank_program(spec.argv, options.bundle, spec.environment) : collect_program(argv[0], options.bundle);
+    job_outline outline{spec.environment, has_ranks(spec)};
+    for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
+    const bundle files = collect_command_line(spec.argv, options.bundle, outline);
     prepare_volumes(looking, spec.settings);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
     return spec;
+}
+
+CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep) {
+    return command.add_option_function<unsigned>("--ranks-per-host", keep, "Put exactly so many ranks on each daemon that gets any")
+        ->type_name("N")
+        ->check(CLI::Range(1U, max_ranks))
+        ->needs("--ranks");
+}
+
+void check_ranks_per_host_option(rank_range range, std::uint64_t per_host) try {
+    check_ranks_per_host(range, per_host);
+} catch (const std::invalid_argument& e) {
+    throw start_failure{e.what(), misused};
 }
 
 void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
@@ -174,6 +189,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->check(check_by(parse_rank_range))
         ->excludes("--peers")
         ->excludes("--max-peers");
+    add_ranks_per_host_option(command, [&spec](unsigned count) { spec.settings.ranks_per_host = count; });
     add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
     add_count("--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
     add_count("--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());

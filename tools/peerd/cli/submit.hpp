@@ -24,8 +24,12 @@ struct submit_options {
 
 /// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.
 void add_submit_options(CLI::App& command, submit_options& options);
-/// Adds --files, --working-dir, --library, --no-libraries, --image, --conda, --pip and --rebuild.
+/// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
+/// Call it after --ranks has been added.
+CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep);
+/// As check_ranks_per_host, but throws start_failure.
+void check_ranks_per_host_option(rank_range range, std::uint64_t per_host);
 /// Adds --secret.
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 /// Adds --volume and --commit-every.

@@ -17,10 +17,30 @@ void log_printer::print(std::uint32_t peer, bool is_error, const std::string& te
         std::fflush(stdout);
         return;
     }
-    sink& to = is_error ? m_err : m_out;
-    const std::string prefix = peer == 0 ? "" : "[" + std::to_string(peer) + "] ";
-    m_lines.try_emplace(from, prefix, to, line_prefixer::max_own_line_bytes).first->second.feed(text);
-    to.flush(-1);
+    if (!text.empty()) print_rest(from, text);
+}
+
+void log_printer::preview(std::uint32_t peer, bool is_error, const std::string& start, bool is_alone) {
+    const source from{peer, is_error};
+    if (m_json || start.empty()) return;
+    const bool is_known = !m_previews.try_emplace(from).second;
+    if (!is_redrawn(start) && !(is_alone && is_known)) return;
+    if (is_alone) lines_of(from).show_unfinished_lines();
+    print_rest(from, start);
+    m_previews[from] = start;
+}
+
+line_prefixer& log_printer::lines_of(const source& from) {
+    const std::string prefix = from.first == 0 ? "" : "[" + std::to_string(from.first) + "] ";
+    return m_lines.try_emplace(from, prefix, from.second ? m_err : m_out, line_prefixer::max_own_line_bytes).first->second;
+}
+
+void log_printer::print_rest(const source& from, std::string_view text) {
+    line_prefixer& lines = lines_of(from);
+    if (const auto shown = m_previews.extract(from); shown && !shown.mapped().empty())
+        text.starts_with(shown.mapped()) ? text.remove_prefix(shown.mapped().size()) : lines.finish();
+    lines.feed(text);
+    (from.second ? m_err : m_out).flush(-1);
 }
 
 void log_printer::print_timed(std::uint32_t peer, bool is_error, const std::string& line, const std::string& time) {

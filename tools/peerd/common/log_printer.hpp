@@ -18,6 +18,9 @@ public:
     explicit log_printer(bool json) : m_json(json) {}
 
     void print(std::uint32_t peer, bool is_error, const std::string& text);
+    /// Prints the start of a line that `print` will get as a whole, if it is a progress bar. `is_alone`: the job has one process, so any
+    /// line counts that was already unfinished at the last call.
+    void preview(std::uint32_t peer, bool is_error, const std::string& start, bool is_alone);
     /// Prints one line, which has no newline, with the time at which it was written.
     void print_timed(std::uint32_t peer, bool is_error, const std::string& line, const std::string& time);
     /// Prints last lines that have no end.
@@ -26,12 +29,15 @@ public:
 private:
     using source = std::pair<std::uint32_t, bool>;
     static void print_object(const source& from, const std::string& line);
+    line_prefixer& lines_of(const source& from);
+    void print_rest(const source& from, std::string_view text);
 
     const bool m_json;
     sink m_out{STDOUT_FILENO};
     sink m_err{STDERR_FILENO};
     std::map<source, line_prefixer> m_lines;
-    std::map<source, std::string> m_parts;  // lines whose end has not come
+    std::map<source, std::string> m_parts;     // lines whose end has not come
+    std::map<source, std::string> m_previews;  // what has been printed of them
 };
 
 }  // namespace peerd

@@ -11,6 +11,7 @@
 #include <peerd/daemon/membership_log.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/demand.hpp>
+#include <peerd/hosting/host_checks.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_leader.hpp>
 #include <peerd/jobs/kept_logs.hpp>
@@ -255,6 +256,17 @@ covey::peer_config config_of(const up_options& options) {
     return config;
 }
 
+/// `host` may be null.
+void warn_of_host(job_host* host, unsigned gpus) {
+    if (const std::string fault = host != nullptr ? find_exec_fault(host->programs().directory()) : ""; !fault.empty())
+        std::fprintf(stderr, "peerd: warning: %s\n", fault.c_str());
+    if (gpus == 0) return;
+    const std::size_t seen = covey::machine_gpus().size();
+    if (seen < gpus) std::fprintf(stderr, "peerd: warning: --gpus is %u, but this daemon sees %zu\n", gpus, seen);
+    if (const host_check driver = check_gpu_driver(); !driver.advice.empty())
+        std::fprintf(stderr, "peerd: warning: %s; %s\n", driver.found.c_str(), driver.advice.c_str());
+}
+
 deploy_options deploy_options_of(const up_options& options) {
     deploy_options deploying = options.deploying;
     if (options.state.directory.empty()) return deploying;
@@ -292,6 +304,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
+    warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;
     if (has_state) state.emplace(options, *host, config);
     launcher_reports reports(!config.certificate_files().empty());

@@ -18,7 +18,7 @@ struct sent_bundle {
 /// Sends the blobs that the daemon lacks. `what` must outlive the task. Throws what `take_program` throws.
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what);
 
-/// Runs on a daemon. Opens the workspace of the bundle or program `hash`, unless `launch` has one.
+/// Runs on a daemon. Opens the workspace of the bundle or program `hash`, unless `launch` has one, and makes its scratch folder.
 covey::task<void> add_workspace(program_store& store, std::string hash, launch_options& launch);
 
 }  // namespace peerd

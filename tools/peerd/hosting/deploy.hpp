@@ -57,6 +57,8 @@ covey::task<bool> has_program(covey::context& ctx, std::string hash);
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces);
 /// Returns false if the daemon is shutting down. Daemons that lack this function would take ranks for peers.
 bool takes_ranks(covey::context& ctx);
+/// The same. Leaders that lack this function would ignore --ranks-per-host.
+bool takes_ranks_per_host(covey::context& ctx);
 /// Starts them, and tells what happens to them until the last has ended. When nobody reads that any more, because who did has gone, they are ended.
 covey::stream<happening> run_peers(covey::context& ctx, job_order order);
 /// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no

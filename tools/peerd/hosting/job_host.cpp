@@ -1,10 +1,10 @@
 #include <peerd/hosting/job_host.hpp>
 
 #include <peerd/bundles/libraries.hpp>
-#include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
+#include <peerd/hosting/hosted_program.hpp>
 #include <peerd/hosting/job_scaling.hpp>
 #include <peerd/hosting/memory_watch.hpp>
 #include <peerd/launch/job.hpp>
@@ -40,34 +40,7 @@ std::optional<unsigned> max_restarts_of(const job_order& order) {
     return static_cast<unsigned>(std::strtoul(limit->c_str(), nullptr, 10));
 }
 
-std::string own_host_of(const job_order& order) { return order.bind.substr(0, order.bind.rfind(':')); }
-
-void make_rank(program& p, const job_order& order, std::uint32_t index, const std::string& bound_host) {
-    const bool is_specific = !bound_host.empty() && bound_host != "0.0.0.0" && bound_host != "[::]";
-    add_rank_variables(p.environment, order.first + index, index, order.count, is_specific ? bound_host : own_host_of(order));
-    share_cpus_and_memory(p.environment, order.threads, order.count);
-}
-
-void make_peer(program& p, const job_order& order, std::uint32_t index, bool is_main, const std::string& bound_host) {
-    p.environment.emplace_back(is_main ? "COVEY_ROLE=main" : "COVEY_ROLE=serve");
-    if (is_main) p.environment.push_back("COVEY_PEERS=" + std::to_string(order.peers));
-    p.environment.push_back("COVEY_BIND=" + (bound_host.empty() ? order.bind : bound_host + ":0"));
-    if (!bound_host.empty()) p.environment.push_back("COVEY_ADVERTISE=" + order.bind);
-    p.environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(p.inherited_fd));
-    p.environment.push_back("COVEY_NAME=" + peer_name(order.argv[0], order.first + index));
-    share_machine(p.environment, order.threads, index, order.count);
-    p.reports_address = is_main;
-}
-
 }  // namespace
-
-std::vector<std::string> without_own_variables() {
-    constexpr std::string_view about_the_machine[] = {"COVEY_GPUS", "COVEY_LABELS", "COVEY_MEMORY_MIB", "COVEY_RDMA_DEVICE",
-                                                      "COVEY_THREADS"};
-    std::vector<std::string> changes = launching::variables_named("COVEY_");
-    for (const std::string_view kept : about_the_machine) std::erase(changes, kept);
-    return changes;
-}
 
 // ---- hosted_job
 
@@ -322,24 +295,7 @@ void job_host::open_rendezvous(hosted_job& job) {
 
 void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
     const bool is_main = job.m_launch.has_main && number == 0;
-    program p;
-    p.argv = job.m_order.argv;
-    p.environment = job.m_order.environment;
-    p.detached = p.is_preferred_oom_victim = true;
-    p.inherited_fd = job.m_key.get();
-    if (job.m_launch.runs_ranks) {
-        make_rank(p, job.m_order, number - job.m_order.first, m_bound_host);
-    } else {
-        make_peer(p, job.m_order, number - job.m_order.first, is_main, m_bound_host);
-    }
-    // The order's variables go last, so that they replace those.
-    std::rotate(p.environment.begin(), p.environment.begin() + std::ssize(job.m_order.environment), p.environment.end());
-    const std::vector<std::string> removed = without_own_variables();
-    p.environment.insert(p.environment.begin(), removed.begin(), removed.end());
-    p.limits = job.m_launch.limits;
-    p.grace = job.m_launch.stop_grace;
-    for (const auto& adjust : job.m_launch.adjustments) adjust(p, number);
-    job.m_launch.folder->apply(p);
+    program p = describe_hosted_program(job.m_order, job.m_launch, number, job.m_key.get(), m_bound_host);
     if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, p.limits);
     lifecycle.start(std::move(p));
     job.m_monitor->on_start(number, lifecycle.process().pid());
@@ -426,6 +382,7 @@ void job_host::reap(hosted_job& job) {
     if (!job.m_processes.empty()) return;
     job.m_launch.adjustments.clear();
     job.m_launch.folder.reset();
+    job.m_launch.scratch.reset();
     job.m_key.reset();
     job.m_rendezvous.reset();
     job.m_monitor->finish();

@@ -55,6 +55,8 @@ struct launch_options {
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
     /// Has the program. It is applied after the adjustments.
     std::shared_ptr<const workspace> folder;
+    /// For the temporary files of all its processes; may be null.
+    scratch_folder scratch;
     /// The time between SIGTERM and SIGKILL.
     std::chrono::milliseconds stop_grace = grace;
     /// Of each process with its descendants. They are enforced where the daemon has a delegated cgroup.
@@ -120,7 +122,7 @@ private:
     job_order m_order;  // does not change, but for the key, which is gone when the peers have it
     const std::shared_ptr<job_monitor> m_monitor =
         job_monitor::for_host(m_order.job, m_order.argv, m_order.environment, m_order.key, m_order.by);
-    launch_options m_launch;  // its adjustments and folder are released when the processes have ended
+    launch_options m_launch;  // its adjustments and folders are released when the processes have ended
     const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
     covey::event m_changed;
     std::atomic<int> m_main_pid{0};

@@ -24,16 +24,17 @@ resource_request request_of_demand(const covey::demand& waiting) {
     needs = {waiting.cores, waiting.gpus, static_cast<double>(waiting.memory_mib), waiting.resources};
     if (needs.gpus > 0 && needs.gpus < 1) needs.gpus = 1 / std::floor(1 / needs.gpus + 1e-9);  // a share cannot span two GPUs
     if (waiting.hosts != covey::demand::layout::one_host) return request;
-    const auto slots = static_cast<double>(request.count);
-    needs.cpus *= slots;
-    needs.gpus *= slots;
-    needs.memory_mib *= slots;
-    for (auto& [name, count] : needs.custom) count = static_cast<std::uint32_t>(std::min<std::uint64_t>(count * request.count, UINT32_MAX));
+    multiply_needs(needs, request.count);
     request.count = 1;
     return request;
 }
 
 }  // namespace
+
+void multiply_needs(resource_amounts& needs, std::uint64_t times) {
+    for (double* const each : {&needs.cpus, &needs.gpus, &needs.memory_mib}) *each *= static_cast<double>(times);
+    for (auto& [name, count] : needs.custom) count = static_cast<std::uint32_t>(std::min<std::uint64_t>(count * times, UINT32_MAX));
+}
 
 resource_amounts amounts_of(const covey::node_type& type) {
     return {static_cast<double>(type.cpus), static_cast<double>(type.gpus), static_cast<double>(type.memory_mib), type.resources};

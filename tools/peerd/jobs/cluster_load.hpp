@@ -31,6 +31,8 @@ struct resource_amounts {
     friend bool operator==(const resource_amounts&, const resource_amounts&) = default;
 };
 
+void multiply_needs(resource_amounts& needs, std::uint64_t times);
+
 /// What one process, call or actor asks of a node.
 struct request_shape {
     resource_amounts needs;

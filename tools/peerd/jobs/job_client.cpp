@@ -46,6 +46,11 @@ public:
             for (auto& [id, from] : m_sources) collect(from.lines.finish(job.has_ended()));
         }
         print_collected();
+        for (const auto& [id, from] : m_sources) {
+            if (m_options.has_timestamps || from.lines.token() != job.token) continue;
+            for (const auto& [stream, start] : from.lines.unfinished())
+                m_printer.preview(stream.first, stream.second, start, max_peers_of(job.spec) == 1);
+        }
     }
     /// Names the daemons that have run the job, but were not in the mesh to be asked.
     void finish(const job_record& job) {
@@ -242,16 +247,17 @@ covey::peer_id find_state_daemon(observer& looking) {
     return all[0].id();
 }
 
-void require_rank_support(observer& looking, covey::peer_id daemon) {
+void require_rank_support(observer& looking, covey::peer_id daemon, bool has_per_host) {
     bool is_checked = false;
     for (const covey::member& m : state_daemons(looking)) {
         if (m.id() != daemon && (m.label(worker_label) || m.state() != covey::member_state::alive)) continue;
         try {
-            ask_daemon(looking, m.id(), m.id() == daemon ? records_deadline : 3s, takes_ranks);
+            ask_daemon(looking, m.id(), m.id() == daemon ? records_deadline : 3s, has_per_host ? takes_ranks_per_host : takes_ranks);
             is_checked = is_checked || m.id() == daemon;
         } catch (const covey::error& e) {
             if (e.code() == covey::errc::unknown_function)
-                throw std::runtime_error("daemon " + printable(m.name()) + " is too old for --ranks; upgrade its peerd");
+                throw std::runtime_error("daemon " + printable(m.name()) + " is too old for --ranks" + (has_per_host ? "-per-host" : "") +
+                                         "; upgrade its peerd");
             if (m.id() == daemon) throw;
         }
     }

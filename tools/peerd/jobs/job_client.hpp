@@ -24,7 +24,7 @@ std::vector<covey::member> state_daemons(observer& looking);
 /// Prefers a daemon without a fault, which can store a program. Throws std::runtime_error if there is none at all.
 covey::peer_id find_state_daemon(observer& looking);
 /// Throws std::runtime_error if `daemon`, or another that may become the leader, is too old for ranks.
-void require_rank_support(observer& looking, covey::peer_id daemon);
+void require_rank_support(observer& looking, covey::peer_id daemon, bool has_per_host);
 /// Returns the daemons that take programs, by name.
 std::vector<covey::member> machines_of(observer& looking);
 /// Calls `ask` for each of those, and reports its failures on standard error.

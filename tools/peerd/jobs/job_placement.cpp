@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_placement.hpp>
 
+#include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 
@@ -57,6 +58,46 @@ std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_s
         best->gpus.erase(best->gpus.begin(), best->gpus.begin() + spec.needs.gpus);
     }
     for (std::size_t i = 1; i < shares.size(); ++i) shares[i].first = shares[i - 1].first + shares[i - 1].count;
+    return shares;
+}
+
+/// Returns how many processes of the job fit, up to `limit`.
+unsigned count_places(host_capacity host, const job_spec& spec, unsigned limit) {
+    unsigned places = 0;
+    for (; places < limit && host.fits(spec); ++places) {
+        host.take(spec.needs);
+        host.gpus.resize(host.gpus.size() - spec.needs.gpus);
+    }
+    return places;
+}
+
+/// `place_peers` chooses the hosts to begin with, and the number of ranks.
+std::vector<job_share> place_ranks(const std::vector<host_capacity>& hosts, const job_spec& spec, daemon_id home) {
+    std::vector<job_share> shares = place_peers(hosts, spec, home);
+    const unsigned per_host = ranks_per_host_of(spec);
+    if (shares.empty() || (per_host == 0 && reserves_nothing(spec.needs))) return shares;
+    std::map<daemon_id, std::size_t> chosen;
+    for (const job_share& each : shares) chosen.emplace(each.daemon, chosen.size());
+    const auto turn_of = [&chosen](const host_capacity& each) {
+        const auto found = chosen.find(each.host->daemon);
+        return found != chosen.end() ? found->second : chosen.size() + (each.is_autoscaled ? 1 : 0);
+    };
+    std::multimap<std::size_t, const host_capacity*> ordered;
+    for (const host_capacity& each : hosts) ordered.emplace(turn_of(each), &each);
+    const rank_range range = rank_range_of(spec);
+    std::vector<unsigned> places;
+    places.reserve(hosts.size());
+    for (const auto& each : ordered) places.push_back(count_places(*each.second, spec, per_host != 0 ? per_host : range.max));
+    const std::vector<unsigned> counts =
+        per_host != 0 ? fill_hosts(places, range, per_host) : spread_ranks(places, count_peers(shares), shares.size());
+    shares.clear();
+    auto next = ordered.begin();
+    for (const unsigned count : counts) {
+        const host_capacity& on = *next++->second;
+        if (count == 0) continue;
+        shares.push_back({on.host->daemon, on.host->boot, on.host->name, on.host->lease_ms, count_peers(shares), count, on.gpus});
+        shares.back().gpus.resize(std::size_t{count} * spec.needs.gpus);
+    }
     return shares;
 }
 
@@ -126,7 +167,7 @@ std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const 
     std::vector<job_share> best;
     std::tuple<std::uint32_t, bool, bool, std::size_t> best_score;
     for (const auto& [storage, group] : groups) {
-        std::vector<job_share> shares = place_peers(group, job.spec, home);
+        std::vector<job_share> shares = has_ranks(job.spec) ? place_ranks(group, job.spec, home) : place_peers(group, job.spec, home);
         if (shares.empty()) continue;
         const decltype(best_score) score{count_peers(shares), shares[0].daemon == home, !storage.empty(), group.size()};
         if (score <= best_score) continue;
@@ -196,6 +237,7 @@ void assert_valid_start(const job_record& job, const std::vector<job_share>& sha
     COVEY_ASSERT(job.phase == job_phase::queued && job.stopped_by.empty());
     std::uint32_t peers = 0;
     for (const job_share& share : shares) {
+        COVEY_ASSERT(ranks_per_host_of(job.spec) == 0 || share.count == ranks_per_host_of(job.spec));
         COVEY_ASSERT(share.first == peers && share.gpus.size() == std::size_t{share.count} * job.spec.needs.gpus);
         peers += share.count;
         const auto overlaps = [&share](const job_share& other) {

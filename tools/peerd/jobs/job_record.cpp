@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_record.hpp>
 
+#include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 
@@ -71,6 +72,7 @@ void check_job_spec(const job_spec& spec) {
     if (spec.settings.unknown.contains("ranks")) throw std::runtime_error("the number of ranks cannot be read");
     if (spec.settings.ranks) {
         check_rank_environment(spec.environment);
+        check_ranks_per_host(*spec.settings.ranks, spec.settings.ranks_per_host.value_or(1));
         if (spec.peers != spec.settings.ranks->min || may_grow(spec))
             throw std::runtime_error("--ranks cannot be combined with -n or --max-peers");
     }

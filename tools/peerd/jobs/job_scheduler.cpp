@@ -45,6 +45,7 @@ std::string describe_needs(const job_spec& spec) {
     if (spec.needs.memory_mib != 0) add("memory_mib", std::to_string(spec.needs.memory_mib));
     for (const auto& [name, count] : spec.needs.custom) add(name, std::to_string(count));
     for (const auto& [name, value] : spec.where) add(name, value);
+    if (ranks_per_host_of(spec) != 0) add("ranks_per_host", std::to_string(ranks_per_host_of(spec)));
     return text;
 }
 

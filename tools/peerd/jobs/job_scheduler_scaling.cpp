@@ -3,6 +3,7 @@
 
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/job_ranks.hpp>
 
 #include <algorithm>
 #include <utility>
@@ -29,7 +30,15 @@ resource_amounts amounts_of_host(const host_report& host) {
     return amounts;
 }
 
-request_shape shape_of_job(const job_spec& spec) { return {amounts_of_needs(spec.needs), spec.where}; }
+/// With --ranks-per-host, the ranks of one host count as one process. @{
+request_shape shape_of_job(const job_spec& spec) {
+    const unsigned per_host = ranks_per_host_of(spec);
+    request_shape shape{amounts_of_needs(spec.needs), spec.where, {}, per_host != 0};
+    if (per_host != 0) multiply_needs(shape.needs, per_host);
+    return shape;
+}
+std::uint32_t shapes_in_job(const job_spec& spec) { return spec.peers / std::max(ranks_per_host_of(spec), 1U); }
+/// @}
 
 bool is_of_any_type(const host_report& daemon, const std::vector<covey::node_type>& types) {
     const auto label = daemon.labels.find(autoscaled_label);
@@ -93,12 +102,12 @@ bool job_scheduler::could_ever_run(const job_spec& spec, const std::vector<covey
     const request_shape shape = shape_of_job(spec);
     std::uint64_t room = 0;
     for (const covey::node_type& type : types) room += type.max_nodes * count_fitting(shape, amounts_of(type), type.labels);
-    for (auto each = m_hosts.begin(); each != m_hosts.end() && room < spec.peers; ++each) {
+    for (auto each = m_hosts.begin(); each != m_hosts.end() && room < shapes_in_job(spec); ++each) {
         const host_report& daemon = each->second.report;
         if (takes_jobs(each->second, now) && !is_of_any_type(daemon, types))
             room += count_fitting(shape, amounts_of_host(daemon), daemon.labels);
     }
-    return room >= spec.peers;
+    return room >= shapes_in_job(spec);
 }
 
 std::string job_scheduler::types_for(const job_record& job) const {
@@ -195,7 +204,7 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
             job_need need = need_of_running(*job, now);
             if (!need.requests.empty()) needs.push_back(std::move(need));
         } else if (job->phase == job_phase::queued && job->stopped_by.empty() && could_ever_run(job->spec, types, now)) {
-            needs.push_back({job->spec.id, true, {{shape_of_job(job->spec), job->spec.peers}}});
+            needs.push_back({job->spec.id, true, {{shape_of_job(job->spec), shapes_in_job(job->spec)}}});
         }
     }
     return needs;

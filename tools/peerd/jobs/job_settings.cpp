@@ -11,6 +11,7 @@ namespace {
 template <class Settings, class Visitor>
 void for_each_setting(Settings& all, Visitor&& visit) {
     visit("ranks", all.ranks);
+    visit("ranks/per-host", all.ranks_per_host);
     visit("max_peers", all.max_peers);
     visit("time_limit", all.time_limit_s);
     visit("stop_grace", all.stop_grace_s);

@@ -78,7 +78,7 @@ struct job_progress {
 
 struct job_settings {
     std::optional<rank_range> ranks;
-    setting max_peers, time_limit_s, stop_grace_s;
+    setting ranks_per_host, max_peers, time_limit_s, stop_grace_s;
     setting commit_every_s;                      ///< 0: only at the end
     std::map<std::string, std::string> volumes;  ///< their names, by normalized path
     std::vector<std::string> secrets;

@@ -17,6 +17,8 @@ public:
     /// Returns the lines that have no end yet. `has_job_ended`: and a line if the end of the main peer's output is missing.
     std::vector<log_piece> finish(bool has_job_ended);
 
+    /// Returns the starts of lines that have no end yet, by peer and whether they are error output.
+    const std::map<std::pair<std::uint32_t, bool>, std::string>& unfinished() const noexcept { return m_parts; }
     /// Returns the token of the last start whose output was seen, or 0.
     std::uint64_t token() const noexcept { return m_token; }
     bool has_output() const noexcept { return m_position.segment != 0; }

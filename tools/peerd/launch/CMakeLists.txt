@@ -4,8 +4,8 @@ add_executable(peerd-run ${sources} peerd-run/main.cpp)
 add_executable(covey::peerd-run ALIAS peerd-run)
 target_include_directories(peerd-run PRIVATE ../..)
 target_link_libraries(peerd-run PRIVATE covey::header_only)
-target_link_options(peerd-run PRIVATE LINKER:--as-needed)
-target_compile_options(peerd-run PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0>
+target_link_options(peerd-run PRIVATE LINKER:--as-needed $<$<STREQUAL:${COVEY_SANITIZE},none>:LINKER:--gc-sections>)
+target_compile_options(peerd-run PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0> -ffunction-sections
   $<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 set_target_properties(peerd-run PROPERTIES UNITY_BUILD ${COVEY_UNITY} UNITY_BUILD_BATCH_SIZE 0)
 if(NOT CMAKE_RUNTIME_OUTPUT_DIRECTORY)

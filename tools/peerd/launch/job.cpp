@@ -150,7 +150,7 @@ program job::peer_program(unsigned number) const {
     p.environment.emplace_back("COVEY_ADVERTISE");
     p.environment.push_back(m_pause.variable());
     if (!m_options.key_file.empty()) p.environment.push_back("COVEY_KEY_FILE=" + m_options.key_file);
-    if (m_options.others != nullptr) m_options.others->add_to(p.environment);
+    if (m_options.others != nullptr) m_options.others->add_to(p);
     if (m_options.isolate) p.environment.emplace_back("COVEY_ISOLATE=1");
     // An isolated main process runs no calls, so the workers share all CPUs and GPUs.
     const unsigned idle = m_options.isolate && m_options.peers > 1 ? 1 : 0;
@@ -175,7 +175,9 @@ void job::start_main() {
     p.reports_address = true;
     if (m_options.adjust) m_options.adjust(p);
     m_main.start(p);
-    go(phase::starting, std::chrono::seconds(m_options.ready_limit_s));
+    // Alone, it may be any program, and need not listen.
+    if (m_options.is_ready_limit_given || m_options.peers > 1 || m_options.others != nullptr)
+        go(phase::starting, std::chrono::seconds(m_options.ready_limit_s));
 }
 
 void job::start_servers(const std::string& address) {
@@ -477,6 +479,12 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     if (index >= gpus.size()) environment.push_back("COVEY_GPUS=0");
 }
 
-int run_job(const job_options& options) { return options.ranks.empty() ? job(options).run() : run_ranks(options); }
+int run_job(job_options options) {
+    options.adjust = [earlier = std::move(options.adjust), scratch = launching::make_temporary_folder()](program& what) {
+        if (earlier) earlier(what);
+        use_scratch(what, scratch);
+    };
+    return options.ranks.empty() ? job(options).run() : run_ranks(options);
+}
 
 }  // namespace peerd

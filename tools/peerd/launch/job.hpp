@@ -21,7 +21,7 @@ public:
     /// Returns the address of the member that was asked.
     virtual const std::string& address() const = 0;
     /// Adds what a peer that runs here has to know.
-    virtual void add_to(std::vector<std::string>& environment) const = 0;
+    virtual void add_to(program& peer) const = 0;
     /// `cluster`, `main_address`: of the job's own mesh. `next_number`: of the first peer that is added later.
     /// Returns a line that says what runs where.
     virtual std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
@@ -49,6 +49,7 @@ struct job_options {
     unsigned max_restarts = 32;     ///< of one worker in a row
     bool isolate = false;           ///< see covey::peer_config::isolate
     std::string ranks;              ///< "N" or "MIN:MAX"; empty: the processes are peers of a mesh
+    bool is_ready_limit_given = false;
     /// Makes the last changes to each process, such as running it in an image; may be empty.
     std::function<void(program&)> adjust;
 };
@@ -56,7 +57,7 @@ struct job_options {
 /// Starts the processes, passes their output on, and returns the exit code of the main one; 128 + the signal when the main
 /// process or the launcher was ended by one. Leaves no process behind. Throws as `spawn` does.
 /// Call it from the main thread of a process without others.
-int run_job(const job_options& options);
+int run_job(job_options options);
 
 /// What people know a peer by: the program's name and the number.
 std::string peer_name(const std::string& program, unsigned number);

@@ -22,7 +22,8 @@ std::vector<std::string> local_ranks::start(const rank_start& how) {
         // A rank that uses covey must not join a mesh around the launcher.
         p.environment.insert(p.environment.end(), {"COVEY_BIND", "COVEY_JOIN", "COVEY_ROLE", "COVEY_PEERS", "COVEY_READY_FD"});
         add_rendezvous(p.environment, "127.0.0.1:" + std::to_string(m_port->number()));
-        add_rank_variables(p.environment, i, i, count, "127.0.0.1");
+        add_rank_variables(p, i, i, count);
+        name_network_interface(p, "127.0.0.1", true);
         share_cpus_and_memory(p.environment, m_options.threads, count);
         if (m_options.adjust) m_options.adjust(p);
         supervisor lifecycle(i, 0);

@@ -42,10 +42,17 @@ void line_prefixer::feed(std::string_view bytes) {
     while (!bytes.empty()) {
         const std::string_view fitting = bytes.substr(0, m_max_bytes + 1 - m_partial.size());  // with the newline
         const std::size_t end = std::min(fitting.find('\n'), fitting.size());
+        const std::size_t known = m_partial.empty() ? 0 : m_partial.size() - 1;
         m_partial += fitting.substr(0, end);
         bytes.remove_prefix(std::min(end + 1, fitting.size()));
-        if (end == fitting.size() && m_partial.size() <= m_max_bytes) return;
-        const std::size_t length = end < fitting.size() ? m_partial.size() : character_start(m_partial, m_max_bytes);
+        if (end == fitting.size() && m_partial.size() <= m_max_bytes) {
+            m_redraws = m_redraws || is_redrawn(std::string_view(m_partial).substr(known));
+            // Bars of several processes do not take turns: the first stays, unless the main process has one.
+            const bool has_turn = m_prefix.empty() || m_to->open_line() == 0 || m_to->open_line() == m_open_line;
+            if ((m_redraws || m_shows_all) && has_turn) show(m_partial);
+            return;
+        }
+        const std::size_t length = end < fitting.size() ? m_partial.size() : std::max(character_start(m_partial, m_max_bytes), m_shown);
         pass_on(std::string_view(m_partial).substr(0, length));
         m_partial.erase(0, length);
     }
@@ -58,9 +65,18 @@ void line_prefixer::finish() {
 
 void line_prefixer::pass_on(std::string_view line) {
     if (m_reader) m_reader(line);
-    m_to->append(m_prefix);
-    m_to->append(line);
-    m_to->append("\n");
+    show(line);
+    m_to->append({});
+    m_shown = 0;
+    m_redraws = false;
+}
+
+void line_prefixer::show(std::string_view start) {
+    if (m_shown == 0 || m_to->open_line() != m_open_line) {
+        m_open_line = m_to->append_open(m_prefix);
+        m_shown = start.substr(0, m_shown).rfind('\r') + 1;  // what is on the screen is drawn again
+    }
+    m_to->continue_line(start.substr(std::exchange(m_shown, start.size())));
 }
 
 }  // namespace peerd

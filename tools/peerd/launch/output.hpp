@@ -2,9 +2,11 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 namespace peerd {
 
@@ -19,7 +21,20 @@ public:
     int fd() const noexcept { return m_fd; }
     bool full() const noexcept { return m_waiting.size() >= bytes_max; }
     bool empty() const noexcept { return m_waiting.empty(); }
+    /// Ends a line that `append_open` has left open.
     void append(std::string_view text) {
+        if (std::exchange(m_open_line, 0) != 0 && !m_broken) m_waiting += '\n';
+        if (!m_broken) m_waiting += text;
+    }
+    /// Appends the start of a line, and returns a number for it.
+    std::uint64_t append_open(std::string_view text) {
+        append(text);
+        return m_open_line = ++m_opened_lines;
+    }
+    /// Returns the number of the line that nothing has ended yet, or 0.
+    std::uint64_t open_line() const noexcept { return m_open_line; }
+    /// Adds to that line.
+    void continue_line(std::string_view text) {
         if (!m_broken) m_waiting += text;
     }
     /// Writes one piece, whole lines where they are not too long: the main process writes to the same pipe, and would get between two
@@ -31,10 +46,12 @@ public:
 private:
     int m_fd;
     bool m_broken = false;
+    std::uint64_t m_open_line = 0, m_opened_lines = 0;
     std::string m_waiting;
 };
 
-/// Cuts a stream of bytes into lines and passes them on with a prefix.
+/// Cuts a stream of bytes into lines and passes them on with a prefix. A line that redraws itself, as a progress bar does, is passed on as
+/// it grows. If another line interrupts it, it continues on a new one.
 class line_prefixer {
 public:
     /// For an output to which another process writes too: a line and its prefix fit into one atomic write (PIPE_BUF is 4096 on Linux).
@@ -48,18 +65,27 @@ public:
     void feed(std::string_view bytes);
     /// Passes on a last line that has no end.
     void finish();
+    /// Passes on the start of any line, for a process that has the output to itself.
+    void show_unfinished_lines() noexcept { m_shows_all = true; }
     /// Also gives each line to `reader`, without the prefix and the newline.
     void copy_to(std::function<void(std::string_view)> reader) { m_reader = std::move(reader); }
 
 private:
     void pass_on(std::string_view line);
+    void show(std::string_view start);
 
     std::string m_prefix;
     sink* m_to;
     std::size_t m_max_bytes;
     std::string m_partial;
+    std::size_t m_shown = 0;        // bytes of it that have been passed on
+    std::uint64_t m_open_line = 0;  // of the sink, which has them
+    bool m_redraws = false, m_shows_all = false;
     std::function<void(std::string_view)> m_reader;
 };
+
+/// Returns true if a line has a carriage return or backspace before its last byte, which may be the start of CRLF.
+inline bool is_redrawn(std::string_view line) noexcept { return !line.empty() && line.find_first_of("\r\b") < line.size() - 1; }
 
 /// Returns `at`, or the start of the UTF-8 character that it points into.
 std::size_t character_start(std::string_view text, std::size_t at) noexcept;

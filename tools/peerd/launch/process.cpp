@@ -128,8 +128,14 @@ descriptor secret_file(const std::string& text, secret whose) {
     return file;
 }
 
+void use_scratch(program& what, const scratch_folder& scratch) {
+    if (scratch && what.folder.empty()) what.folder = scratch->path();
+    if (scratch && what.temporary.empty()) what.temporary = scratch->path() + "/tmp";
+}
+
 launch launch_of(const program& what) {
     launch made = launching::derive_launch(what, launching::inspect_host());
+    launching::create_files(made);
     if (what.wrap != nullptr) what.wrap(made);
     return made;
 }

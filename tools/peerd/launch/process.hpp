@@ -60,7 +60,11 @@ struct start_failure {
     int error = 0;  ///< of exec
 };
 
-/// Returns the command line and variables with which it starts here. Blocks. Throws std::runtime_error.
+using scratch_folder = std::shared_ptr<const covey::detail::images::scratch_directory>;
+/// Gives it a TMPDIR and a private folder in `scratch`, unless it has them or that is null.
+void use_scratch(program& what, const scratch_folder& scratch);
+
+/// Creates the files that it needs, and returns the command line and variables with which it starts here. Blocks. Throws std::runtime_error.
 launch launch_of(const program& what);
 
 /// Starts a child that the kernel kills when the calling thread ends. `prepare` runs between fork and exec, so it must not allocate, and

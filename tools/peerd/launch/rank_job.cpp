@@ -119,6 +119,9 @@ void rank_job::start() {
         const auto lines_to = [&](sink& to) { return line_prefixer(prefix, to, line_prefixer::max_own_line_bytes); };
         m_ranks.push_back({"rank " + number + (machine.empty() ? "" : " on " + machine), machine, lines_to(m_out), lines_to(m_err)});
     }
+    if (m_ranks.size() == 1) {
+        for (line_prefixer* const each : {&m_ranks[0].out, &m_ranks[0].err}) each->show_unfinished_lines();
+    }
     if (!line.empty()) say("job " + m_start.job + ":" + line.substr(1));
 }
 

@@ -1,10 +1,13 @@
 #include <peerd/launch/ranks.hpp>
 
+#include <covey/util/tool.hpp>
+
 #include <algorithm>
 #include <array>
 #include <cerrno>
 #include <chrono>
 #include <cstdlib>
+#include <fstream>
 #include <random>
 #include <stdexcept>
 #include <system_error>
@@ -39,6 +42,19 @@ std::string interface_with(const std::string& host) {
             return each->ifa_name;
     }
     return "";
+}
+
+/// A variable would outrank NCCL's own files.
+bool has_nccl_interface_setting() {
+    const char* const chosen = std::getenv("NCCL_CONF_FILE");
+    for (const std::string& path :
+         {chosen != nullptr ? chosen : launching::inspect_host().home + "/.nccl.conf", std::string("/etc/nccl.conf")}) {
+        std::ifstream file(path);
+        for (std::string line; std::getline(file, line);) {
+            if (line.starts_with("NCCL_SOCKET_IFNAME=")) return true;
+        }
+    }
+    return false;
 }
 
 template <class Address>
@@ -76,7 +92,7 @@ void check_rank_environment(const std::vector<std::string>& variables) {
 
 void add_default_interpreter(std::vector<std::string>& argv) {
     const std::string& file = argv.at(0);
-    const bool runs_by_itself = file.find('/') != file.npos && access(file.c_str(), X_OK) == 0;
+    const bool runs_by_itself = file.find('/') != file.npos ? access(file.c_str(), X_OK) == 0 : !covey::util::find_in_path(file).empty();
     if (file.ends_with(".py") && !runs_by_itself && access(file.c_str(), F_OK) == 0) argv.insert(argv.begin(), "python3");
 }
 
@@ -98,18 +114,20 @@ void add_rendezvous(std::vector<std::string>& environment, const std::string& ad
     environment.push_back("MASTER_PORT=" + address.substr(colon + 1));
 }
 
-void add_rank_variables(std::vector<std::string>& environment, unsigned rank, unsigned local_rank, unsigned count,
-                        const std::string& own_host) {
-    environment.insert(environment.end(), {"RANK=" + std::to_string(rank), "ROLE_RANK=" + std::to_string(rank),
-                                           "LOCAL_RANK=" + std::to_string(local_rank), "LOCAL_WORLD_SIZE=" + std::to_string(count)});
-    const auto add_default = [&environment](const std::string& name, const std::string& value) {
-        if (!value.empty() && std::getenv(name.c_str()) == nullptr && !value_in(environment, name))
-            environment.push_back(name + "=" + value);
-    };
-    add_default("TORCH_NCCL_ASYNC_ERROR_HANDLING", "1");
-    add_default("PYTHONUNBUFFERED", "1");
-    // Gloo would announce the address of the host's name, which is often on loopback.
-    add_default("GLOO_SOCKET_IFNAME", interface_with(without_brackets(own_host)));
+void add_rank_variables(program& what, unsigned rank, unsigned local_rank, unsigned count) {
+    what.environment.insert(what.environment.end(),
+                            {"RANK=" + std::to_string(rank), "ROLE_RANK=" + std::to_string(rank),
+                             "LOCAL_RANK=" + std::to_string(local_rank), "LOCAL_WORLD_SIZE=" + std::to_string(count)});
+    what.defaults.emplace_back("TORCH_NCCL_ASYNC_ERROR_HANDLING=1");
+}
+
+// Gloo would announce the address of the host's name, which is often on loopback, and NCCL that of the first interface.
+void name_network_interface(program& what, const std::string& own_host, bool also_loopback) {
+    const std::string name = interface_with(without_brackets(own_host));
+    if (name.empty() || (name == "lo" && !also_loopback)) return;
+    what.defaults.push_back("GLOO_SOCKET_IFNAME=" + name);
+    // NCCL takes a name without "=" for a prefix, and what follows a colon for a port.
+    if (name.find(':') == std::string::npos && !has_nccl_interface_setting()) what.defaults.push_back("NCCL_SOCKET_IFNAME==" + name);
 }
 
 // The claim is a name among the abstract Unix sockets, which belong to a network namespace as ports do. Holding the port itself would

@@ -49,10 +49,10 @@ struct rank_start {
 std::vector<std::string> host_variables(const rank_start& start, unsigned ranks, unsigned host, unsigned hosts);
 /// Adds MASTER_ADDR and MASTER_PORT for "HOST:PORT".
 void add_rendezvous(std::vector<std::string>& environment, const std::string& address);
-/// Adds the variables of one of `count` ranks on a host, and defaults for what neither `environment` nor this process sets. `own_host` is
-/// an address of the interface that faces the other ranks.
-void add_rank_variables(std::vector<std::string>& environment, unsigned rank, unsigned local_rank, unsigned count,
-                        const std::string& own_host);
+/// Adds the variables of one of `count` ranks on a host.
+void add_rank_variables(program& what, unsigned rank, unsigned local_rank, unsigned count);
+/// Tells Gloo and NCCL, unless something else does, to use the interface with the address `own_host`.
+void name_network_interface(program& what, const std::string& own_host, bool also_loopback);
 
 /// A free TCP port for rank 0 to listen on. It is below the ports that the kernel hands out, and no other rendezvous_port on this host
 /// gets it while this one lives.

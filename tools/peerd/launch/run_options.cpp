@@ -34,7 +34,8 @@ bool complete_job(job_options& job, std::vector<std::string> words, const std::f
         return refuse((has_program ? "unknown option " + job.argv[0] : "no program to run") + "; usage: " + command +
                       " [-n N] PROGRAM [ARGUMENTS] (see --help)");
     }
-    if (has_ranks) add_default_interpreter(job.argv);
+    job.is_ready_limit_given = is_given("--ready-limit");
+    add_default_interpreter(job.argv);
     return true;
 }
 

@@ -45,8 +45,8 @@ inline constexpr std::array<run_option, 7> run_options{{
 
 /// The other options of `peerd run`.
 inline constexpr std::string_view options_for_other_hosts =
-    "--address,--env,--files,--working-dir,--library,--no-libraries,--image,--conda,--pip,--rebuild,"
-    "--certificate,--private-key,--authority,--cluster";
+    "--address,--env,--files,--working-dir,--exclude,--library,--no-libraries,--image,--conda,--pip,--rebuild,"
+    "--certificate,--private-key,--authority,--cluster,--ranks-per-host";
 
 inline constexpr const char* run_help =
     "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"

@@ -1,7 +1,9 @@
 #include <peerd/remote/machines.hpp>
 
+#include <peerd/bundles/scripts.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/launcher_reports.hpp>
+#include <peerd/launch/ranks.hpp>
 #include <peerd/launch/supervisor.hpp>
 
 #include <covey/call/remote.hpp>
@@ -72,7 +74,7 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers)
     m_order.by = own_name();
     m_order.environment = job_environment(m_options.environment);
     try {
-        if (!m_first.empty() || m_demand) m_bundle = collect_program(argv[0], m_options.bundle);
+        if (!m_first.empty() || m_demand) m_bundle = collect_command_line(m_order.argv, m_options.bundle, {m_order.environment});
     } catch (const std::exception&) {
         if (!m_first.empty()) throw;
         m_bundle_error = std::current_exception();  // it matters only if a machine joins
@@ -122,7 +124,9 @@ std::string machines::machine_of(unsigned number) const {
     return m_placement.here();
 }
 
-void machines::add_to(std::vector<std::string>& environment) const {
+void machines::add_to(program& peer) const {
+    std::vector<std::string>& environment = peer.environment;
+    name_network_interface(peer, m_placement.here(), false);
     environment.push_back("COVEY_BIND=" + m_placement.here() + ":0");
     environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(m_key.get()));
     // Those are for the mesh of the machines.

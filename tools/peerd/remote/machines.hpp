@@ -20,6 +20,7 @@ struct across_options {
     mesh_options mesh;                     ///< `address`: of a member; empty: the job runs on this machine alone
     std::vector<std::string> environment;  ///< "NAME=value", for the peers on other machines; "NAME": as it is here
     bundle_options bundle;
+    unsigned ranks_per_host = 0;  ///< 0: any number
 };
 
 /// Carries events from the observer's threads to the launcher's, which polls `ready`.
@@ -53,7 +54,7 @@ public:
     unsigned peers() const override { return m_peers; }
     std::string machine_of(unsigned number) const override;
     const std::string& address() const override { return m_options.mesh.address; }
-    void add_to(std::vector<std::string>& environment) const override;
+    void add_to(program& peer) const override;
     std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
                       std::shared_ptr<job_monitor> monitor, unsigned next_number) override;
     void stop_spreading() override { m_is_ending = true; }

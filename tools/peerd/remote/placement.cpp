@@ -31,11 +31,15 @@ bool take_fitting_demand(std::vector<covey::demand>& waiting, const covey::node_
 
 }  // namespace
 
-std::vector<machine> share_out_ranks(std::vector<machine> machines, unsigned min, unsigned max) {
-    unsigned places = 0;
-    for (const machine& m : machines) places += m.count;
-    for (std::size_t i = 0; places < min; ++i, ++places) ++machines.at(i % machines.size()).count;
-    if (places > max) machines.back().count -= places - max;
+std::vector<machine> share_out_ranks(std::vector<machine> machines, rank_range range, unsigned per_host) {
+    std::vector<unsigned> places;
+    unsigned all = 0;
+    for (const machine& m : machines) all += places.emplace_back(m.count);
+    for (std::size_t i = 0; all < range.min; ++i, ++all) ++places.at(i % places.size());
+    const std::vector<unsigned> counts =
+        per_host != 0 ? fill_hosts(places, range, per_host) : spread_ranks(places, std::min(all, range.max), places.size());
+    for (std::size_t i = 0; i < machines.size(); ++i) machines[i].count = counts.at(i);
+    std::erase_if(machines, [](const machine& m) { return m.count == 0; });
     for (std::size_t i = 1; i < machines.size(); ++i) machines[i].first = machines[i - 1].first + machines[i - 1].count;
     return machines;
 }

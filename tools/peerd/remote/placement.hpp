@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/hosting/demand.hpp>
+#include <peerd/hosting/rank_spread.hpp>
 
 #include <functional>
 #include <mutex>
@@ -21,9 +22,9 @@ struct machine {
     bool has_joined = false;
 };
 
-/// Takes machines whose `count` is their number of places, of which the last is needed to reach `max`. Returns them with as many ranks as
-/// there are places, but from `min` to `max`.
-std::vector<machine> share_out_ranks(std::vector<machine> machines, unsigned min, unsigned max);
+/// Takes machines whose `count` is their number of places, of which the last is needed to reach `range.max`. Returns those that get ranks:
+/// as many as there are places, but within the range. With `per_host`, each must have that many places.
+std::vector<machine> share_out_ranks(std::vector<machine> machines, rank_range range, unsigned per_host);
 
 /// Thread-safe.
 class placement {

@@ -132,24 +132,24 @@ private:
 class rank_machines final : public rank_hosts {
 public:
     rank_machines(const job_options& job, const across_options& where)
-        : m_range(parse_rank_range(job.ranks)), m_looking(where.mesh, "peerd-run", following_members()) {
+        : m_range(parse_rank_range(job.ranks)), m_per_host(where.ranks_per_host), m_looking(where.mesh, "peerd-run", following_members()) {
         m_order.argv = job.argv;
         m_order.by = own_name();
         m_order.environment = job_environment(where.environment);
         m_order.threads = job.threads;
     }
 
-    /// Throws as collect_rank_program, and if the mesh does not answer.
+    /// Throws as collect_command_line, and if the mesh does not answer.
     void prepare(const bundle_options& options) {
         m_members = m_looking.view().members;
         m_uses_gpus = std::any_of(m_members.begin(), m_members.end(), [](const auto& m) { return m.label(deploy_label) && m.gpus() != 0; });
-        m_files = collect_rank_program(m_order.argv, options, m_order.environment);
+        m_files = collect_command_line(m_order.argv, options, {m_order.environment, true});
     }
 
     std::vector<std::string> start(const rank_start& how) override {
         if (m_start) m_members = m_looking.self().mesh_view()->members;  // the member at --address may be the lost one
         m_start.reset();
-        std::vector<machine> chosen = share_out_ranks(find_machines(), m_range.min, m_range.max);
+        std::vector<machine> chosen = share_out_ranks(find_machines(), m_range, m_per_host);
         std::vector<std::string> names;
         for (const machine& m : chosen) names.insert(names.end(), m.count, m.name);
         m_order.job = how.job;
@@ -172,11 +172,12 @@ public:
     }
 
 private:
-    /// Returns the daemons that answer, until they have a place for each rank. `count` is one, or the number of their GPUs.
+    /// Returns the daemons that answer, until they have a place for each rank. `count` is that of --ranks-per-host, of their GPUs, or one.
     std::vector<machine> find_machines() {
         std::multimap<std::string, const covey::member*> by_name;
         for (const covey::member& m : m_members) {
-            if (m.is_live() && m.label(deploy_label) && (!m_uses_gpus || m.gpus() != 0)) by_name.emplace(m.name(), &m);
+            if (m.is_live() && m.label(deploy_label) && (!m_uses_gpus || m.gpus() >= std::max(m_per_host, 1U)))
+                by_name.emplace(m.name(), &m);
         }
         std::vector<machine> found;
         unsigned places = 0;
@@ -197,16 +198,21 @@ private:
             added.id = daemon->id();
             added.name = name;
             added.address = address.substr(0, address.rfind(':'));
-            added.count = m_uses_gpus ? daemon->gpus() : 1;
+            added.count = m_per_host != 0 ? m_per_host : m_uses_gpus ? daemon->gpus() : 1;
             places += added.count;
         }
-        if (!found.empty() && (!m_uses_gpus || places >= m_range.min)) return found;
+        if (places >= m_range.min || (!found.empty() && !m_uses_gpus && m_per_host == 0)) return found;
+        if (m_per_host != 0)
+            throw std::runtime_error("--ranks-per-host needs " + std::to_string(m_range.min / m_per_host) + " daemons" +
+                                     (m_uses_gpus ? " with a GPU for each" : "") + ", and there are " + std::to_string(found.size()) +
+                                     (excuse.empty() ? "" : "; " + excuse));
         throw std::runtime_error((m_uses_gpus ? "each needs a GPU, and the daemons offer " + std::to_string(places)
                                               : std::string("no daemon of that mesh takes them (peerd up --deploy)")) +
                                  (excuse.empty() ? "" : "; " + excuse));
     }
 
     const rank_range m_range;
+    const unsigned m_per_host;
     observer m_looking;
     std::vector<covey::member> m_members;
     bool m_uses_gpus = false;

@@ -62,7 +62,7 @@ std::string absolute_path(const std::string& path);
 words names_in(const std::string& directory);
 /// Returns the start of a file. Throws std::system_error.
 std::string read_text(const std::string& path, std::size_t max_bytes);
-/// Creates or replaces a file. Throws std::system_error.
+/// Creates or replaces a file, whatever the umask. Throws std::system_error.
 void write_text(const std::string& path, std::string_view text, unsigned mode = 0644);
 
 /// Visits `path` and what is below it in a fixed order, and follows no link. `visit` returns false to skip a folder's contents.

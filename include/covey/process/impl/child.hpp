@@ -26,12 +26,12 @@ struct child_order {
     order wanted;
     std::optional<launching::file_view> view;
     bool has_open_input = false;
-    bool has_output_reader = false;      ///< standard output waits for `read` from the start
-    std::shared_ptr<enclosure> sandbox;  ///< if null, the command gets an agent of its own
-    std::vector<std::string> wrapper;    ///< a program that starts that agent; may be empty
-    descriptor input;                    ///< replaces the pipe
-    std::vector<descriptor> inherited;   ///< get the numbers from 3 on
-    std::shared_ptr<const void> hold;    ///< released at the end
+    bool has_output_reader = false;                  ///< standard output waits for `read` from the start
+    std::shared_ptr<enclosure> sandbox;              ///< if null, the command gets an agent of its own
+    std::vector<std::string> wrapper;                ///< a program that starts that agent; may be empty
+    descriptor input;                                ///< replaces the pipe
+    std::vector<descriptor> inherited;               ///< get the numbers from 3 on
+    std::vector<std::shared_ptr<const void>> holds;  ///< released at the end
 };
 
 /// Throws errc::bad_argument for a command that cannot be meant.
@@ -70,6 +70,7 @@ private:
     task<std::optional<message>> await_report();
     task<void> conclude(std::optional<message> report);
     task<void> reap_agent();
+    static task<void> discard_output(std::shared_ptr<enclosure> sandbox, descriptor pipe);
     task<void> pump(captured* from);
     bool take_output(captured& from);
     task<void> enforce_limits();
@@ -78,7 +79,7 @@ private:
     command_spec m_limits;
     std::string m_name;
     std::shared_ptr<enclosure> m_sandbox;
-    std::shared_ptr<const void> m_hold;
+    std::vector<std::shared_ptr<const void>> m_holds;
     pid_t m_agent = 0;
     descriptor m_wrapper_errors;
     async_file m_channel, m_input;

@@ -7,6 +7,7 @@
 #include <covey/util/tool.hpp>
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -81,7 +82,7 @@ task<std::shared_ptr<child>> child::start(child_order what) {
     self->m_name = util::printable(what.wanted.arguments.front(), 200);
     self->m_sandbox = what.sandbox;
     self->m_outputs[0].has_reader = what.has_output_reader;
-    self->m_hold = std::move(what.hold);
+    self->m_holds = std::move(what.holds);
     std::vector<descriptor> descriptors = self->open_descriptors(what);
     if (what.sandbox != nullptr) {
         const message request{.type = message_type::run};
@@ -136,8 +137,6 @@ void child::spawn_agent(std::vector<std::string> wrapper, const std::vector<desc
     wrapper.insert(wrapper.end(), {is_wrapped ? agent_path : "covey-agent", "keep"});
     const int pid =
         util::spawn(is_wrapped ? wrapper[0] : agent_path, wrapper, {}, {control.other.get(), -1, m_wrapper_errors.get(), agent.get()});
-    if (pid < 0 && errno == ENOENT && is_wrapped)
-        throw process_error("cannot start " + m_name + " in an image: install bubblewrap on this host");
     if (pid < 0) throw_system_failure(errno == ENOENT ? "posix_spawn, which needs /proc" : "posix_spawn");
     m_agent = pid;
 }
@@ -174,6 +173,9 @@ task<void> child::conclude(std::optional<message> report) {
         if (each.pipe) ::ioctl(each.pipe.get(), FIONREAD, &waiting);
         const std::size_t end = each.unread.size() + static_cast<std::size_t>(waiting);
         while (each.unread.size() < end && take_output(each)) {}
+        pollfd writers{each.pipe.get(), POLLIN, 0};
+        if (m_sandbox != nullptr && each.pipe && (::poll(&writers, 1, 0) <= 0 || (writers.revents & POLLHUP) == 0))
+            in_background(discard_output(m_sandbox, descriptor(::fcntl(each.pipe.get(), F_DUPFD_CLOEXEC, 3))));
         each.pipe.close();
     }
     m_input.close();
@@ -200,9 +202,17 @@ task<void> child::conclude(std::optional<message> report) {
         m_status.reason = end_reason::out_of_memory;
     }
     m_wrapper_errors.reset();
-    m_hold.reset();
+    m_holds.clear();
     m_has_ended = true;
     notify();
+}
+
+/// A background process would die of its next write if nobody read the pipe. The sandbox does that, at its own cost.
+task<void> child::discard_output(std::shared_ptr<enclosure> sandbox, descriptor pipe) {
+    std::vector<descriptor> pipes;
+    pipes.push_back(std::move(pipe));
+    const message request{.type = message_type::discard};
+    co_await sandbox->send(request, std::move(pipes));
 }
 
 task<void> child::reap_agent() {

@@ -31,6 +31,11 @@ std::optional<std::string> held_gpus(const task_context& here) {
 
 void share_with_image(launching::launch_request& wanted, command_spec& spec, const prepared_image& prepared) {
     for (const char* const each : {"/sys", "/tmp"}) wanted.mounts[each] = {mount_kind::devices, each};
+    if (const char* const temporary = std::getenv("TMPDIR");
+        temporary != nullptr && *temporary == '/' && images::type_of_target(temporary) == S_IFDIR) {
+        wanted.mounts.emplace(images::absolute_path(temporary), launching::mount{mount_kind::writable, temporary});
+        wanted.defaults.push_back("TMPDIR=" + images::absolute_path(temporary));
+    }
     std::string start = prepared.working_directory;
     if (start.empty() || start == "/") {
         start = images::absolute_path(".");
@@ -48,12 +53,15 @@ void share_with_image(launching::launch_request& wanted, command_spec& spec, con
 
 child_order order_in_image(command_spec spec, launching::launch_request wanted, const prepared_image& prepared) {
     try {
+        if (const std::string obstacle = launching::bubblewrap_obstacle(); !obstacle.empty())
+            throw process_error("cannot start " + name_of(spec) + " in an image: " + obstacle);
         wanted.image = launching::inspect_image(prepared.root, prepared.has_base, prepared.environment);
         if (prepared.has_base) share_with_image(wanted, spec, prepared);
+        const std::shared_ptr<const void> hold = prepared.has_base ? hold_with_folder(prepared, wanted) : prepared.hold;
         spec.directory = std::filesystem::current_path() / spec.directory;
         child_order made = order_of(spec, std::move(wanted));
         made.wrapper = launching::bubblewrap_command(*made.view, {.dies_with_parent = false});
-        made.hold = prepared.hold;
+        made.holds.push_back(hold);
         return made;
     } catch (const std::system_error& failure) {
         throw process_error("cannot start " + name_of(spec) + " in its image: " + failure.what());
@@ -61,6 +69,14 @@ child_order order_in_image(command_spec spec, launching::launch_request wanted, 
 }
 
 }  // namespace
+
+std::shared_ptr<const void> hold_with_folder(const prepared_image& prepared, launching::launch_request& wanted) {
+    using held = std::pair<std::shared_ptr<const void>, images::scratch_directory>;
+    const auto both = std::make_shared<const held>(std::piecewise_construct, std::tuple(prepared.hold),
+                                                   std::tuple(images::parent_of(images::parent_of(prepared.root)) + "/workspaces"));
+    wanted.folder = both->second.path();
+    return both;
+}
 
 child_order order_of(command_spec spec, launching::launch_request wanted) {
     check(spec);
@@ -72,8 +88,15 @@ child_order order_of(command_spec spec, launching::launch_request wanted) {
     launching::host_facts host = launching::inspect_host();
     // These hold the cluster key, and would make a child join the mesh.
     std::erase_if(host.variables, [](const std::string& each) { return each.starts_with("COVEY_"); });
-    launching::launch derived = launching::derive_launch(wanted, host);
     child_order made;
+    if (!host.is_home_writable && spec.inherits_variables && wanted.folder.empty()) {
+        if (const auto folder = launching::make_temporary_folder()) {
+            wanted.folder = folder->path();
+            made.holds.push_back(folder);
+        }
+    }
+    launching::launch derived = launching::derive_launch(wanted, host);
+    if (!wanted.sandbox) launching::create_files(derived);  // a sandbox has them from its start
     made.wanted.arguments = std::move(derived.argv);
     made.wanted.directory = std::move(derived.directory);
     made.wanted.environment = launching::assignments_of(derived.variables);

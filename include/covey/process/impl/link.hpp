@@ -33,6 +33,8 @@ private:
 std::string name_of(const command_spec& spec);
 /// Builds the image, if there is one, and returns how to start the command on this host.
 task<child_order> prepare_launch(command_spec spec);
+/// Gives a request in that image its private folder, which lasts with the image as long as the result. Blocks.
+std::shared_ptr<const void> hold_with_folder(const prepared_image& prepared, launching::launch_request& wanted);
 /// Calls prepare_image without holding a worker. The caller's cancellation ends the build.
 task<prepared_image> await_image(image description);
 /// Also stores the command in `started`, unless that is null. That pointer does not keep it running.

@@ -27,6 +27,7 @@ enum class message_type : std::uint32_t {
     ready,          ///< its answer, unless that is `failed`
     run,            ///< descriptors: the command's channel, its order, and then its own from number 0 on
     connect,        ///< to a sandbox; value: a port; descriptor: a socket to relay there
+    discard,        ///< to a sandbox; descriptor: a pipe to read until its end
     out_of_memory,  ///< a sandbox's last message
     // On a command's channel:
     started,
@@ -106,6 +107,7 @@ enum class action : std::uint8_t {
     execute_runtime,  ///< also enters the order's cgroup, and becomes the kernel's first victim for lack of memory
     read_file,        ///< copies the file arguments[0] to the output
     write_file,       ///< copies the input there
+    make_folder,
 };
 
 /// What an agent is to run. It is passed in a memory file, because it can be larger than a packet.

@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/setting_numbers.hpp>
 #include <covey/process/impl/launching/derive.ipp>
+#include <covey/process/impl/launching/files.ipp>
 #include <covey/process/impl/launching/host.ipp>
 
 #include <algorithm>

@@ -72,8 +72,12 @@ inline std::int64_t copy_bytes(int from, int to) {
 inline std::string transfer_file(const order& wanted) {
     const std::string& path = wanted.arguments.front();
     const bool writes = wanted.fixed.what == action::write_file;
-    for (std::size_t at = path.find('/', 1); writes && at != std::string::npos; at = path.find('/', at + 1))
+    for (std::size_t at = path.find('/', 1); wanted.fixed.what != action::read_file && at != std::string::npos; at = path.find('/', at + 1))
         ::mkdir(path.substr(0, at).c_str(), 0777);
+    if (wanted.fixed.what == action::make_folder) {
+        const bool is_made = ::mkdir(path.c_str(), 0777) == 0 || (errno == EEXIST && ::access((path + "/.").c_str(), F_OK) == 0);
+        return is_made ? "" : std::strerror(errno);
+    }
     const descriptor file(::open(path.c_str(), O_NONBLOCK | O_NOCTTY | (writes ? O_WRONLY | O_CREAT | O_TRUNC : O_RDONLY), 0600));
     struct stat status{};
     if (!file || ::fstat(file.get(), &status) != 0) return std::strerror(errno);

@@ -74,16 +74,20 @@ private:
         constexpr int sample_ms = 100;
         std::vector<pollfd> events{{STDIN_FILENO, POLLIN, 0}};
         for (const relay& each : m_relays) each.watch(events);
+        for (const descriptor& each : m_discarded) events.push_back({each.get(), POLLIN, 0});
         ::poll(events.data(), events.size(), m_max_memory_kib != 0 ? sample_ms : -1);
         for (std::size_t i = 0; i < m_relays.size(); ++i) {
             if (events[2 * i + 1].revents != 0 || events[2 * i + 2].revents != 0) m_relays[i].update();
         }
+        discard_output(std::span(events).last(m_discarded.size()));
         message request;
         std::vector<descriptor> received;
         const reception got = receive_message(STDIN_FILENO, request, &received);
         if (got == reception::complete && !received.empty()) {
             if (request.type == message_type::run)
                 start_keeper(std::move(received));
+            else if (request.type == message_type::discard)
+                m_discarded.push_back(std::move(received[0]));
             else
                 m_relays.emplace_back(std::move(received[0]), static_cast<std::uint16_t>(request.values[0]));
         }
@@ -98,11 +102,23 @@ private:
         return got != reception::closed;
     }
 
+    /// Beyond a bound, the oldest pipes are closed, so that commands still get descriptors.
+    void discard_output(std::span<const pollfd> events) {
+        constexpr std::size_t max_pipes = 512;
+        for (std::size_t i = 0; i < events.size(); ++i) {
+            std::array<char, 1 << 14> bytes;  // NOLINT(cppcoreguidelines-pro-type-member-init): read fills it
+            const bool has_ended = events[i].revents != 0 && ::read(events[i].fd, bytes.data(), bytes.size()) == 0;
+            if (has_ended || i + max_pipes < events.size()) m_discarded[i].reset();
+        }
+        std::erase_if(m_discarded, [](const descriptor& each) { return !each; });
+    }
+
     void start_keeper(std::vector<descriptor> received) {
         const pid_t child = ::fork();
         if (child < 0) send_message(received[0].get(), message::failure(with_errno("fork")));
         if (child != 0) return;
         m_relays.clear();
+        m_discarded.clear();
         ::_exit(keeper(std::move(received), m_max_processes).run());
     }
 
@@ -110,6 +126,7 @@ private:
     std::uint64_t m_max_memory_kib = 0;
     clock::time_point m_next_sample = clock::now() + std::chrono::milliseconds(100);
     std::vector<relay> m_relays;
+    std::vector<descriptor> m_discarded;  // the output of background processes
 };
 
 }  // namespace covey::detail::processes::agent

@@ -90,7 +90,7 @@ layered_image build_containerfile(const build_context& context, const std::strin
     const containerfile_inputs inputs = scan_containerfile(text);
     const std::string top = parent_of(file);
     hasher key;
-    key.add_field("containerfile");
+    key.add_field("containerfile with the instructions of Docker");
     key.add_field(text);
     const words patterns = ignored_patterns(file, key);
     const auto is_ignored = [&](const std::string& name) {
@@ -107,9 +107,10 @@ layered_image build_containerfile(const build_context& context, const std::strin
     return cached_build(context, key.finish(), again, [&](const std::string& folder) {
         context.report("building " + file);
         words argv = buildah_command();
+        // In buildah's own format, SHELL and ONBUILD would have no effect.
         if (again) argv.insert(argv.end(), {"--no-cache", "--pull"});
         if (inputs.is_loopback_only) argv.emplace_back("--tls-verify=false");
-        argv.insert(argv.end(), {"--layers", "--file", file, top});
+        argv.insert(argv.end(), {"--format=docker", "--layers", "--file", file, top});
         context.run(argv, "cannot build " + file, tool_output::shown, parent_of(folder));
         return read_oci_layout(folder);
     });

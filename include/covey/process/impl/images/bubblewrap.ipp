@@ -1,9 +1,11 @@
 // The only place that knows bubblewrap's options.
 #include <covey/process/detail/bubblewrap.hpp>
+#include <covey/util/cgroup.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
 #include <atomic>
+#include <mutex>
 #include <stdexcept>
 
 namespace covey::detail::launching {
@@ -12,7 +14,10 @@ namespace {
 
 class command_builder {
 public:
-    explicit command_builder(const file_view& view) : m_view(view), m_mounts(view.sandbox ? sandbox_mounts(*view.sandbox) : mount_table()) {
+    explicit command_builder(const file_view& view) : m_view(view), m_has_layer(!view.root.empty() && view.is_writable) {
+        if (view.sandbox) {
+            for (const char* const each : {"/dev", "/proc", "/sys", "/tmp", sandbox_home}) m_mounts[each].kind = mount_kind::folder;
+        }
         // The links of a sandbox's image must not redirect a mount.
         for (const auto& [path, each] : view.mounts) {
             if (each.source.empty() || images::type_of_target(each.source) != 0)
@@ -28,14 +33,18 @@ public:
     words build(const wrapping& how) {
         if (how.dies_with_parent) add({"--die-with-parent"});
         if (m_view.sandbox) isolate(*m_view.sandbox);
-        const bool is_rebuilt = m_view.sandbox || !m_missing.empty();
-        is_rebuilt ? bind_entries("") : bind("/");
+        const bool is_rebuilt = m_view.sandbox || (!m_missing.empty() && !m_has_layer);
+        if (m_has_layer) {
+            add({"--overlay-src", m_view.root, "--tmp-overlay", "/"});
+        } else {
+            is_rebuilt ? bind_entries("") : bind("/");
+        }
         for (const auto& [path, each] : m_mounts) {
             constexpr const char* options[] = {"--ro-bind", "--bind", "--dev-bind"};
             if (each.kind == mount_kind::in_memory) add({"--tmpfs", path});
+            if (each.kind == mount_kind::folder && m_has_layer) add({"--dir", path});
             if (!each.source.empty()) add({options[static_cast<int>(each.kind)], each.source, path});
         }
-        if (m_view.sandbox) add({"--perms", "0644", "--ro-bind-data", "5", "/etc/hosts"});
         if (is_rebuilt && !m_view.sandbox) add({"--remount-ro", "/"});  // what is written there would be lost
         if (m_view.root.empty() && !m_view.is_writable) add({"--cap-drop", "ALL"});
         for (const auto& [name, value] : how.variables) add({"--setenv", name, value});
@@ -45,14 +54,6 @@ public:
     }
 
 private:
-    static mount_table sandbox_mounts(const isolation& sandbox) {
-        mount_table all;
-        for (const char* const each : {"/dev", "/proc", "/sys", "/tmp", sandbox_home, "/etc/hosts"}) all[each] = {mount_kind::reserved};
-        if (sandbox.has_host_network && images::type_of_target("/etc/resolv.conf") != 0)
-            all["/etc/resolv.conf"].source = "/etc/resolv.conf";
-        return all;
-    }
-
     void add(std::initializer_list<std::string> options) { m_argv.insert(m_argv.end(), options); }
     void bind(const std::string& path) {
         add({m_view.root.empty() && m_view.is_writable ? "--dev-bind-try" : "--ro-bind", m_view.root + path, path});
@@ -87,7 +88,8 @@ private:
         if (sandbox.user != 0) {
             add({"--cap-add", "CAP_SETUID", "--cap-add", "CAP_SETGID"});
         } else {
-            add({"--unshare-user", "--uid", "1000", "--gid", "1000"});
+            const std::string user = std::to_string(isolation::user_in_namespace);
+            add({"--unshare-user", "--uid", user, "--gid", user});
         }
         // All writable folders share one tmpfs, so that one size bounds them.
         const std::string size = std::to_string(std::uint64_t{sandbox.disk_mib} << 20);
@@ -97,10 +99,22 @@ private:
     }
 
     const file_view& m_view;
+    const bool m_has_layer;
     mount_table m_mounts;
     words m_missing;  // mount points that the root lacks
     words m_argv{"bwrap"};
 };
+
+/// Returns what most likely keeps bubblewrap from making its namespaces.
+std::string namespace_advice() {
+    const auto is = [](const std::string& setting, const char* value) { return util::read_kernel_file("/proc/sys/" + setting) == value; };
+    if (is("kernel/apparmor_restrict_unprivileged_userns", "1\n"))
+        return "AppArmor restricts user namespaces here: copy share/covey/bwrap.apparmor (in the sources, tools/deploy) to "
+               "/etc/apparmor.d/covey-bwrap, and run `systemctl reload apparmor`";
+    if (is("kernel/unprivileged_userns_clone", "0\n")) return "user namespaces are off here: sysctl kernel.unprivileged_userns_clone=1";
+    if (is("user/max_user_namespaces", "0\n")) return "user namespaces are off here: sysctl user.max_user_namespaces=10000";
+    return "it needs user namespaces, which a container, AppArmor, SELinux or systemd's RestrictNamespaces may forbid";
+}
 
 }  // namespace
 
@@ -115,10 +129,29 @@ std::string bubblewrap_obstacle() {
     try {
         util::tool(probe).finish("bubblewrap does not work");
     } catch (const std::runtime_error& failure) {
-        return failure.what();
+        return failure.what() + ("; " + namespace_advice());
     }
     has_worked = true;
     return {};
+}
+
+/// The answer depends on bubblewrap's version, the kernel and the file system. The probe's layer hides the host's /proc, not its root.
+bool can_add_layer(const std::string& root) {
+    static std::mutex mutex;
+    static auto* const known = new std::map<std::string, bool>;
+    const std::lock_guard lock(mutex);
+    const std::string key = images::parent_of(root) + ":" + util::find_in_path("bwrap");
+    if (const auto found = known->find(key); found != known->end()) return found->second;
+    try {
+        util::tool(
+            {"bwrap", "--ro-bind", "/", "/", "--overlay-src", root, "--tmp-overlay", "/proc", "/bin/sh", "-c", ": > /proc/.covey-probe"})
+            .finish("");
+        return (*known)[key] = true;
+    } catch (const std::system_error&) {
+        return false;  // it may work later
+    } catch (const std::runtime_error&) {
+        return (*known)[key] = false;
+    }
 }
 
 }  // namespace covey::detail::launching

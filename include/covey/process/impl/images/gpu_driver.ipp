@@ -5,7 +5,6 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include <sys/utsname.h>
 #include <unistd.h>
 
 namespace covey {
@@ -23,17 +22,17 @@ std::vector<gpu_driver_file> gpu_driver_files() {
         if (images::type_of(source) == S_IFREG) found.push_back({source, kind + name});
         return images::type_of(source) == S_IFREG;
     };
-    utsname system{};
-    uname(&system);
     // Kubernetes, WSL and NixOS have their own places. The toolkit's stubs only serve the linker.
-    const std::string usual = "/usr/local/nvidia/lib64:/usr/lib/wsl/lib:/run/opengl-driver/lib:/usr/lib/" + std::string(system.machine) +
-                              "-linux-gnu:/usr/lib64:/usr/lib";
+    const std::string of_loader = detail::launching::find_system_library("", "libcuda.so.1");
+    const std::string usual =
+        (of_loader.empty() ? "" : images::parent_of(of_loader)) + ":/usr/local/nvidia/lib64:/usr/lib/wsl/lib:/run/opengl-driver/lib";
     for (const std::string& folder : folders("LD_LIBRARY_PATH", usual)) {
         if (folder.find("/stubs") != std::string::npos || images::type_of_target(folder + "/libcuda.so.1") != S_IFREG) continue;
         if (access(folder.c_str(), R_OK) != 0) continue;
         for (const std::string& name : images::names_in(folder)) {
             for (const char* const prefix :
-                 {"libcuda.so", "libcudadebugger.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so", "libdxcore.so"}) {
+                 {"libcuda.so", "libcudadebugger.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so", "libdxcore.so", "libEGL_nvidia.so",
+                  "libGLX_nvidia.so", "libGLESv1_CM_nvidia.so", "libGLESv2_nvidia.so", "libvdpau_nvidia.so"}) {
                 if (name.starts_with(prefix) && !name.starts_with("libnvidia-container")) add(folder, name, "lib/");
             }
         }
@@ -44,12 +43,6 @@ std::vector<gpu_driver_file> gpu_driver_files() {
         if (add(folder, "nvidia-smi", "bin/")) break;
     }
     return found;
-}
-
-std::shared_ptr<const detail::launching::image_facts> detail::launching::inspect_image(std::string root, bool has_base, words variables) {
-    image_facts found{std::move(root), has_base, std::move(variables)};
-    for (const gpu_driver_file& each : gpu_driver_files()) found.driver["/" + each.name].source = each.source;
-    return std::make_shared<const image_facts>(std::move(found));
 }
 
 }  // namespace covey

@@ -1,11 +1,10 @@
 // conda and pip. Each step fills one new folder below /covey-env, where bubblewrap shows it, and that folder becomes a layer.
 #include <covey/process/detail/image_builder.hpp>
 #include <covey/process/detail/image_inputs.hpp>
+#include <covey/process/impl/images/local_inputs.hpp>
 
 #include <algorithm>
 #include <cstdlib>
-#include <filesystem>
-#include <map>
 #include <set>
 
 #include <unistd.h>
@@ -29,14 +28,15 @@ if os.path.isdir(sysconfig.get_path("include")):
 pip = importlib.util.find_spec("pip")
 if pip and pip.origin:
     shutil.copytree(os.path.dirname(pip.origin), f"{copy}/pip", dirs_exist_ok=True)
-os.mkdir(f"{to}/bin"), os.mkdir(f"{to}/libraries")
+libraries = f"{to}/{sys.argv[2]}"
+os.mkdir(f"{to}/bin"), os.mkdir(libraries)
 program = os.path.realpath(getattr(sys, "_base_executable", sys.executable))
 shutil.copy2(program, f"{to}/bin/{name}")
 os.symlink(name, f"{to}/bin/python3"), os.symlink(name, f"{to}/bin/python")
 listed = subprocess.run(["ldd", program, *glob.glob(f"{stdlib}/lib-dynload/*.so")], capture_output=True, text=True).stdout
 for library, path in dict(re.findall(r"^\t([^/\s]+) => (/.*) \(0x", listed, re.M)).items():
     if not re.match(r"ld-|lib(c|m|mvec|dl|rt|pthread|resolv|util|anl)\.", library):
-        shutil.copy2(path, f"{to}/libraries/{library}")
+        shutil.copy2(path, f"{libraries}/{library}")
 )py";
 
 /// Creates a virtual environment that also sees the packages of the running interpreter, and runs pip in it.
@@ -52,116 +52,22 @@ with open(f"{to}/site/covey-inherited.pth", "w") as file:
     file.writelines(f"import site; site.addsitedir({each!a})\n" for each in site.getsitepackages() if os.path.isdir(each))
 os.environ["PYTHONPATH"] = ":".join(filter(None, [f"{to}/site", os.environ.get("PYTHONPATH")]))
 python = f"{to}/bin/python"
+for name in ("pip", "pip3", "pip%d.%d" % sys.version_info[:2]):
+    with open(f"{to}/bin/{name}", "w") as file:
+        file.write(f"#!{python}\nimport runpy\nrunpy.run_module('pip', run_name='__main__', alter_sys=True)\n")
+    os.chmod(file.name, 0o755)
 nowhere_else = ["--no-user", "--target=", "--root=/", "--prefix", to]  # whatever the user's settings say
 os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *nowhere_else, *sys.argv[2:]])
 )py";
 
 using launching::mount_kind;
 
-words host_variables() {
-    words all = launching::inspect_host().variables;
-    std::sort(all.begin(), all.end());
-    return all;
-}
-
-std::string name_of_variable(const std::string& assignment) { return assignment.substr(0, assignment.find('=')); }
-
-/// Returns a list of packages as UTF-8. pip also reads UTF-16, which `pip freeze >` writes in PowerShell.
-std::string read_list(const std::string& path) {
-    std::string bytes = read_text(path, std::size_t{16} << 20);
-    const bool is_big_endian = bytes.starts_with("\xFE\xFF");
-    if (!is_big_endian && !bytes.starts_with("\xFF\xFE")) return bytes;
-    std::u16string units;
-    for (std::size_t i = 2; i + 1 < bytes.size(); i += 2) {
-        const unsigned first = static_cast<unsigned char>(bytes[i]), second = static_cast<unsigned char>(bytes[i + 1]);
-        units += static_cast<char16_t>(is_big_endian ? first << 8 | second : second << 8 | first);
-    }
-    try {
-        return std::filesystem::path(units).string();
-    } catch (const std::system_error&) {
-        throw image_error("cannot read " + path + ": it is not valid UTF-16; save it as UTF-8");
-    }
-}
-
-/// The local files that an installation reads.
-class local_inputs {
-public:
-    /// A path that the image in `root` has is the image's.
-    local_inputs(const words& arguments, const std::string& root) {
-        const std::vector<package_input> inputs = scan_package_words(arguments);
-        for (const std::string& word : arguments) {
-            // Of a list, only the contents count.
-            const auto is_local_list = [&](const package_input& each) { return each.is_list && each.path == word && is_local(word, root); };
-            m_key.add_field(std::any_of(inputs.begin(), inputs.end(), is_local_list) ? "" : word);
-        }
-        for (const std::string& each : host_variables()) {
-            if (each.starts_with("PIP_") || each.starts_with("CONDA_OVERRIDE_")) m_key.add_field(each);
-        }
-        for (const package_input& each : inputs) {
-            if (is_local(each.path, root)) add(each, ".");
-        }
-        for (const char* const name : {"PIP_CONSTRAINT", "PIP_REQUIREMENT"}) {
-            const char* const lists = std::getenv(name);
-            for (const std::string& each : split(lists != nullptr ? lists : "", " \t\n")) add({each, true, false}, ".");
-        }
-    }
-
-    std::string finish_key() { return m_key.finish(); }
-    const std::set<std::string>& paths() const { return m_paths; }
-    /// The names of this host's variables that the lists use.
-    const std::set<std::string>& variables() const { return m_variables; }
-
-private:
-    static bool is_local(const std::string& path, const std::string& root) {
-        return type_of_target(path) != 0 && (root.empty() || !path.starts_with('/') || type_of(root + resolve_in(root, path)) == 0);
-    }
-
-    /// pip looks for some paths beside the list that names them, and for others in its working directory.
-    void add(const package_input& input, const std::string& beside) {
-        constexpr std::size_t max_paths = 10'000;
-        for (const std::string& path : {input.path, input.path.starts_with('/') ? input.path : beside + "/" + input.path}) {
-            const unsigned type = type_of_target(path);
-            if (type != S_IFREG && type != S_IFDIR) continue;
-            if (input.is_editable)
-                throw image_error("cannot install " + input.path + " as editable, because other hosts lack its folder; remove -e");
-            if (!m_paths.insert(absolute_path(path)).second) continue;
-            if (m_paths.size() > max_paths) throw image_error("cannot install from more than 10000 local paths");
-            m_key.add_field(type == S_IFREG ? remembered_hash(path) : "");
-            if (type == S_IFDIR) add_contents(m_key, path + "/.", path + "/.", is_build_output);
-            if (type != S_IFREG || !input.is_list) continue;
-            for (const package_input& each : scan_package_list(expand_variables(read_list(path)))) add(each, parent_of(path));
-        }
-    }
-
-    /// Replaces each ${NAME} as pip does, and adds its value to the key.
-    std::string expand_variables(std::string_view text) {
-        std::string expanded;
-        for (std::size_t at = text.find("${"); at != std::string_view::npos; at = text.find("${")) {
-            const std::size_t end = std::min(text.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_", at + 2), text.size());
-            const std::string name(text.substr(at + 2, end - at - 2));
-            const char* const value = text.substr(end).starts_with('}') ? std::getenv(name.c_str()) : nullptr;
-            const bool is_set = value != nullptr && *value != '\0';
-            expanded.append(text.substr(0, is_set ? at : end)).append(is_set ? value : "");
-            text.remove_prefix(is_set ? end + 1 : end);
-            if (is_set && m_variables.insert(name).second) m_key.add_field(name + "=" + value);
-        }
-        return expanded.append(text);
-    }
-
-    /// pip writes these while it installs a folder.
-    static bool is_build_output(const std::string& name) {
-        return name == "build" || name == ".git" || name == ".venv" || name.ends_with(".egg-info") || name.ends_with("__pycache__");
-    }
-
-    hasher m_key;
-    std::set<std::string> m_paths;
-    std::set<std::string> m_variables;
-};
-
 /// The launch of an installer.
 struct installation : launching::launch_request {
     /// The installer fills `prefix`, which `pack` then turns into a layer of `entry`.
     installation(const std::string& prefix, std::string its_entry) : entry(std::move(its_entry)) {
+        folder = entry + ".private";
+        make_directories(folder);
         make_directories(entry + ".tree" + prefix);
         mounts[prefix] = {mount_kind::writable, entry + ".tree" + prefix};
     }
@@ -172,6 +78,7 @@ struct installation : launching::launch_request {
 
     std::string run(const build_context& context, const words& program, const std::string& failure, tool_output output) const {
         launching::launch made = launching::derive_launch(*this, launching::inspect_host());
+        launching::create_files(made);
         launching::wrapping how{.directory = made.directory};
         how.variables.insert(made.variables.extract("LD_LIBRARY_PATH"));
         how.variables.insert(made.variables.extract("LD_PRELOAD"));
@@ -191,30 +98,26 @@ struct installation : launching::launch_request {
     std::string entry;
 };
 
-/// Passes this host's proxies and settings of pip into an image, with the certificates and folders that they name, and the variables
-/// in `also`.
+/// Passes this host's proxies, passwords and settings of pip into an image, with the certificates and folders that they name, and the
+/// variables in `also`.
 void share_pip_settings(installation& inside, const std::set<std::string>& also) {
-    const char* const home = std::getenv("HOME");
-    const char* const chosen = std::getenv("PIP_CONFIG_FILE");
-    const std::string user = home != nullptr ? home : "";
     std::string settings;
     for (const std::string& each : host_variables()) {
         const std::string name = name_of_variable(each);
-        if (name.starts_with("PIP_")) settings.append(each).append("\n");
-        const bool is_kept = name.starts_with("PIP_") || name.ends_with("_PROXY") || name.ends_with("_proxy") || also.contains(name);
+        const bool is_setting = name.starts_with("PIP_") || name.ends_with("_CA_BUNDLE") || name == "SSL_CERT_FILE" || name == "NETRC";
+        if (is_setting) settings.append(each).append("\n");
+        const bool is_kept = is_setting || name.ends_with("_PROXY") || name.ends_with("_proxy") || also.contains(name);
         if (is_kept && !launching::value_in(inside.image->variables, name)) inside.environment.push_back(each);
     }
-    for (const std::string& each :
-         words{chosen != nullptr ? chosen : "", user + "/.config/pip/pip.conf", user + "/.pip/pip.conf", "/etc/pip.conf"}) {
-        if (each.empty() || (type_of_target(each) != S_IFREG && each != "/dev/null")) continue;
-        inside.mounts["/tmp/.pip.conf"].source = each;
-        inside.environment.push_back("PIP_CONFIG_FILE=" + (each == "/dev/null" ? each : "/tmp/.pip.conf"));
-        settings += read_text(each, 1 << 16);
-        break;
+    for (const auto& [place, file] : pip_settings()) {
+        inside.mounts[place].source = absolute_path(file);
+        settings += read_text(file, 1 << 16) + "\n";
+        if (place == chosen_pip_settings) inside.environment.push_back("PIP_CONFIG_FILE=" + place);
     }
     for (const std::string& word : split(settings, "= \t\r\n")) {
         if (!word.starts_with("/dev/")) inside.share(word.starts_with("file://") ? word.substr(7) : word, mount_kind::read_only);
     }
+    inside.mounts["/tmp/.netrc"].source = variable_or("HOME") + "/.netrc";
     inside.environment.emplace_back("HOME=/tmp");
 }
 
@@ -226,12 +129,17 @@ void add_host_python(const build_context& context, layered_image& to) {
     const layer_maker copy = [&](const std::string& folder) {
         context.report("copying this machine's Python");
         make_directories(folder + ".tree" + prefix);
-        context.run({"python3", "-c", copy_python_script, folder + ".tree" + prefix}, failure, tool_output::shown);
-        return installation(prefix, folder).pack(context);
+        const std::string libraries = launching::private_library_folder();
+        context.run({"python3", "-c", copy_python_script, folder + ".tree" + prefix, libraries}, failure, tool_output::shown);
+        layered_image result = installation(prefix, folder).pack(context);
+        result.set_variable("LD_LIBRARY_PATH", "$ORIGIN/../" + libraries);
+        return result;
     };
-    add_layers(to, cached_build(context, hash_of_fields({"python", identity, copy_python_script}), context.options().rebuilds, copy));
+    const layered_image added =
+        cached_build(context, hash_of_fields({"python", identity, copy_python_script}), context.options().rebuilds, copy);
+    add_layers(to, added);
     to.prepend("PATH", prefix + "/bin");
-    to.prepend("LD_LIBRARY_PATH", prefix + "/libraries");
+    to.prepend("LD_LIBRARY_PATH", added.variable("LD_LIBRARY_PATH"));
 }
 
 std::string joined(const words& all) {
@@ -274,7 +182,7 @@ void add_conda(const build_context& context, layered_image& to, const words& arg
         result.environment = activated_variables(printed);
         return result;
     };
-    const std::string key = hash_of_fields({"conda", local_inputs(arguments, "").finish_key()});
+    const std::string key = hash_of_fields({"conda", local_inputs(arguments, "", conda_settings()).finish_key()});
     const layered_image added = cached_build(context, key, context.options().rebuilds, install);
     add_layers(to, added);
     for (const std::string& each : added.environment) to.set_variable(name_of_variable(each), each.substr(each.find('=') + 1));
@@ -297,15 +205,14 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
     if (python.empty()) throw image_error(failure + ": the image has no python3 in its PATH; add one, for example with conda");
     to.set_variable("PYTHONNOUSERSITE", "1");
     const std::string prefix = std::string(prepared_image::packages_path) + "/pip-" + std::to_string(to.layers.size());
-    local_inputs inputs(arguments, to.has_base ? root.path : "");
+    local_inputs inputs(arguments, to.has_base ? root.path : "", pip_settings());
     const layer_maker install = [&](const std::string& folder) {
         context.report("installing with pip: " + joined(arguments));
         installation inside(prefix, folder);
         inside.image = launching::inspect_image(root.path, to.has_base, to.environment);
         inside.inherits = launching::inheritance::image;
         if (to.has_base) {
-            make_directories(folder + ".tmp");
-            inside.mounts["/tmp"] = {mount_kind::writable, folder + ".tmp"};
+            inside.temporary = folder + ".tmp";
             share_pip_settings(inside, inputs.variables());
             for (const std::string& each : inputs.paths()) inside.share(each, mount_kind::writable);
             inside.directory = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;

@@ -54,6 +54,7 @@ std::string build_context::run(const words& argv, const std::string& failure, to
     constexpr std::size_t max_log_bytes = 8192;
     words command = argv;
     command[0] = require_tool(argv[0], failure);
+    command.insert(command.begin(), {"/bin/sh", "-c", R"(umask 022; exec "$@")", "sh"});  // any user may run what it makes
     check(failure);
     const bool is_shown = output == tool_output::shown && m_options.progress_fd >= 0;
     util::tool_options how{variables, directory, duration::max(), std::size_t{8} << 20, output == tool_output::shown};

@@ -16,14 +16,23 @@ namespace {
 std::string root_path(const build_context& context, const words& hashes, std::size_t count) {
     hasher name;
     for (std::size_t i = 0; i < count; ++i) name.add(hashes[i]);
-    return context.cache() + "/images-v1/" + name.finish();
+    const std::string path = context.cache() + "/images-v1/" + name.finish();
+    // Earlier versions applied the umask, after which a sandbox's user may not be able to read the root.
+    struct stat info{};
+    return stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) == 0 ? path + "-readable" : path;
+}
+
+void make_readable_folder(const std::string& path) {
+    make_directories(path);
+    chmod(path.c_str(), 0755);
 }
 
 /// Layers replace files and never change them, so two roots can share theirs.
 void link_tree(const std::string& from, const std::string& to) {
     walk(from, [&](const std::string& path, const struct stat& info) {
         const std::string copy = to + path.substr(from.size());
-        if ((S_ISDIR(info.st_mode) ? mkdir(copy.c_str(), 0755) : linkat(AT_FDCWD, path.c_str(), AT_FDCWD, copy.c_str(), 0)) != 0)
+        if (S_ISDIR(info.st_mode)) make_readable_folder(copy);
+        if (!S_ISDIR(info.st_mode) && linkat(AT_FDCWD, path.c_str(), AT_FDCWD, copy.c_str(), 0) != 0)
             throw std::system_error(errno, std::generic_category(), copy);
         return true;
     });
@@ -41,16 +50,16 @@ std::size_t start_root(const build_context& context, const words& hashes, const 
             remove_tree(root);  // this file system has no hard links, or too few
         }
     }
-    make_directories(root);
+    make_readable_folder(root);
     return 0;
 }
 
-/// The root is mounted read-only, so mount points must exist beforehand.
+/// The root may be mounted read-only, so mount points must exist beforehand.
 void add_mount_points(const std::string& root) {
     for (const char* const each : {launching::folder_in_image, "/dev", "/proc", "/sys", "/tmp", "/etc"}) {
         if (type_of(root + each) == S_IFDIR) continue;
         remove_tree(root + each);
-        make_directories(root + each);
+        make_readable_folder(root + each);
     }
     chmod((root + "/tmp").c_str(), 01777);  // for the commands of later steps
     for (const char* const each : launching::host_files_in_image) write_text(root + each, "");
@@ -99,7 +108,7 @@ void merge_layer(const std::string& from, const std::string& root) {
         const bool is_directory = type_of(source) == S_IFDIR;
         if (!is_directory || type_of(target) != S_IFDIR) remove_tree(target);
         if (is_directory) {
-            make_directories(target);
+            make_readable_folder(target);
             merge_layer(source, target);
         } else if (rename(source.c_str(), target.c_str()) != 0) {
             throw std::system_error(errno, std::generic_category(), target);

@@ -1,22 +1,114 @@
-// What a launch reads of this host.
+// What a launch reads and creates on this host.
 #include <covey/process/detail/launch.hpp>
 
+#include <array>
+#include <cstdlib>
+#include <deque>
+#include <random>
+#include <system_error>
+
+#include <pwd.h>
 #include <unistd.h>
 
 namespace covey::detail::launching {
 
+namespace {
+
+words own_variables() {
+    words all;
+    for (char** each = environ; each != nullptr && *each != nullptr; ++each) all.emplace_back(*each);
+    return all;
+}
+
+host_facts look_up_user() {
+    host_facts found{{}, geteuid(), getegid()};
+    passwd entry{};
+    passwd* result = nullptr;
+    std::array<char, 4096> texts{};
+    if (getpwuid_r(found.user, &entry, texts.data(), texts.size(), &result) != 0 || result == nullptr) return found;
+    found.user_name = entry.pw_name;
+    found.home = entry.pw_dir;
+    return found;
+}
+
+bool is_writable_folder(const std::string& path) {
+    return path.starts_with('/') && images::type_of_target(path) == S_IFDIR && access(path.c_str(), W_OK | X_OK) == 0;
+}
+
+/// Programs keep their caches and settings in hidden folders, so those become real ones, from the top down as far as a bound allows. All
+/// else is linked.
+void link_home(const std::string& root, const std::string& earlier, const std::string& home) {
+    std::size_t room = 2000;
+    for (std::deque<std::string> left{""}; !left.empty(); left.pop_front()) {
+        const std::string inside = left.front();
+        const std::string source = root + earlier + inside;
+        const words names = access(source.c_str(), R_OK | X_OK) == 0 ? images::names_in(source) : words();
+        if (!inside.empty() && names.size() > room) {
+            static_cast<void>(!symlink((earlier + inside).c_str(), (home + inside).c_str()));
+            continue;
+        }
+        images::make_directories(home + inside);
+        room -= std::min(room, names.size());
+        for (const std::string& name : names) {
+            const std::string path = (inside + '/').append(name);
+            if (path.starts_with("/.") && images::type_of((source + '/').append(name)) == S_IFDIR) {
+                left.push_back(path);
+            } else {
+                static_cast<void>(!symlink((earlier + path).c_str(), (home + path).c_str()));
+            }
+        }
+    }
+}
+
+}  // namespace
+
 host_facts inspect_host() {
-    host_facts found;
-    for (char** each = environ; each != nullptr && *each != nullptr; ++each) found.variables.emplace_back(*each);
+    static const host_facts* const user = new host_facts(look_up_user());  // a directory service may be slow; commands outlast main
+    host_facts found = *user;
+    found.variables = own_variables();
+    if (const std::string home = value_in(found.variables, "HOME").value_or(""); !home.empty()) found.home = home;
+    found.is_home_writable = !found.home.empty() && images::type_of_target(found.home) == S_IFDIR && access(found.home.c_str(), W_OK) == 0;
     return found;
 }
 
 words variables_named(std::string_view prefix) {
     words names;
-    for (const std::string& each : inspect_host().variables) {
+    for (const std::string& each : own_variables()) {
         if (each.starts_with(prefix)) names.push_back(each.substr(0, each.find('=')));
     }
     return names;
+}
+
+std::string private_library_folder() {
+    std::random_device random;
+    return "lib-" + std::to_string(std::uniform_int_distribution<std::uint64_t>()(random));
+}
+
+void create_files(const launch& what) {
+    for (const std::string& each : what.folders) images::make_directories(each);
+    for (const auto& [path, contents] : what.files) {
+        if (images::type_of(path) == 0) images::write_text(path, contents);
+    }
+    if (what.home.empty() || images::type_of(what.home) != 0) return;
+    images::make_directories(what.home);
+    const std::string root = what.view ? what.view->root : "";
+    const std::string earlier = what.earlier_home.starts_with('/') ? images::resolve_in(root, what.earlier_home) : "/dev/null";
+    if (images::type_of(root + earlier) == S_IFDIR) link_home(root, earlier, what.home);
+}
+
+std::shared_ptr<const images::scratch_directory> make_temporary_folder() {
+    const char* const chosen = std::getenv("TMPDIR");
+    for (const std::string top : {chosen != nullptr ? chosen : "", "/tmp", "/var/tmp"}) {
+        const std::string parent = top + "/covey-tmp-" + std::to_string(geteuid());
+        // Another user may have put a link there.
+        if (!is_writable_folder(top) || !images::make_private_directory(parent) || images::type_of(parent) != S_IFDIR) continue;
+        try {
+            return std::make_shared<const images::scratch_directory>(parent);
+        } catch (const std::system_error&) {
+            // It is full.
+        }
+    }
+    return nullptr;
 }
 
 }  // namespace covey::detail::launching

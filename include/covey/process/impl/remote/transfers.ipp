@@ -67,15 +67,17 @@ task<void> upload_file(actor<sandbox_actor> there, std::string local_path, std::
     co_await finish_transfer(running, "write");
 }
 
-/// Returns the endings to append to both paths: one empty text for a file.
+/// Returns the endings to append to both paths: one empty text for a file. That of an empty folder ends with a slash.
 std::vector<std::string> files_to_upload(const std::string& local_path) {
     namespace fs = std::filesystem;
     std::vector<std::string> endings;
     try {
         if (!fs::is_directory(local_path)) return {""};
+        if (fs::is_empty(local_path)) return {"/"};
         for (const fs::directory_entry& each : fs::recursive_directory_iterator(local_path)) {
             if (each.is_symlink()) fail_transfer("upload", each.path(), "it is a symbolic link; upload its target, or an archive");
-            if (!each.is_directory()) endings.push_back("/" + each.path().lexically_relative(local_path).string());
+            if (each.is_directory() && !fs::is_empty(each)) continue;
+            endings.push_back("/" + each.path().lexically_relative(local_path).string() + (each.is_directory() ? "/" : ""));
         }
     } catch (const fs::filesystem_error& failure) {
         fail_transfer("upload", local_path, failure.what());
@@ -87,7 +89,9 @@ task<void> upload_files(actor<sandbox_actor> there, std::string local_path, std:
     const auto list = [&] { return files_to_upload(local_path); };
     const std::vector<std::string> endings = co_await blocking(list);
     for (const std::string& each : endings) {
-        task<void> uploading = upload_file(there, local_path + each, path + each);
+        task<void> uploading = each.ends_with('/')
+                                   ? discarding(transfer_whole(there, transfer_of(path + each), {.what = action::make_folder}))
+                                   : upload_file(there, local_path + each, path + each);
         co_await std::move(uploading);
     }
 }

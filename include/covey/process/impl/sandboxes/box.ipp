@@ -1,3 +1,4 @@
+#include <covey/process/detail/bubblewrap.hpp>
 #include <covey/process/impl/link.hpp>
 #include <covey/process/impl/sandboxes/box.hpp>
 #include <covey/sched/blocking.hpp>
@@ -42,11 +43,15 @@ task<std::shared_ptr<box>> box::create(image description, box_settings settings)
         const prepared_image prepared = co_await await_image(std::move(description));
         self->m_user = unused_user();
         const auto plan = [&] {
+            if (const std::string obstacle = settings.runtime.empty() ? launching::bubblewrap_obstacle() : ""; !obstacle.empty())
+                throw sandbox_error("cannot create a sandbox: " + obstacle);
             self->m_inside = sandbox_request(prepared, settings, self->m_user);
-            return runtime_order(self->m_inside, settings);
+            const std::shared_ptr<const void> hold = hold_with_folder(prepared, self->m_inside);
+            child_order made = runtime_order(self->m_inside, settings);
+            made.holds.push_back(hold);
+            return made;
         };
         child_order runtime = co_await blocking(plan);
-        runtime.hold = prepared.hold;
         task<void> starting = self->start(std::move(runtime), settings);
         co_await on_io_thread(std::move(starting));
         co_return self;
@@ -73,7 +78,7 @@ task<void> box::start(child_order runtime, box_settings settings) {
     try {
         m_runtime = co_await std::move(starting);
     } catch (const process_error& failure) {
-        throw sandbox_error(prefix + failure.what() + (settings.runtime.empty() ? " (bwrap is in the package bubblewrap)" : ""));
+        throw sandbox_error(prefix + failure.what());
     }
     const std::optional<message> answer = co_await m_control.receive();
     if (answer && answer->type == message_type::ready) co_return;

@@ -24,7 +24,6 @@ launching::launch_request sandbox_request(const prepared_image& prepared, const 
     launching::launch_request wanted;
     wanted.image = launching::inspect_image(prepared.root, true, prepared.environment);
     wanted.sandbox = {settings.disk_mib, settings.host_network, is_full_root() ? user : 0};
-    wanted.environment = {std::string("HOME=") + sandbox_home, "USER=sandbox"};
     return wanted;
 }
 
@@ -41,8 +40,9 @@ child_order runtime_order(const launching::launch_request& inside, const box_set
                       settings.host_network ? "host" : "none"};
     if (settings.runtime.empty()) {
         inherited.push_back(memory_file(system_call_filter()));
-        inherited.push_back(memory_file("127.0.0.1 localhost sandbox\n::1 localhost\n"));
-        spec.arguments = launching::bubblewrap_command(*launching::derive_launch(inside, {}).view, {.dies_with_parent = false});
+        const launching::launch made = launching::derive_launch(inside, {});
+        launching::create_files(made);
+        spec.arguments = launching::bubblewrap_command(made.view.value(), {.dies_with_parent = false});
         spec.arguments.insert(spec.arguments.end(), {agent_path, "serve"});
     }
     child_order made = order_of(std::move(spec), {});

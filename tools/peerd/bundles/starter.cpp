@@ -1,0 +1,85 @@
+#include <peerd/bundles/starter.hpp>
+
+#include <peerd/launch/process.hpp>
+
+#include <covey/util/tool.hpp>
+
+#include <algorithm>
+#include <cctype>
+#include <stdexcept>
+
+namespace peerd {
+
+namespace {
+
+/// Prints Python's version and a checksum of the names in its package folders, which include the packages' versions. It imports nothing
+/// that a file in the working directory could replace.
+constexpr const char* python_fingerprint =
+    "import os, sys\n"
+    "names = sorted(n for p in sys.path if p.endswith(\"-packages\") and os.path.isdir(p) for n in os.listdir(p) if n != \"__pycache__\")\n"
+    "print(\"%d.%d\" % sys.version_info[:2], int.from_bytes(os.fsencode(\" \".join(names)), \"big\") % 4294967291)";
+
+/// One rank on each host is enough.
+constexpr const char* is_quiet_rank = "[ \"${LOCAL_RANK:-0}\" != 0 ]";
+
+std::string warning_command(const std::string& text) {
+    return std::string(is_quiet_rank) + " || printf 'peerd: warning: %s\\n' " + shell_line({text}) + " >&2";
+}
+
+/// Shells drop other variables.
+bool has_shell_name(const std::string& assignment) {
+    const std::string name = assignment.substr(0, assignment.find('='));
+    return std::ranges::all_of(name, [](unsigned char each) { return std::isalnum(each) != 0 || each == '_'; }) &&
+           std::isdigit(static_cast<unsigned char>(assignment[0])) == 0;
+}
+
+}  // namespace
+
+void starter_script::prefer_folder(const std::string& folder, bool warns) {
+    m_lines += "PATH=" + shell_line({folder}) + ":$PATH\n";
+    if (!warns) return;
+    m_lines +=
+        "[ -d " + shell_line({folder}) + " ] || " +
+        warning_command("this host lacks your virtual environment " + folder + "; send its packages with --pip, --conda or --image") + "\n";
+}
+
+void starter_script::choose_interpreter(const std::vector<std::string>& candidates, const std::string& wanted) {
+    m_lines += "for covey_run in " + shell_line(candidates) + " ''; do command -v \"$covey_run\" > /dev/null && break; done\n" +
+               "[ -n \"$covey_run\" ] || { printf 'peerd: this host has no %s; install it, or use --image or --conda\\n' " +
+               shell_line({wanted}) + " >&2; exit 127; }\n";
+}
+
+void starter_script::compare_python(const std::string& python) {
+    std::string own;
+    try {
+        own = covey::util::tool({python, "-c", python_fingerprint}, {.timeout = std::chrono::seconds(30)}).finish(python);
+    } catch (const std::runtime_error&) {
+        return;  // it does not work here, so the hosts' own is meant
+    }
+    own.erase(own.find_last_not_of('\n') + 1);
+    m_lines += std::string(is_quiet_rank) + " || [ \"$(\"$covey_run\" -c " + shell_line({python_fingerprint}) +
+               " < /dev/null 2> /dev/null)\" = " + shell_line({own}) + " ] ||\n" +
+               "    printf 'peerd: warning: %s on this host has another version or other packages than your %s; %s\\n' " +
+               "\"$(command -v \"$covey_run\")\" " + shell_line({python, "send yours with --pip, --conda or --image"}) + " >&2\n";
+}
+
+void starter_script::fall_back_to_copy(std::size_t at, const std::string& script) {
+    const std::string own = shell_line({script}), copy = copy_of(script);
+    m_lines += "if [ -e " + own + " ]; then\n    cmp -s -- " + own + " " + copy + " 2> /dev/null || [ $? != 1 ] || " +
+               warning_command("this host's " + script + " runs, which differs from yours; send yours with --files or --working-dir") +
+               "\nelse\n    covey_at=0\n    for covey_word; do\n        shift\n        covey_at=$((covey_at + 1))\n" +
+               "        [ $covey_at != " + std::to_string(at) + " ] || covey_word=" + copy +
+               "\n        set -- \"$@\" \"$covey_word\"\n    done\nfi\n";
+}
+
+std::string starter_script::copy_of(const std::string& script) {
+    return "\"${0%/*/*}\"/lib/" + shell_line({script.substr(script.rfind('/') + 1)});
+}
+
+std::string starter_script::finish(const std::string& command, const std::vector<std::string>& environment) const {
+    std::vector<std::string> restored{"env", "--"};
+    std::remove_copy_if(environment.begin(), environment.end(), std::back_inserter(restored), has_shell_name);
+    return "#!/bin/sh\n" + m_lines + "exec " + (restored.size() > 2 ? shell_line(restored) + " " : "") + command + " \"$@\"\n";
+}
+
+}  // namespace peerd

@@ -1,0 +1,33 @@
+// The shell script that starts an interpreter on a job's hosts. It is an ordinary program, so daemons of every version run it.
+#pragma once
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+namespace peerd {
+
+/// Each step adds lines, in the order of the calls.
+class starter_script {
+public:
+    /// Puts a folder first in PATH. If it is that of a virtual environment, a host that lacks it warns.
+    void prefer_folder(const std::string& folder, bool warns);
+    /// Chooses the first of these that the host has, or ends with 127. The message names `wanted`.
+    void choose_interpreter(const std::vector<std::string>& candidates, const std::string& wanted);
+    /// Warns unless the chosen interpreter has the version and packages of `python` on this machine. Blocks.
+    void compare_python(const std::string& python);
+    /// Argument number `at` names `script`. Where the host lacks that, the copy among the bundle's libraries takes its place.
+    void fall_back_to_copy(std::size_t at, const std::string& script);
+
+    /// Returns the whole script, which runs `command` with its own arguments. `environment`: of the job.
+    std::string finish(const std::string& command, const std::vector<std::string>& environment) const;
+    /// Commands for `finish`. @{
+    static constexpr const char* chosen_interpreter = "\"$covey_run\"";
+    static std::string copy_of(const std::string& script);
+    /// @}
+
+private:
+    std::string m_lines;
+};
+
+}  // namespace peerd
