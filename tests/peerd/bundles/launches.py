@@ -66,10 +66,7 @@ def start_process(options):
 def check(way, kind, start, options):
     mark = "mark-" + uuid.uuid4().hex
     variables = {"odd.name": "it's $odd", "PROBE_MARK": mark}
-    os.environ.update(variables)
     command, stop = start([*options, *(word for each in variables.items() for word in ("--env", "=".join(each))), *PROBE])
-    for name in variables:
-        del os.environ[name]
     report = json.loads(command.expect(r"report ({.*})\n"))
     command.expect(r"(10%\n50%)")  # Python reads a carriage return as a newline
     is_sandbox, has_base = way == "sandbox", "--image" in options
@@ -129,7 +126,7 @@ def check_all(kind):
     peerd("keygen", "key")
     shutil.copy(Path(__file__).parent / "programs/probe.py", ".")
     Path("elsewhere").mkdir()
-    daemon = Process("env", "-C", "elsewhere", PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", f"{here}/state", "--gpus", "2")
+    daemon = Process("env", "--ignore-signal=HUP,INT", "-C", "elsewhere", PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", f"{here}/state", "--gpus", "2")
     address = os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]
     peerd("submit", "true")
     options = prepare(kind)

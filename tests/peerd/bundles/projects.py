@@ -70,8 +70,16 @@ def working_directory():
     assert found == ["*"] and "logs (--exclude), data, main.sh (.gitignore), c, env (virtual environment)" in errors, errors
     assert files("--exclude", "!data", "--files", "p/main.sh=main.sh")[0] == ["data", "logs", "main.sh"]
     assert run("submit", "--working-dir", "p", "sh", "main.sh")[0] == "ran\n"
+    assert files("--exclude", "./logs")[0] == ["*"] and "matches nothing" in files("--exclude", "!data/big")[1]
+    write(".git/HEAD", "")
+    for rules, expected in (("p/logs\n", ["*"]), ("*\n", ["logs"])):
+        write(".gitignore", rules)
+        assert files()[0] == expected
+    Path("p/loop").symlink_to(".")
+    assert "forms a cycle; remove it, or leave it out with --exclude '/loop'" in refused("--working-dir", "p", "true")
+    Path("p/loop").unlink()
 
-    Path("p/it's [a] link").symlink_to("../shared")
+    Path("p/it's [a]=1 link").symlink_to("../shared")
     advice = re.search("add (--files .*), or leave it out with (--exclude .*)", refused("--working-dir", "p", "true"))
     assert advice and "link" in files(*shlex.split(advice[1]))[0] and files(*shlex.split(advice[2]))[0] == ["logs"]
     Path("p/.gitignore").write_text("data\n", encoding="utf-16")
@@ -94,6 +102,19 @@ def scripts():
         assert output == f"{venv} {os.getcwd()}\n" and "warning" not in errors, (command, output, errors)
     assert "--env PYTHONPATH" in run("submit", "job.py", PYTHONPATH="/somewhere")[1]
     assert "--env PATH" in run("submit", "env", "python3", "job.py")[1]
+
+    write("project/src/own.py", "VALUE = 'sent'\n")
+    write("project/main.py", "import own\nprint(own.VALUE)\n")
+    editable = next(Path("venv").glob("lib/*/site-packages")) / "own.pth"
+    write(editable, os.path.abspath("project/src"))
+    job = ["--working-dir", "project", "python3", os.path.abspath("project/main.py")]
+    assert "add --env 'PYTHONPATH=src'" in run("submit", *job)[1]
+    peerd("schedule", "add", "--name", "sent", "--cron", "0 0 29 2 *", "--env", "PYTHONPATH=src", *job)
+    assert run("run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1", *job[:3], "project/main.py")[0] == "sent\n"
+    for name in ("src/own.py", "main.py"):
+        write("project/" + name, "raise SystemExit(1)\n")
+    assert run("schedule", "run", "sent")[0] == "sent\n"
+    editable.unlink()
 
     # What a schedule finds later is what another host would find.
     for name, command in (("python", ["python3", "job.py"]), ("shell", ["sh", "-c", "true"])):
@@ -155,6 +176,18 @@ def builds():
     make_wheel("store", "upper", "two")
     assert submit(*job)[0] == "script two\n1\n0\n"
 
+    write("tool.py", f"#!{sys.executable}\nimport upper\nupper.main()\n", 0o755)
+    for command in ("submit", "run"):
+        for program in ([sys.executable, "tool.py"], ["./tool.py"]):
+            assert submit("--pip", "requirements.txt", *program, command=command)[0] == "script two\n"
+    make_root("bare", "sh")
+    for program in (["python3", "tool.py"], ["./tool.py"]):
+        assert "the image has no" in refused("--image", "bare", *program, code=127)
+    write("here/inside.sh", "echo ran\n")
+    write("outside.sh", "echo ran\n")
+    for script in ("here/inside.sh", "outside.sh"):
+        assert peerd("-C", "here", PEERD, "run", "--image", "../bare", "sh", os.path.abspath(script), program="env") == "ran\n"
+
     make_context("one")
     write("project/Containerfile", 'FROM scratch\nCOPY root /\nSHELL ["/bin/sh", "-e", "-c"]\nRUN (exit 3); echo\n')
     assert "cannot build" in refused("--image", "project", "sh", "-c", ":")
@@ -212,7 +245,10 @@ def sandbox():
     assert peerd(*box, *options, "sh", "-c", script, stdin="typed\n") == "plain /sandbox\n"
     assert Path("out/copy").read_text() == "uploaded\nuploaded\ntyped\n"
     assert "why" in peerd(*box, "--", "sh", "-c", f"[ -e {os.getcwd()}/key ] || echo why >&2; exit 7", code=7)
-    assert "time limit" in peerd(*box, "--time-limit", "5", "sleep", "240", code=124)
+    write("slow.sh", "echo 1 > part; sleep 240\n")
+    assert "time limit" in peerd(*box, "--time-limit", "5", "--output", "part", "sh", "slow.sh", code=124) and Path("part").exists()
+    assert "no such program" in peerd(*box, "missing", code=127)
+    assert "same destination" in peerd(*box, "--files", "in/a=b", "--files", "slow.sh=b", "sh", code=1)
     assert "--output missing" in peerd(*box, "--output", "missing", "sh", "-c", ":", code=1)
     assert "--image is required" in peerd("sandbox", "true", code=2)
     marked = f"600.{os.getpid()}"

@@ -1,6 +1,6 @@
 // What a reader gets from a job's log: whole lines, and a line for each gap.
 #include <cluster/process.hpp>
-#include <peerd/jobs/host_faults.hpp>
+#include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/log_lines.hpp>
 
 #include <covey/core/random.hpp>

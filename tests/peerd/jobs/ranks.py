@@ -71,6 +71,8 @@ def local():
         assert "cannot be combined" in run("--ranks", "2", "-n", "2", "true", code=2)
         assert "no such program" in run("--ranks", "2", "./missing", code=127)
     check_failures("run", "--ranks", "3", "--max-restarts")
+    lines = peerd("run", "--ranks", "3", sys.executable, "-c", "for i in range(2000): print('a', 'b', i)").splitlines()
+    assert len(lines) == 6000 and all(re.fullmatch(r"(\[\d] )?a b \d+", each) for each in lines)
     assert len(set(peerd("run", "--ranks", "200", "printenv", "RANK").splitlines())) == 200
 
     # A rank that ignores SIGTERM is killed, and one that exits with 0 for it does not hide the failure.

@@ -19,7 +19,12 @@ namespace fs = std::filesystem;
 class source_chooser {
 public:
     std::map<std::string, std::string> choose(const bundle_options& options) {
-        for (const std::string& each : options.excluded) m_excluded.add_lines(each);
+        for (const std::string& each : options.excluded) {
+            // A shell completes paths with "./", which no pattern of git matches.
+            const std::size_t start = each.starts_with('!') ? 1 : 0;
+            m_excluded.push_back({each, {}, false});
+            m_excluded.back().rules.add_lines(each.compare(start, 2, "./") == 0 ? std::string(each).erase(start, 1) : each);
+        }
         if (!options.working_directory.empty()) add_working_directory(options.working_directory);
         for (const std::string& each : options.files) add_named_files(each);
         if (!options.script.destination.empty()) m_sources.emplace(options.script.destination, options.script.source);
@@ -27,23 +32,74 @@ public:
             if (!m_sources.contains(name)) throw std::runtime_error(why);
         }
         report_left_out();
+        for (const exclusion& each : m_excluded) {
+            if (each.has_matched) continue;
+            std::fprintf(stderr, "peerd: warning: --exclude %s matches nothing%s\n", shell_line({each.text}).c_str(),
+                         each.text.starts_with('!') ? "; to add a file of a folder that is left out, use --files" : "");
+        }
         return std::move(m_sources);
     }
 
 private:
+    struct exclusion {
+        std::string text;
+        ignore_rules rules;
+        bool has_matched;
+    };
+    /// They apply to `above` followed by a destination without its first `skipped` bytes.
+    struct folder_rules {
+        std::string above;
+        std::size_t skipped;
+        ignore_rules rules;
+    };
+
     static constexpr std::size_t max_files = 100'000;
     static constexpr int max_depth = 32;
 
     void add_working_directory(const std::string& directory) {
         if (!fs::is_directory(directory)) throw std::runtime_error("--working-dir " + directory + " is not a directory");
         m_is_in_working_directory = true;
+        add_rules_of_repository(fs::canonical(directory));
         add_tree(directory, "", fs::canonical(directory), 0);
         m_is_in_working_directory = false;
+        m_rules.clear();
         m_taken.clear();  // --files may replace these
     }
 
+    /// Adds those of the folders above, unless they ignore the working directory itself, which the user has chosen.
+    void add_rules_of_repository(const fs::path& directory) {
+        fs::path top = directory;
+        std::error_code unreadable;
+        while (!fs::exists(top / ".git", unreadable)) {
+            if (top == top.root_path()) return;
+            top = top.parent_path();
+        }
+        std::vector<folder_rules> found;
+        for (const fs::path& name : directory.lexically_relative(top)) {
+            if (name == ".") break;
+            found.push_back({"", 0, read_rules(top / ".gitignore")});
+            top /= name;
+            bool is_ignored = false;
+            for (folder_rules& each : found) {
+                is_ignored = each.rules.is_ignored(each.above += name.string(), true).value_or(is_ignored);
+                each.above += '/';
+            }
+            if (is_ignored) return;
+        }
+        m_rules = std::move(found);
+    }
+
+    /// Both paths may have "=" in them.
+    static std::size_t end_of_source(const std::string& option) {
+        if (fs::exists(option)) return std::string::npos;
+        for (std::size_t at = option.size(); at-- > 0;) {
+            if (option[at] == '=' && fs::exists(option.substr(0, at))) return at;
+        }
+        return option.rfind('=');
+    }
+
     void add_named_files(const std::string& option) {
-        const std::size_t split = fs::exists(option) ? std::string::npos : option.rfind('=');
+        const std::size_t split = end_of_source(option);
         const fs::path source = option.substr(0, split);
         if (!fs::exists(source)) throw std::runtime_error("--files " + source.string() + ": no such file or directory");
         std::string name = fs::path(option.substr(split + 1)).lexically_normal();
@@ -69,6 +125,9 @@ private:
             const std::string advice =
                 exists(type) ? "add --files " + shell_line({fs::canonical(source).string() + "=" + name}) : "remove it";
             refuse(source, name, "the link does not lead to a file in " + root.string() + "; " + advice);
+        } else if (depth != 0 && fs::is_symlink(source) &&
+                   (fs::canonical(source.parent_path()).string() + "/").starts_with(fs::canonical(source).string() + "/")) {
+            refuse(source, name, "the link forms a cycle; remove it");
         } else if (!is_directory(type) && !is_regular_file(type)) {
             refuse(source, name, "not a regular file; remove it");
         } else {
@@ -78,7 +137,7 @@ private:
     }
 
     void add_entries(const fs::path& folder, const std::string& prefix, const fs::path& root, int depth) {
-        m_rules.emplace_back(prefix.size(), m_is_in_working_directory ? read_rules(folder / ".gitignore") : ignore_rules());
+        m_rules.push_back({"", prefix.size(), m_is_in_working_directory ? read_rules(folder / ".gitignore") : ignore_rules()});
         for (const std::string& each : covey::detail::images::names_in(folder)) {
             if (each != ".git") add_tree(folder / each, prefix + each, root, depth + 1);
         }
@@ -97,13 +156,19 @@ private:
     }
 
     /// Returns null for what is kept.
-    const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder) const {
-        if (const std::optional<bool> is_ignored = m_excluded.is_ignored(name, is_folder)) return *is_ignored ? "--exclude" : nullptr;
+    const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder) {
+        std::optional<bool> is_excluded;
+        for (exclusion& each : m_excluded) {
+            const std::optional<bool> verdict = each.rules.is_ignored(name, is_folder);
+            if (verdict) is_excluded = verdict;
+            each.has_matched = each.has_matched || verdict.has_value();
+        }
+        if (is_excluded) return *is_excluded ? "--exclude" : nullptr;
         std::error_code unreadable;
         if (is_folder && (fs::exists(source / "pyvenv.cfg", unreadable) || fs::exists(source / "conda-meta", unreadable)))
             return "virtual environment";
         for (auto each = m_rules.rbegin(); each != m_rules.rend(); ++each) {
-            if (const std::optional<bool> is_ignored = each->second.is_ignored(name.substr(each->first), is_folder))
+            if (const std::optional<bool> is_ignored = each->rules.is_ignored(each->above + name.substr(each->skipped), is_folder))
                 return *is_ignored ? ".gitignore" : nullptr;
         }
         return nullptr;
@@ -146,8 +211,8 @@ private:
     std::map<std::string, std::string> m_refused;
     std::set<std::string> m_taken;                            // cannot be replaced
     std::map<std::string, std::set<std::string>> m_left_out;  // by cause
-    ignore_rules m_excluded;
-    std::vector<std::pair<std::size_t, ignore_rules>> m_rules;  // of the open folders, with the length of their prefix
+    std::vector<exclusion> m_excluded;
+    std::vector<folder_rules> m_rules;  // of the open folders, outermost first
     bool m_is_in_working_directory = false;
 };
 

@@ -1,6 +1,7 @@
 #include <peerd/bundles/local_program.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/bundles/scripts.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/launch/job.hpp>
 
@@ -48,14 +49,15 @@ bundle collect_program(const std::string& name, const bundle_options& options) {
 }
 
 void use_local_image(job_options& job, bundle_options& options, bool has_other_hosts) {
+    use_python_of_image(job.argv, options);
+    const std::string script = locate_local_script(job.argv, options, has_other_hosts);
     if (!options.has_image()) return;
-    options.built = build_image(options);
     const std::string command = program_in_image(*options.built, job.argv[0]);
     const std::string file = command.empty() ? std::filesystem::absolute(local_path_of(job.argv[0], options)).string() : command;
     // A program that was compiled for this machine needs the image only elsewhere.
     const bool has_packages = !options.conda.empty() || !options.pip.empty();
     if (has_other_hosts && command.empty() && !has_packages && covey::detail::images::read_text(file, 4) == "\177ELF") return;
-    const auto folder = std::make_shared<const workspace>(file, !command.empty(), options);
+    const auto folder = std::make_shared<const workspace>(file, !command.empty(), options, script);
     job.adjust = [folder](program& what) { folder->apply(what); };
 }
 

@@ -11,7 +11,7 @@ struct job_options;
 std::string path_of(const std::string& program);
 /// Collects the program that a command line names: the image's, or else this machine's. Blocks. Throws start_failure and std::runtime_error.
 bundle collect_program(const std::string& name, const bundle_options& options);
-/// Sets `job.adjust` if the processes on this machine are to run in the image. Throws as collect_program.
+/// Adapts `job.argv` to the image and working directory, and sets `job.adjust` if the processes on this machine are to run in the image. Throws as collect_program.
 void use_local_image(job_options& job, bundle_options& options, bool has_other_hosts);
 /// Returns "NAME=value" for the local settings that a job inherits, and for `given`, where "NAME" stands for the local value.
 std::vector<std::string> job_environment(const std::vector<std::string>& given);

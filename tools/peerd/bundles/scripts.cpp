@@ -66,6 +66,21 @@ std::string active_environment() {
     return "";
 }
 
+/// `path` is absolute, or relative to the image's working directory.
+bool image_has_file(const bundle_options& options, const std::string& path) {
+    if (options.image.empty()) return false;
+    const held_folder root = unpack_image(*options.built);
+    const std::string inside = path.starts_with('/') ? path : options.built->directory + "/" + path;
+    return fs::exists(root.path + covey::detail::images::resolve_in(root.path, inside));
+}
+
+/// Returns the path of a file relative to the folder, or an empty text if it is elsewhere.
+std::string path_within(const std::string& folder, const std::string& file) {
+    if (folder.empty() || !fs::is_regular_file(file)) return "";
+    const std::string inside = fs::canonical(file).lexically_relative(fs::canonical(folder));
+    return is_contained_path(inside) ? inside : "";
+}
+
 class command_collector {
 public:
     command_collector(std::vector<std::string>& argv, bundle_options options, const job_outline& job)
@@ -73,6 +88,7 @@ public:
 
     bundle collect() {
         add_default_interpreter(m_argv);
+        use_python_of_image(m_argv, m_options);
         const std::string name = fs::path(m_argv[0]).filename();
         if (is_python_name(name) || name == "sh" || name == "bash") {
             use_interpreter();
@@ -119,12 +135,16 @@ private:
         const std::string folder = !python.empty() ? fs::path(python).parent_path().string() : has_own_path() ? "" : active_environment();
         if (!folder.empty() && folder != "/usr/bin" && folder != "/bin" && folder != "/usr/local/bin")
             m_starter.prefer_folder(folder, python.empty());
+        if (const char* const active = std::getenv("VIRTUAL_ENV"); active != nullptr && folder == active_environment())
+            m_starter.name_virtual_environment(active);
         m_starter.choose_interpreter(candidates, name);
         if (python.empty()) return;
         m_starter.compare_python(python);
         const char* const modules = std::getenv("PYTHONPATH");
-        if (modules != nullptr && *modules != '\0' && !value_in(m_job.environment, "PYTHONPATH"))
+        if (value_in(m_job.environment, "PYTHONPATH")) return;
+        if (modules != nullptr && *modules != '\0')
             std::fputs("peerd: warning: the job does not get your PYTHONPATH; pass it with --env PYTHONPATH\n", stderr);
+        if (!m_options.working_directory.empty()) warn_of_editable_install(python, m_options.working_directory);
     }
 
     /// As in `timeout 1h python train.py`.
@@ -141,22 +161,18 @@ private:
         const auto holds_it = [&name](const std::string& volume) { return name.starts_with(volume + "/"); };
         if (std::ranges::any_of(m_job.volumes, holds_it)) return false;
         const bool has_files = !m_options.files.empty() || !m_options.working_directory.empty();
-        if (!m_job.has_ranks && !(has_files && is_contained_path(name))) {
-            if (!fs::is_regular_file(script) || is_in_image(name)) return false;
+        const auto names_it = [&script](const std::string& file) {
+            return fs::exists(file) && fs::exists(script) && fs::equivalent(file, script);
+        };
+        const bool is_sent = !path_within(m_options.working_directory, script).empty() || std::ranges::any_of(m_options.files, names_it);
+        if (!m_job.has_ranks && !(has_files && is_contained_path(name)) && !is_sent) {
+            if (!fs::is_regular_file(script) || image_has_file(m_options, name)) return false;
             m_options.script = {script, ""};
             if (m_options.image.empty()) return true;
         }
         const std::string shipped = ship_script(script);
         script = shipped != script && shipped.starts_with('-') ? "./" + shipped : shipped;  // or it would be an option
         return false;
-    }
-
-    bool is_in_image(const std::string& path) {
-        if (m_options.image.empty()) return false;
-        m_options.built = build_image(m_options);
-        const held_folder root = unpack_image(*m_options.built);
-        const std::string inside = path.starts_with('/') ? path : m_options.built->directory + "/" + path;
-        return fs::exists(root.path + covey::detail::images::resolve_in(root.path, inside));
     }
 
     /// Makes sure that the working directory has the script, and returns its path there. One that is not here must be on the hosts.
@@ -169,9 +185,9 @@ private:
             return script;
         }
         if (!fs::is_regular_file(script)) return script;
-        const std::string inside = folder.empty() ? "" : fs::canonical(script).lexically_relative(fs::canonical(folder)).string();
-        if (is_contained_path(inside) || is_contained) {
-            m_options.script = {script, is_contained_path(inside) ? inside : given.string()};
+        const std::string inside = path_within(folder, script);
+        if (!inside.empty() || is_contained) {
+            m_options.script = {script, !inside.empty() ? inside : given.string()};
             return m_options.script.destination;
         }
         m_options.script = {};
@@ -187,6 +203,44 @@ private:
 };
 
 }  // namespace
+
+std::size_t find_script(const std::vector<std::string>& argv) {
+    const std::string name = fs::path(argv[0]).filename();
+    return is_python_name(name) || name == "sh" || name == "bash" ? index_of_script(argv, is_python_name(name)) : 0;
+}
+
+void use_python_of_image(std::vector<std::string>& argv, bundle_options& options) {
+    if (!options.has_image()) return;
+    options.built = build_image(options);
+    const auto has = [&options](const std::string& name) { return !program_in_image(*options.built, name).empty(); };
+    if (has(argv[0])) return;
+    const std::string file = is_python_name(argv[0]) ? "" : local_interpreter(argv[0]);
+    const std::string interpreter = is_python_name(argv[0]) ? argv[0] : file.empty() ? "" : interpreter_of_script(file);
+    if (interpreter.empty() || has(interpreter)) return;
+    const std::string python = !is_python_name(interpreter) ? "" : has("python3") ? "python3" : has("python") ? "python" : "";
+    if (python.empty() && !options.built->has_base) return;
+    if (python.empty()) throw start_failure{"the image has no " + interpreter + "; choose one that has it, or add it with --conda", 127};
+    std::fprintf(stderr, "peerd: the %s of the image or packages runs in place of %s\n", python.c_str(), interpreter.c_str());
+    if (!file.empty()) argv.insert(argv.begin() + 1, argv[0].find('/') != std::string::npos ? argv[0] : file);
+    argv[0] = python;
+}
+
+std::string locate_local_script(std::vector<std::string>& argv, const bundle_options& options, bool has_other_hosts) {
+    const std::size_t at = find_script(argv);
+    if (at == 0 || !fs::is_regular_file(argv[at])) return "";
+    std::string& script = argv[at];
+    const std::string folder = has_other_hosts && !options.working_directory.empty() ? options.working_directory : ".";
+    const bool is_valid = is_contained_path(fs::path(script).lexically_normal().string()) && fs::exists(fs::path(folder) / script);
+    const std::string inside = is_valid ? script : path_within(folder, script);
+    if (options.image.empty()) {
+        if (!is_valid && folder != ".") script = fs::absolute(script);
+        return "";
+    }
+    const bool starts_in_image = options.working_directory.empty() && options.files.empty() && options.built->directory.size() > 1;
+    if ((is_valid && !starts_in_image) || image_has_file(options, script)) return "";
+    script = inside.empty() ? fs::canonical(script).string() : launching::folder_in_image + ("/work/" + inside);
+    return inside.empty() ? script : "";
+}
 
 bundle collect_command_line(std::vector<std::string>& argv, bundle_options options, const job_outline& job) {
     return command_collector(argv, std::move(options), job).collect();

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cctype>
+#include <cstdio>
 #include <stdexcept>
 
 namespace peerd {
@@ -35,12 +36,36 @@ bool has_shell_name(const std::string& assignment) {
 
 }  // namespace
 
+void warn_of_editable_install(const std::string& python, const std::string& folder) try {
+    // An editable install adds to sys.path, or has an import hook with a MAPPING.
+    constexpr const char* find_folders =
+        "import os, sys\n"
+        "hooks = [m for n, m in list(sys.modules.items()) if n.startswith('__editable__')]\n"
+        "found = sys.path[1:] + [os.path.dirname(p) for m in hooks for p in getattr(m, 'MAPPING', {}).values()]\n"
+        "found = {os.path.relpath(os.path.realpath(p), os.path.realpath(sys.argv[1])) for p in found\n"
+        "         if not p.startswith((sys.prefix + '/lib', sys.base_prefix + '/lib')) and not p.endswith('-packages') and "
+        "os.path.isdir(p)}\n"
+        "print(':'.join(sorted(p for p in found if not p.startswith('..'))), end='')";
+    const std::string found =
+        covey::util::tool({python, "-c", find_folders, folder}, {.variables = {"PYTHONPATH"}, .timeout = std::chrono::seconds(30)})
+            .finish(python);
+    if (found.empty()) return;
+    std::fprintf(stderr, "peerd: warning: an editable install makes the job import from your folder instead of its copy; add --env %s\n",
+                 shell_line({"PYTHONPATH=" + found}).c_str());
+} catch (const std::runtime_error&) {
+    // It does not work here, so the hosts' own is meant.
+}
+
 void starter_script::prefer_folder(const std::string& folder, bool warns) {
     m_lines += "PATH=" + shell_line({folder}) + ":$PATH\n";
     if (!warns) return;
     m_lines +=
         "[ -d " + shell_line({folder}) + " ] || " +
         warning_command("this host lacks your virtual environment " + folder + "; send its packages with --pip, --conda or --image") + "\n";
+}
+
+void starter_script::name_virtual_environment(const std::string& folder) {
+    m_lines += "[ ! -d " + shell_line({folder}) + " ] || export VIRTUAL_ENV=" + shell_line({folder}) + "\n";
 }
 
 void starter_script::choose_interpreter(const std::vector<std::string>& candidates, const std::string& wanted) {

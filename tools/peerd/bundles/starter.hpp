@@ -7,11 +7,16 @@
 
 namespace peerd {
 
+/// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder. Blocks.
+void warn_of_editable_install(const std::string& python, const std::string& folder);
+
 /// Each step adds lines, in the order of the calls.
 class starter_script {
 public:
     /// Puts a folder first in PATH. If it is that of a virtual environment, a host that lacks it warns.
     void prefer_folder(const std::string& folder, bool warns);
+    /// Sets VIRTUAL_ENV on a host that has it.
+    void name_virtual_environment(const std::string& folder);
     /// Chooses the first of these that the host has, or ends with 127. The message names `wanted`.
     void choose_interpreter(const std::vector<std::string>& candidates, const std::string& wanted);
     /// Warns unless the chosen interpreter has the version and packages of `python` on this machine. Blocks.

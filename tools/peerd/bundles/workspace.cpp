@@ -77,7 +77,8 @@ workspace::workspace(program_store& store, const std::string& hash) : m_file(req
     if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
 }
 
-workspace::workspace(const std::string& file, bool is_in_image, const bundle_options& options) : m_file(file), m_is_local(true) {
+workspace::workspace(const std::string& file, bool is_in_image, const bundle_options& options, const std::string& script)
+    : m_file(file), m_is_local(true) {
     use_image(unpack_image(*options.built), options.built->has_base, options.built->environment);
     if (!has_base()) return;
     m_folder.emplace(covey::detail::images::user_cache_directory() + "/images/workspaces");
@@ -87,6 +88,7 @@ workspace::workspace(const std::string& file, bool is_in_image, const bundle_opt
                                               fs::absolute(options.working_directory.empty() ? "." : options.working_directory)};
     const std::string libraries = workspace_in_image + "/lib";
     m_mounts[workspace_in_image + "/bin"].kind = m_mounts[libraries].kind = mount_kind::in_memory;
+    if (!script.empty()) m_mounts[script].source = script;
     if (is_in_image) return;
     m_file = workspace_in_image + "/bin" + file.substr(file.rfind('/'));
     m_mounts[m_file].source = file;

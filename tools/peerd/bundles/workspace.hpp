@@ -24,8 +24,8 @@ public:
     /// `hash` names a bundle or a plain program. Blocks. Throws std::runtime_error, for example if a part has been evicted.
     workspace(program_store& store, const std::string& hash);
     /// For the processes of `peerd run` on its own machine, which use the original files. `file` is the absolute path of the program, and
-    /// `options.built` is the image. Blocks. Throws std::runtime_error.
-    workspace(const std::string& file, bool is_in_image, const bundle_options& options);
+    /// `options.built` is the image, in which `script` appears at its own path. Blocks. Throws std::runtime_error.
+    workspace(const std::string& file, bool is_in_image, const bundle_options& options, const std::string& script = {});
     ~workspace();
     workspace(const workspace&) = delete;
     workspace& operator=(const workspace&) = delete;

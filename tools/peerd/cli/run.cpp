@@ -42,8 +42,13 @@ void add_run(command_line& line) {
             check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
             if (!chosen.across.mesh.address.empty()) return run_ranks_across(chosen.job, chosen.across);
         }
-        use_local_image(chosen.job, chosen.across.bundle, !chosen.across.mesh.address.empty());
-        return chosen.across.mesh.address.empty() ? run_job(chosen.job) : run_across(chosen.job, chosen.across, is_given("--peers"));
+        if (!chosen.across.mesh.address.empty()) return run_across(chosen.job, chosen.across, is_given("--peers"));
+        use_local_image(chosen.job, chosen.across.bundle, false);
+        chosen.job.adjust = [in_image = chosen.job.adjust, variables = job_environment(chosen.across.environment)](program& what) {
+            what.environment.insert(what.environment.end(), variables.begin(), variables.end());
+            if (in_image) in_image(what);
+        };
+        return run_job(chosen.job);
     };
     auto [command, options] =
         line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
@@ -59,7 +64,7 @@ void add_run(command_line& line) {
         ->transform(as_address());
     command
         .add_option("--env", across.environment,
-                    "Environment variable for remote peers; NAME alone copies the local value; may be repeated")
+                    "Environment variable, with --address only for remote peers; NAME alone copies the local value; may be repeated")
         ->type_name("NAME=VALUE")
         ->check(check_by(variable_name))
         ->allow_extra_args(false);

@@ -1,6 +1,7 @@
 // `peerd sandbox`. The program peerd-sandbox does the work, so that daemons do not carry its code.
+#include <peerd/bundles/scripts.hpp>
 #include <peerd/cli/submit.hpp>
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/ranks.hpp>
 
 #include <covey/process/detail/image_files.hpp>
 
@@ -11,9 +12,12 @@ namespace peerd {
 namespace {
 
 int run_sandbox(const CLI::App& command) {
-    const std::optional<std::vector<std::string>> argv = program_arguments(command);
+    std::optional<std::vector<std::string>> argv = program_arguments(command);
     if (!argv) return misused;
+    add_default_interpreter(*argv);
     std::vector<std::string> words{"peerd-sandbox"};
+    if (const std::string& script = argv->at(find_script(*argv)); find_script(*argv) != 0 || script.starts_with("./"))
+        words.push_back("script=" + script);
     for (const CLI::Option* const option : command.get_options([](const CLI::Option* each) { return each->nonpositional(); })) {
         for (const std::string& value : option->results()) words.push_back(option->get_single_name() + "=" + value);
     }
@@ -35,7 +39,7 @@ void add_sandbox(command_line& line) {
     CLI::App& command = line.add<no_options>("sandbox", "Run an untrusted command in a sandbox on this machine", run).syntax;
     command.prefix_command();
     command.footer(
-        "The program and its arguments follow the options: peerd sandbox --image python:3.12-slim --files task.py python task.py\n"
+        "The program and its arguments follow the options: peerd sandbox --image python:3.12-slim python task.py\n"
         "It starts in /sandbox, with your standard input. The exit code is the program's, or 124 after the time limit.");
     const auto add = [&command](const char* name, const char* type, const char* help) {
         return command.add_option(name)->type_name(type)->description(help);

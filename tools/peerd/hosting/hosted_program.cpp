@@ -38,7 +38,7 @@ program describe_hosted_program(const job_order& order, const launch_options& op
     program p;
     p.argv = order.argv;
     p.environment = order.environment;
-    p.detached = p.is_preferred_oom_victim = true;
+    p.detached = p.is_preferred_oom_victim = p.has_default_signals = true;
     p.inherited_fd = key_fd;
     if (options.runs_ranks) {
         add_rank_variables(p, number, number - order.first, order.count);

@@ -5,6 +5,8 @@
 
 #include <algorithm>
 
+#include <unistd.h>
+
 namespace peerd {
 
 std::vector<std::string> local_ranks::start(const rank_start& how) {
@@ -18,6 +20,10 @@ std::vector<std::string> local_ranks::start(const rank_start& how) {
         program p;
         p.argv = m_options.argv;
         p.detached = i != 0;
+        // The lines of other ranks must not get between the pieces of one of rank 0. On a terminal, Python writes whole lines by itself.
+        p.pipes_output = count > 1 && isatty(STDOUT_FILENO) == 0;
+        p.pipes_errors = count > 1 && isatty(STDERR_FILENO) == 0;
+        if (i == 0 && count > 1 && !p.pipes_output) p.defaults.emplace_back("PYTHONUNBUFFERED");
         p.environment = host_variables(how, count, 0, 1);
         // A rank that uses covey must not join a mesh around the launcher.
         p.environment.insert(p.environment.end(), {"COVEY_BIND", "COVEY_JOIN", "COVEY_ROLE", "COVEY_PEERS", "COVEY_READY_FD"});

@@ -73,6 +73,7 @@ void become(const program& what, const launch& how, char* const* argv, char* con
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
     std::signal(SIGPIPE, SIG_DFL);
+    for (int number = 1; what.has_default_signals && number < NSIG; ++number) std::signal(number, SIG_DFL);
     if (what.wrap != nullptr) {
         std::signal(SIGTERM, SIG_IGN);
         std::signal(SIGINT, SIG_IGN);

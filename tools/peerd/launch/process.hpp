@@ -45,11 +45,13 @@ struct program : launching::launch_request {
     /// True: a process group of its own, nothing on its standard input, output and errors into pipes.
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
-    int inherited_fd = -1;                  ///< one more descriptor that the program gets, under the same number
-    int launcher_fd = -1;                   ///< the same for its end of the launcher socket
-    bool reports_address = false;           ///< it gets COVEY_READY_FD, for process_group::read_address
-    bool is_preferred_oom_victim = false;   ///< without memory, the kernel kills it rather than this process
-    std::shared_ptr<control_group> cgroup;  ///< for it alone; may be null
+    bool pipes_output = false, pipes_errors = false;  ///< although it is not detached
+    bool has_default_signals = false;                 ///< otherwise it ignores those that this process does, as under nohup
+    int inherited_fd = -1;                            ///< one more descriptor that the program gets, under the same number
+    int launcher_fd = -1;                             ///< the same for its end of the launcher socket
+    bool reports_address = false;                     ///< it gets COVEY_READY_FD, for process_group::read_address
+    bool is_preferred_oom_victim = false;             ///< without memory, the kernel kills it rather than this process
+    std::shared_ptr<control_group> cgroup;            ///< for it alone; may be null
 };
 
 /// The program could not be started: one line for a person, and the exit code that shells use (127: not found, 126: found,

@@ -146,11 +146,9 @@ process_group::process_group(program what)
     : m_is_detached(what.detached), m_orphan_grace(what.grace), m_cgroup(what.cgroup), m_awaits_address(what.reports_address) {
     const std::uint64_t launcher = launcher_mark();
     descriptor out, err, ready;
-    if (m_is_detached) {
-        out = open_child_pipe(m_out);
-        err = open_child_pipe(m_err);
-        m_tie = make_pipe();
-    }
+    if (m_is_detached || what.pipes_output) out = open_child_pipe(m_out);
+    if (m_is_detached || what.pipes_errors) err = open_child_pipe(m_err);
+    if (m_is_detached) m_tie = make_pipe();
     if (m_awaits_address) {
         ready = open_child_pipe(m_ready);
         what.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.get()));
@@ -161,11 +159,12 @@ process_group::process_group(program what)
         if (!oom_score.empty()) write_kernel_file(oom_score_file, oom_score);
         set_mark(launcher | static_cast<std::uint64_t>(getpid()));
         if (ready) fcntl(ready.get(), F_SETFD, 0);
-        if (!m_is_detached) return true;
-        setpgid(0, 0);
-        tie_own_group(m_tie);
-        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
-        return dup2(out.get(), STDOUT_FILENO) >= 0 && dup2(err.get(), STDERR_FILENO) >= 0;
+        if (m_is_detached) {
+            setpgid(0, 0);
+            tie_own_group(m_tie);
+            dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+        }
+        return (!out || dup2(out.get(), STDOUT_FILENO) >= 0) && (!err || dup2(err.get(), STDERR_FILENO) >= 0);
     });
     m_mark = launcher | static_cast<std::uint64_t>(m_pid);
     m_awaited = open_pidfd(m_pid);

@@ -287,15 +287,17 @@ covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
 }
 
 int run_across(job_options job, const across_options& where, bool is_count_given) {
+    across_options options = where;
+    const std::vector<std::string> argv = job.argv;
+    use_local_image(job, options.bundle, true);
     // The threads of the observer take none of them. Until the job begins they end this process, which has started nothing yet.
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
-    across_options options = where;
     options.environment.push_back(std::string(max_restarts_variable) + "=" + std::to_string(job.max_restarts));
     if (job.isolate) options.environment.emplace_back("COVEY_ISOLATE=1");
     machines others(options, !is_count_given, job.threads);
     pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
-    job.peers = others.prepare(job.argv, is_count_given ? job.peers : 0);
+    job.peers = others.prepare(argv, is_count_given ? job.peers : 0);
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
     job.others = &others;
     job.directory = where.bundle.working_directory;

@@ -67,12 +67,25 @@ std::string name_on_other_side(const std::string& path) {
     return (given.has_filename() ? given : given.parent_path()).filename();
 }
 
-covey::task<void> upload_files(covey::sandbox box, std::string option) {
-    const std::size_t split = fs::exists(option) ? std::string::npos : option.rfind('=');
-    const std::string source = option.substr(0, split);
-    std::string name = split == std::string::npos ? name_on_other_side(source) : option.substr(split + 1);
-    if (name.ends_with('/') && !fs::is_directory(source)) name += fs::path(source).filename();
-    co_await box.upload(source, name);
+/// Returns pairs of a source and its destination. The command's script comes first, so that the others can replace it.
+std::vector<std::pair<std::string, std::string>> uploads_of(sandbox_request& request) {
+    std::vector<std::pair<std::string, std::string>> all;
+    for (const std::string& option : request.options["files"]) {
+        const std::size_t split = fs::exists(option) ? std::string::npos : option.rfind('=');
+        const std::string source = option.substr(0, split);
+        if (!fs::exists(source)) throw std::runtime_error("--files " + source + ": no such file or directory");
+        std::string name = split == std::string::npos ? name_on_other_side(source) : option.substr(split + 1);
+        if (name.ends_with('/') && !fs::is_directory(source)) name += fs::path(source).filename();
+        if (!fs::is_directory(source) && std::ranges::any_of(all, [&name](const auto& each) { return each.second == name; }))
+            throw std::runtime_error("two --files have the same destination, " + name + "; use SOURCE=DESTINATION");
+        all.emplace_back(source, name);
+    }
+    for (const std::string& script : request.options["script"]) {
+        if (!fs::is_regular_file(script)) continue;
+        all.emplace(all.begin(), script, name_on_other_side(script));
+        *std::ranges::find(request.argv, script) = "./" + all[0].second;
+    }
+    return all;
 }
 
 covey::task<void> copy_output(covey::stream<std::string> pieces, int fd) {
@@ -134,19 +147,34 @@ covey::task<bool> download_file(covey::sandbox box, std::string path) {
     co_return false;
 }
 
+covey::task<std::optional<covey::process>> start_program(covey::sandbox box, covey::command what) {
+    try {
+        co_return co_await box.start(what);
+    } catch (const covey::sandbox_error&) {
+        throw;
+    } catch (const covey::process_error& e) {
+        std::fprintf(stderr, "peerd: %s\n", e.what());
+    }
+    co_return std::nullopt;
+}
+
 covey::task<int> run_request(sandbox_request request, covey::image image, covey::peer_id here) {
-    constexpr int timed_out = 124;
+    constexpr int timed_out = 124, not_started = 127;
     covey::sandbox_options options{.target = here};
     options.cores = request.number("cpus", 0);
     options.memory_mib = request.number("memory-mib", 0);
-    options.timeout = std::chrono::seconds(request.number("time-limit", 300));
+    const std::chrono::seconds time_limit(request.number("time-limit", 300));
+    options.timeout = time_limit + std::chrono::minutes(10);  // for the files
     options.max_processes = request.number("max-processes", options.max_processes);
     options.disk_mib = request.number("disk-mib", options.disk_mib);
     options.host_network = !request.options["host-network"].empty();
+    const auto uploads = uploads_of(request);
     const covey::sandbox box = co_await covey::sandbox::create(image, options);
-    for (const std::string& each : request.options["files"]) co_await upload_files(box, each);
-    const covey::command what = command_of(request);
-    const covey::process running = co_await box.start(what);
+    for (const auto& each : uploads) co_await box.upload(each.first, each.second);
+    const covey::command what = command_of(request).timeout(time_limit);
+    const std::optional<covey::process> started = co_await start_program(box, what);
+    if (!started) co_return not_started;
+    const covey::process& running = *started;
     covey::exit_status status;
     std::atomic<bool> has_ended{false};
     co_await covey::when_all(wait_for_program(running, &status, &has_ended), copy_input(running, &has_ended));
