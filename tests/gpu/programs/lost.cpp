@@ -69,5 +69,6 @@ int main() {
     } catch (const error& e) {
         if (e.code() != errc::gpu_context_lost) ++g_faults;
     }
+    for (const cudaError_t hardware : {cudaErrorECCUncorrectable, cudaErrorNvlinkUncorrectable}) g_faults += !gpu::ends_context(hardware);
     return g_faults;
 }

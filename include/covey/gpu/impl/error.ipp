@@ -11,13 +11,16 @@
 namespace covey::gpu {
 
 COVEY_INLINE bool ends_context(cudaError_t result) noexcept {
-    // Those of which the runtime's documentation says that the process must be ended.
+    // Those of which the runtime's documentation says that the process must be ended, and faults of the hardware, after which the
+    // contents of memory cannot be trusted.
     constexpr int contained = 226, tensor_memory_leak = 721;  // which CUDA before 12.8 has no names for
 #if CUDART_VERSION >= 12080
     static_assert(contained == cudaErrorContained && tensor_memory_leak == cudaErrorTensorMemoryLeak);
 #endif
     if (result == contained || result == tensor_memory_leak) return true;
     switch (result) {
+        case cudaErrorECCUncorrectable:
+        case cudaErrorNvlinkUncorrectable:
         case cudaErrorIllegalAddress:
         case cudaErrorLaunchTimeout:
         case cudaErrorAssert:
@@ -63,11 +66,13 @@ COVEY_INLINE void throw_failure(cudaError_t result, std::string_view what) {
         }
     }
     if (const fatal_error* const first = first_fatal_error().load(std::memory_order_acquire); first != nullptr) {
+        const bool is_hardware = first->result == cudaErrorECCUncorrectable || first->result == cudaErrorNvlinkUncorrectable;
+        const std::string_view remedy =
+            is_hardware ? "the hardware has failed, so check it with nvidia-smi -q" : "compute-sanitizer finds the kernel that did it";
         throw error(errc::gpu_context_lost,
-                    covey::detail::concat({what, ": ", name, "; since ", first->operation, " gave ",
-                                           std::string_view(cudaGetErrorName(first->result)), " (",
-                                           std::string_view(cudaGetErrorString(first->result)),
-                                           ") this process can use no GPU any more; compute-sanitizer finds the kernel that did it"}));
+                    covey::detail::concat(
+                        {what, ": ", name, "; since ", first->operation, " gave ", std::string_view(cudaGetErrorName(first->result)), " (",
+                         std::string_view(cudaGetErrorString(first->result)), ") this process can use no GPU any more; ", remedy}));
     }
     switch (result) {
         case cudaErrorNoDevice:
