@@ -48,6 +48,7 @@ struct settings {
     bool aborts = true;
     bool launches = true;
     std::size_t accepted = 0, launched = 0;
+    std::atomic<std::size_t> all_gathers{0}, reduce_scatters{0};
     int version = 22800;
     int error = ncclSuccess;
 };
@@ -235,6 +236,8 @@ std::size_t launched() {
     const std::lock_guard lock(runtime::get().mutex);
     return all().launched;
 }
+std::size_t all_gathers() { return all().all_gathers; }
+std::size_t reduce_scatters() { return all().reduce_scatters; }
 void set_version(int code) {
     const std::lock_guard lock(runtime::get().mutex);
     all().version = code;
@@ -322,6 +325,7 @@ ncclResult_t ncclReduce(const void* from, void* to, size_t count, ncclDataType_t
     });
 }
 ncclResult_t ncclReduceScatter(const void* from, void* to, size_t each, ncclDataType_t type, ncclRedOp_t op, ncclComm_t c, cudaStream_t s) {
+    ++all().reduce_scatters;
     const std::size_t ranks = static_cast<std::size_t>(c->with->ranks), rank = static_cast<std::size_t>(c->rank);
     return add(c, s, -1, -1, from, ranks * each * size_of(type),
                [=](const auto& all_in) { combine(there(to), all_in, rank * each, each, type, op); });
@@ -331,6 +335,7 @@ ncclResult_t ncclBroadcast(const void* from, void* to, size_t count, ncclDataTyp
                [=](const auto& all_in) { std::memcpy(there(to), all_in.at(root).data(), count * size_of(type)); });
 }
 ncclResult_t ncclAllGather(const void* from, void* to, size_t each, ncclDataType_t type, ncclComm_t c, cudaStream_t s) {
+    ++all().all_gathers;
     return add(c, s, -1, -1, from, each * size_of(type), [=](const auto& all_in) {
         std::byte* at = there(to);
         for (const auto& [rank, b] : all_in) at = std::copy(b.begin(), b.end(), at);

@@ -16,6 +16,9 @@ void set_launches(bool it_does);
 /// Returns the number of groups that NCCL has accepted, and of those that it has put into a stream.
 std::size_t accepted();
 std::size_t launched();
+/// Returns how often ncclAllGather and ncclReduceScatter were called.
+std::size_t all_gathers();
+std::size_t reduce_scatters();
 /// Sets what ncclGetVersion reports.
 void set_version(int code);
 /// All communicators report this from now on; 0: nothing is wrong.

@@ -324,6 +324,52 @@ TEST_CASE("buffers stay allocated while an abort hangs, and are freed after it",
     gpu::set_patience(10s);
 }
 
+TEST_CASE("the owner of a view lives while an abort hangs, and ends after it", "[nccl]") {
+    const bool has_launched = GENERATE(false, true);
+    const connected_devices d(2);
+    covey_test_call::group peers(2);
+    const auto progress = has_launched ? fake_nccl::launched : fake_nccl::accepted;
+    const std::size_t before = progress();
+    gpu::set_patience(20ms);
+    fake_nccl::set_launches(has_launched);
+    fake_nccl::set_aborts(false);
+    event done;
+    std::weak_ptr<void> watched;
+    check_all_ended(each(peers, 2, {}, [&](gpu::group g) -> task<void> {
+        if (g.rank() == 1) co_return co_await done.wait();
+        void* memory = nullptr;
+        gpu::check(cudaMalloc(&memory, 400), "allocating");
+        const std::shared_ptr<void> owner(memory, [](void* block) { static_cast<void>(cudaFreeAsync(block, nullptr)); });
+        watched = owner;
+        task<void> reducing = g.batch([&](gpu::batch& b) {
+            b.all_reduce(gpu::view<int>{static_cast<int*>(memory), 100, g.on()}, gpu::sum);
+            b.keep(owner);
+        });
+        co_await stop_when(std::move(reducing), until_reaches(progress, before + 1));
+        done.set();
+    }));
+    CHECK(!watched.expired());
+    fake_nccl::set_launches(true);
+    fake_nccl::set_aborts(true);
+    gpu::set_patience(10s);  // `d` checks at its end that the memory is freed
+}
+
+TEST_CASE("a connection that NCCL cannot make or keep is reported as such", "[nccl]") {
+    const bool is_connected = GENERATE(false, true);
+    const connected_devices d(1);
+    covey_test_call::group peers(1);
+    if (!is_connected) fake_nccl::set_error(ncclRemoteError);
+    const outcome ended = each(peers, 1, {}, [](gpu::group g) -> task<void> {
+        const gpu::stream s(g.on());
+        const gpu::buffer<int> b = s.allocate<int>(100);
+        fake_nccl::set_error(ncclRemoteError);
+        co_await g.all_reduce(b, gpu::sum);
+    })[0];
+    fake_nccl::set_error(0);
+    CHECK(ended.code == (is_connected ? errc::group_broken : errc::gpu_failed));
+    CHECK_THAT(ended.text, Catch::Contains("the last error; the connection to another rank failed") && !Catch::Contains("aborted"));
+}
+
 TEST_CASE("NCCL before 2.27 is refused", "[nccl]") {
     const connected_devices d(1);
     covey_test_call::group peers(1);

@@ -82,6 +82,9 @@ public:
             return ncclRecv(m.data, m.count, m.type, there, c, in);
         });
     }
+    /// Keeps `owner` alive for as long as NCCL may use the memory of these operations, which after a failure can be longer than the await.
+    /// It is for views of memory that another library has allocated. It may be destroyed on any thread.
+    void keep(std::shared_ptr<const void> owner) { m_bundle.owners.push_back(std::move(owner)); }
 
 private:
     friend class group;

@@ -37,11 +37,11 @@ public:
         return one;
     }
 
-    /// Holds `ranges`, and the stream that uses them, until `release`.
-    id add(std::shared_ptr<stream_state> user, std::vector<bytes_view> ranges) {
+    /// Holds `ranges`, the stream that uses them and the `owners` of memory from other allocators until `release`.
+    id add(std::shared_ptr<stream_state> user, std::vector<bytes_view> ranges, std::vector<std::shared_ptr<const void>> owners) {
         const std::lock_guard lock(m_mutex);
         m_is_empty.store(false);
-        return m_holds.insert(m_holds.end(), hold{std::move(user), std::move(ranges), {}});
+        return m_holds.insert(m_holds.end(), hold{std::move(user), std::move(ranges), std::move(owners)});
     }
     void release(id which) noexcept {
         std::list<hold> released;  // destroyed without the lock

@@ -8,6 +8,7 @@
 #include <atomic>
 #include <memory>
 #include <mutex>
+#include <string>
 #include <string_view>
 #include <utility>
 
@@ -15,6 +16,9 @@ namespace covey::gpu::detail {
 
 /// Throws what a function of NCCL returned, unless that is success or that it is still at it.
 void check_nccl(ncclResult_t result, std::string_view what);
+
+/// Returns NCCL's description of a failure, and the remedy.
+std::string describe_failure(ncclResult_t result);
 
 /// What may block is done by threads of its own: its end, and the end of what the others do not take part in any more. Thread-safe.
 class communicator {
@@ -38,6 +42,11 @@ public:
     ncclResult_t state() const;
     /// Devices leave off what they do for it.
     void abort() noexcept { end(true); }
+    /// True once `abort` has been called, which tells the ncclRemoteError of `use` from NCCL's own.
+    bool is_closed() const {
+        const std::lock_guard lock(m_mutex);
+        return m_handle == nullptr;
+    }
     /// True once an abort has finished. Until then NCCL may still launch kernels.
     bool has_aborted() const noexcept { return m_has_aborted->load(); }
     /// The same as a flag that outlives the communicator.

@@ -31,10 +31,11 @@ struct bundle {
     using function = unique_function<ncclResult_t(ncclComm_t, cudaStream_t)>;
 
     std::vector<function> all;
-    std::vector<stream_state*> homes;  // of the buffers
-    std::vector<bytes_view> ranges;    // of the buffers and views
-    covey::detail::operation what;     // the first
-    bool is_collective = false;        // all ranks do the same
+    std::vector<stream_state*> homes;                 // of the buffers
+    std::vector<bytes_view> ranges;                   // of the buffers and views
+    std::vector<std::shared_ptr<const void>> owners;  // of views
+    covey::detail::operation what;                    // the first
+    bool is_collective = false;                       // all ranks do the same
     covey::detail::turns::ticket turn;
     std::optional<covey::detail::place_in_line> comparison;
 };
@@ -55,6 +56,8 @@ private:
     using failure = covey::detail::group_state::failure;
 
     task<void> connect_all();
+    /// Throws errc::gpu_failed for a connection that NCCL could not make, or errc::group_broken if that is because a rank has died.
+    task<void> fail_to_connect();
     static task<void> run_all(std::shared_ptr<epoch> self, bundle b);
     /// Gives the place behind it.
     task<std::shared_ptr<const recorded_event>> put(bundle& b);

@@ -10,11 +10,16 @@
 
 namespace covey::gpu::detail {
 
+COVEY_INLINE std::string describe_failure(ncclResult_t result) {
+    const std::string_view remedy =
+        result == ncclRemoteError ? "; the connection to another rank failed, so check the network, firewalls and NCCL_SOCKET_IFNAME" : "";
+    return covey::detail::concat({"NCCL: ", std::string_view(ncclGetErrorString(result)), ": ", std::string_view(ncclGetLastError(nullptr)),
+                                  remedy, " (NCCL_DEBUG=WARN tells more)"});
+}
+
 COVEY_INLINE void check_nccl(ncclResult_t result, std::string_view what) {
     if (result == ncclSuccess || result == ncclInProgress) return;
-    throw error(result == ncclInvalidArgument ? errc::bad_argument : errc::gpu_failed,
-                covey::detail::concat({what, ": NCCL: ", std::string_view(ncclGetErrorString(result)), ": ",
-                                       std::string_view(ncclGetLastError(nullptr)), " (NCCL_DEBUG=WARN tells more)"}));
+    throw error(result == ncclInvalidArgument ? errc::bad_argument : errc::gpu_failed, std::string(what) + ": " + describe_failure(result));
 }
 
 /// Before 2.27 a pending job lives in the calling thread, where another communicator on the same worker would overwrite it.

@@ -22,6 +22,7 @@ namespace covey::gpu::detail {
 inline constexpr std::chrono::milliseconds looks_for_trouble_every{10};
 /// A rank that leaves has done its part of what is under way. What it has not is given up after this.
 inline constexpr std::chrono::seconds ends_without_who_left{1};
+inline constexpr const char* aborted_by_other = "another operation of the group was aborted";
 
 COVEY_INLINE std::optional<epoch::failure> epoch::reason_to_give_up(duration under_way) const {
     const covey::detail::group_state& host = *m_host.state();
@@ -40,6 +41,7 @@ COVEY_INLINE task<void> epoch::connect_all() {
     m_devices.emplace(m_options.on, id[0], static_cast<int>(m_host.size()), static_cast<int>(m_host.rank()));
     for (duration pause = std::chrono::microseconds(100);; pause = std::min<duration>(2 * pause, looks_for_trouble_every)) {
         const ncclResult_t now = m_devices->state();
+        if (now == ncclRemoteError) co_await fail_to_connect();
         check_devices(now, "connecting GPUs");
         if (now != ncclInProgress) break;
         if (const auto why = reason_to_give_up({})) throw error(errc::group_broken, why->why, why->who);
@@ -48,10 +50,21 @@ COVEY_INLINE task<void> epoch::connect_all() {
     co_await m_host.barrier();
 }
 
+COVEY_INLINE task<void> epoch::fail_to_connect() {
+    const std::string cause = "connecting GPUs: " + describe_failure(ncclRemoteError);
+    // NCCL may notice a death before the membership does.
+    for (duration waited{}; waited < ends_without_who_left; waited += looks_for_trouble_every) {
+        if (const auto why = m_host.state()->broken()) throw error(errc::group_broken, why->why, why->who);
+        co_await schedule_after(looks_for_trouble_every);
+    }
+    throw error(errc::gpu_failed, cause);
+}
+
 /// Whoever gave the devices up says why to the host first, or soon.
 COVEY_INLINE void epoch::check_devices(ncclResult_t result, const char* doing) const {
     if (const auto why = m_host.state()->broken()) throw error(errc::group_broken, why->why, why->who);
-    if (result == ncclRemoteError) throw error(errc::group_broken, "another operation of the group was aborted");
+    if (result == ncclRemoteError && m_devices->is_closed()) throw error(errc::group_broken, aborted_by_other);
+    if (result == ncclRemoteError) throw error(errc::group_broken, std::string(doing) + ": " + describe_failure(result));
     check_nccl(result, doing);
 }
 
@@ -131,7 +144,7 @@ COVEY_INLINE task<void> epoch::abort_launch(const bundle* b) {
 
 COVEY_INLINE void epoch::hold_buffers(const bundle& b) {
     m_devices->abort();
-    const auto hold = memory_holds::of_process().add(m_lane->stream, b.ranges);
+    const auto hold = memory_holds::of_process().add(m_lane->stream, b.ranges, b.owners);
     cleanup_threads<communicator>::start([hold, has_aborted = m_devices->aborted_flag(), in = m_lane->stream.get()] {
         while (!has_aborted->load()) std::this_thread::sleep_for(looks_for_trouble_every);
         static_cast<void>(cudaSetDevice(in->on().index));
@@ -175,7 +188,7 @@ COVEY_INLINE task<epoch::failure> epoch::trouble(const task_context& caller) {
         }
         why = reason_to_give_up(under_way);
         if (const ncclResult_t now = m_devices->state(); !why && now != ncclSuccess && now != ncclInProgress)
-            why = failure{covey::detail::concat({"NCCL: ", std::string_view(ncclGetErrorString(now))}), m_host.members()[m_host.rank()]};
+            why = failure{m_devices->is_closed() ? aborted_by_other : describe_failure(now), m_host.members()[m_host.rank()]};
     }
     m_devices->abort();
     co_return *why;
