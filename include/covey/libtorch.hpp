@@ -3,6 +3,7 @@
 
 #include <covey/libtorch/batch_norm.hpp>
 #include <covey/libtorch/data_parallel.hpp>
+#include <covey/libtorch/device.hpp>
 #include <covey/libtorch/loss_scaler.hpp>
 #include <covey/libtorch/safetensors.hpp>
 #include <covey/libtorch/sharding.hpp>

@@ -4,8 +4,8 @@ if(NOT TARGET covey::libtorch)
   return()
 endif()
 
-covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp safetensors.cpp sharding.cpp state.cpp tensors.cpp ../cluster/process.cpp
-  ENVIRONMENT OMP_NUM_THREADS=1)
+covey_add_test(test_libtorch unit data_parallel.cpp layers.cpp loops.cpp resuming.cpp safetensors.cpp sharding.cpp state.cpp tensors.cpp
+  ties.cpp ../cluster/process.cpp ENVIRONMENT OMP_NUM_THREADS=1)
 target_link_libraries(test_libtorch PRIVATE covey::libtorch)
 file(COPY samples/ DESTINATION ${PROJECT_BINARY_DIR}/corpus/libtorch)
 if(TARGET covey_fake_nccl)

@@ -10,6 +10,7 @@
 #include <torch/nn/module.h>
 #pragma pop_macro("CHECK")
 
+#include <algorithm>
 #include <cstdlib>
 #include <vector>
 
@@ -44,10 +45,10 @@ struct network : torch::nn::Module {
     }
 
     at::Tensor loss(const std::vector<std::int64_t>& samples) const {
-        const at::Tensor rows = at::tensor(samples);
+        const at::Tensor rows = at::tensor(samples).to(first.device());
         at::Tensor hidden = libtorch::with_parameters({first, rare}, [&] {
-            const at::Tensor product = pattern(20, 5, 0.37).to(first.dtype()).index_select(0, rows).mm(first);
-            return rows.eq(0).any().item<bool>() ? product + rows.eq(0).view({-1, 1}) * rare : product;
+            const at::Tensor product = pattern(20, 5, 0.37).to(first.device(), first.scalar_type()).index_select(0, rows).mm(first);
+            return std::find(samples.begin(), samples.end(), 0) != samples.end() ? product + rows.eq(0).view({-1, 1}) * rare : product;
         });
         for (int i = 0; i < 2; ++i) hidden = libtorch::with_parameters({tied}, [this, input = hidden.tanh()] { return input.mm(tied); });
         return (hidden - 1).square().mean();

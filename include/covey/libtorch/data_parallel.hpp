@@ -84,9 +84,10 @@ public:
 
     /// Adds the model and the optimizer to a checkpoint. Throws as `save_model` does for values that are not finite.
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
-    /// Restores both, from a checkpoint of any number of ranks.
+    /// Restores both, from a checkpoint of any number of ranks, as `load_model` and `load_optimizer` do.
     task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
-    /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks.
+    /// Returns copies of the whole parameters and of the buffers on rank 0, and nothing on the other ranks. They are on the CPU, and later
+    /// steps do not change them.
     task<tensor_map> state_dict();
 
 private:

@@ -27,15 +27,17 @@ namespace covey::libtorch {
 /// trainable one that has an infinity, so that a model that has diverged does not replace a good checkpoint.
 void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name = "model");
 /// Overwrites the parameters and buffers in place, on their devices. Throws errc::bad_argument, naming it, for one that is missing or has
-/// another shape.
+/// another shape, and for tied ones that have different values in the checkpoint.
 task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name = "model");
 
-/// Adds the learning rates, and the state of each parameter under that parameter's name in `model`. With `is_sharded`, each rank's optimizer
+/// Adds the state and the settings of each parameter under that parameter's name in `model`. With `is_sharded`, each rank's optimizer
 /// has different parameters. Supports SGD, Adam, AdamW, RMSprop and Adagrad, and throws errc::bad_argument for others and
 /// for a state that is not finite.
 void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
                     bool is_sharded = false, std::string_view name = "optimizer");
-/// Restores the learning rates and the state of this optimizer's parameters, however they were sharded.
+/// Restores the learning rate and the state of each of this optimizer's parameters, however they were grouped or sharded. Other settings
+/// stay as the program has set them. Prints a warning for each setting that differs, which says whose is used. Throws errc::bad_argument
+/// if the parameters of one group had different learning rates.
 task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model, torch::optim::Optimizer& optimizer,
                           std::string_view name = "optimizer");
 
@@ -49,7 +51,11 @@ task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::Red
                           std::string_view name = "scheduler");
 /// @}
 
-/// Adds the state of this process's default generator for a device. Every rank must call it.
+/// Gives the default generators new seeds that follow from their present ones and from the rank, so that the ranks draw different dropout
+/// masks. It covers the CPU and the rank's GPUs, or all GPUs if it holds none. Call it after `manual_seed` and before `load_random`.
+void separate_random(const train::session& run);
+/// Adds the state of this process's default generator for a device. With the CPU, it also adds that of the GPU of `device_of`, or of the
+/// current GPU if the rank holds none. Every rank must call it.
 void save_random(train::checkpoint& to, const train::session& run, c10::Device device = c10::kCPU);
 /// Restores the state that this rank had. A rank that did not exist then gets a seed that follows from the checkpoint and its number.
 task<void> load_random(const train::saved_checkpoint& from, const train::session& run, c10::Device device = c10::kCPU);

@@ -41,7 +41,7 @@ public:
     virtual task<void> backward(at::Tensor loss, double weight) = 0;
     task<double> clip_grad_norm(double norm_max);
     virtual task<void> step(torch::optim::Optimizer* optimizer) = 0;
-    virtual void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const { save_with(to, optimizer, false); }
+    virtual void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     task<void> load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer);
     task<tensor_map> state_dict();
 
@@ -52,16 +52,22 @@ protected:
 
     static std::vector<at::Tensor> parameters_of(const torch::optim::Optimizer& optimizer);
 
+    /// Returns whether the ranks' optimizers have different parameters.
+    virtual bool has_owners() const noexcept { return false; }
     /// Returns whether this rank's optimizer updates the parameter.
     virtual bool is_owned(std::size_t /*index*/) const noexcept { return true; }
     /// Says that a checkpoint has replaced the parameters.
     virtual void forget_samples() noexcept = 0;
 
+    /// Returns the name of a parameter or buffer, for a message.
+    std::string name_of(const at::Tensor& tensor) const;
     /// Runs a pass off the workers, where its layers can wait for the other ranks.
     task<at::Tensor> run_linked(unique_function<at::Tensor()> compute, double weight);
     /// Blocks, within such a pass.
     void wait(task<void> operation) const;
     void check_pass(const at::Tensor& loss, double weight);
+    /// Warns once if ranks have the same seed. Called for each backward pass, it communicates in passes 1, 2, 4, 8 and so on.
+    task<void> check_seeds();
     /// Returns a flag for each parameter. Refuses others whose gradients differ between the ranks.
     task<std::vector<std::uint8_t>> parameters_in(const torch::optim::Optimizer* optimizer);
     void note_step(std::span<const std::uint8_t> is_updated);
@@ -72,7 +78,6 @@ protected:
     task<void> gather(at::Tensor rows, const at::Tensor& mine);
     /// Replaces this rank's piece by a new tensor that joins the pieces of all ranks.
     task<void> join(at::Tensor* piece, std::vector<std::int64_t> shape);
-    void save_with(train::checkpoint& to, const torch::optim::Optimizer& optimizer, bool has_owners) const;
 
     train::session* m_run;
     torch::nn::Module* m_model;
@@ -95,6 +100,8 @@ private:
     bool m_has_pieces;
     std::vector<registration> m_registrations;
     const task_context* m_pass_context = nullptr;
+    std::uint64_t m_passes = 0;
+    bool m_has_found_equal_seeds = false;
     bool m_has_offered = false;
     bool m_has_stepped = false;  // since the last backward pass
 };

@@ -4,9 +4,12 @@
 #include <ATen/core/Tensor.h>
 
 #include <cstdint>
+#include <memory>
 #include <vector>
 
 namespace covey::libtorch::detail {
+
+class footprint;
 
 /// Is at least 1.
 std::int64_t piece_size(at::IntArrayRef shape, std::size_t ranks);
@@ -18,6 +21,7 @@ struct piece {
     std::size_t rank = 0, ranks = 1;
     std::uint64_t edits = 0;      ///< a hash of the operations that have changed it since the last step
     bool has_overflowed = false;  ///< the backward pass left a value that is not finite in some rank's piece of this gradient
+    std::shared_ptr<const footprint> origin{};  ///< of a parameter: the memory that it had when it was whole
 
     /// Returns the position of its first element in the flattened parameter.
     std::int64_t begin() const { return static_cast<std::int64_t>(rank) * piece_size(shape, ranks); }

@@ -2,6 +2,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/libtorch/data_parallel.hpp>
+#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/watched_gradient.hpp>
@@ -19,13 +20,15 @@
 #include <cmath>
 #include <cstdlib>
 #include <deque>
+#include <map>
 
 namespace covey::libtorch {
 
 namespace detail {
 
 /// Returns the rank that updates each parameter. A rank gets a consecutive run of about equal size, so that it reads few blobs of a
-/// checkpoint. Frozen parameters are divided separately, in case they are unfrozen.
+/// checkpoint. Frozen parameters are divided separately, in case they are unfrozen. Parameters that share memory have one owner, which
+/// applies all their updates to it.
 inline std::vector<std::size_t> divide(const std::vector<at::Tensor>& parameters, std::size_t ranks) {
     std::array<std::size_t, 2> total{1, 1}, before{};
     for (const at::Tensor& each : parameters) total.at(each.requires_grad()) += each.nbytes();
@@ -35,6 +38,8 @@ inline std::vector<std::size_t> divide(const std::vector<at::Tensor>& parameters
         owners.push_back((before.at(each.requires_grad()) + each.nbytes() / 2) * ranks / total.at(each.requires_grad()));
         before.at(each.requires_grad()) += each.nbytes();
     }
+    const std::vector<std::size_t> firsts = first_tied(parameters);
+    for (std::size_t i = 0; i < owners.size(); ++i) owners[i] = owners[firsts[i]];
     return owners;
 }
 
@@ -70,7 +75,9 @@ public:
         std::vector<at::Tensor> all = m_model->parameters();
         for (const at::Tensor& each : m_model->buffers()) all.push_back(each);
         all = detail::distinct(std::move(all));
-        co_await require_agreement(detail::hash_of_layout(all), "data_parallel: the ranks have different models");
+        std::uint64_t hash = detail::hash_of_layout(all);
+        for (const std::size_t first : detail::first_tied(all)) hash = hash_combine(hash + 1, first);
+        co_await require_agreement(hash, "data_parallel: the ranks have different models");
         co_await broadcast(std::move(all), 0);
         if (is_replicated()) m_replica_sample = detail::sample(m_parameters);
     }
@@ -82,6 +89,7 @@ public:
 
     task<void> backward(at::Tensor loss, double weight) override {
         check_pass(loss, weight);
+        co_await check_seeds();
         if (arrange_buckets())
             co_await require_agreement(detail::hash_of_layout(m_parameters), "data_parallel: the ranks have frozen different parameters");
         if (weight == 1 && m_gradients.is_trivial()) co_return m_gradients.accumulate(loss, 1);
@@ -124,9 +132,10 @@ public:
                         "data_parallel: step() found gradients that only this rank has; end the step with data_parallel::backward");
         }
         if (is_sharded()) {
-            co_await check_rates(detail::hash_of_rates(*optimizer));
-            co_await check_gradients();
+            check_ties();
             co_await m_run->all_reduce(is_updated, maximum);
+            co_await check_rates(detail::hash_of_rates(*optimizer), &m_has_common_rates[is_updated]);
+            co_await check_gradients();
         }
 
         optimizer->step();
@@ -147,7 +156,7 @@ public:
 
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const override {
         check(optimizer);
-        save_with(to, optimizer, !m_owners.empty());
+        parallel_strategy::save(to, optimizer);
     }
 
 private:
@@ -160,6 +169,7 @@ private:
     bool is_sharded() const noexcept { return !m_owners.empty() && ranks() > 1; }
     bool is_replicated() const noexcept { return m_owners.empty() && ranks() > 1; }
     void forget_samples() noexcept override { m_parameter_samples.clear(); }
+    bool has_owners() const noexcept override { return !m_owners.empty(); }
     bool is_owned(std::size_t index) const noexcept override { return m_owners.empty() || m_owners[index] == m_run->rank(); }
 
     void check(const torch::optim::Optimizer& optimizer) const {
@@ -170,6 +180,21 @@ private:
             throw error(errc::bad_argument,
                         "data_parallel: with shard_optimizer, construct the optimizer from data_parallel::parameters()");
         }
+    }
+
+    /// Refuses parameters of different owners that have been tied since they were divided.
+    void check_ties() {
+        std::vector<const void*> addresses;
+        addresses.reserve(m_parameters.size());
+        for (const at::Tensor& each : m_parameters) addresses.push_back(each.has_storage() ? each.const_data_ptr() : nullptr);
+        if (addresses == m_addresses) return;
+        const std::vector<std::size_t> firsts = detail::first_tied(m_parameters);
+        for (std::size_t i = 0; i < firsts.size(); ++i) {
+            if (m_owners[i] == m_owners[firsts[i]]) continue;
+            throw error(errc::bad_argument, "data_parallel: with shard_optimizer, \"" + name_of(m_parameters[firsts[i]]) + "\" and \"" +
+                                                name_of(m_parameters[i]) + "\" were tied too late; tie them before data_parallel::create");
+        }
+        m_addresses = std::move(addresses);
     }
 
     /// Returns samples of the gradients of this rank's share, and of the others.
@@ -216,10 +241,10 @@ private:
     }
 
     /// Refuses learning rates that move apart. They may differ from the start, if the shares have different parameter groups.
-    task<void> check_rates(std::uint64_t hash) {
+    task<void> check_rates(std::uint64_t hash, std::optional<bool>* was_same) {
         const bool is_same = co_await agree(hash);
-        if (!m_has_common_rates) m_has_common_rates = is_same;
-        if (!is_same && m_has_common_rates == true) throw error(errc::bad_argument, different_updates);
+        if (!was_same->has_value()) *was_same = is_same;
+        if (!is_same && *was_same == true) throw error(errc::bad_argument, different_updates);
     }
 
     /// Refuses replicas that have changed differently since the last call. It compares changes, not values, because the rounding errors
@@ -331,6 +356,7 @@ private:
     }
 
     std::vector<std::size_t> m_owners;  // empty unless the optimizer is sharded
+    std::vector<const void*> m_addresses;  // of the parameters, when their ties were last checked
     std::vector<facts> m_facts;
     std::vector<std::size_t> m_trainable;  // in the order of the buckets
     std::deque<detail::gradient_bucket> m_buckets;
@@ -339,7 +365,7 @@ private:
     std::array<at::Tensor, 2> m_gradient_samples;  // if sharded, from a backward pass until the step
     at::Tensor m_replica_sample;
     std::shared_ptr<detail::gradient_watch> m_watch = std::make_shared<detail::gradient_watch>();
-    std::optional<bool> m_has_common_rates;  // in the first step
+    std::map<std::vector<std::uint8_t>, std::optional<bool>> m_has_common_rates;  // in the first step, by an optimizer's parameters
 };
 
 COVEY_INLINE task<data_parallel> data_parallel::create(train::session& run, torch::nn::Module& model, const data_parallel_options& options,

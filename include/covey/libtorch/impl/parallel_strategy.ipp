@@ -1,9 +1,11 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/generators.hpp>
 #include <covey/libtorch/detail/gradient_buckets.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
+#include <covey/libtorch/detail/stored_state.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/train/session.hpp>
@@ -111,6 +113,13 @@ COVEY_INLINE std::vector<at::Tensor> parallel_strategy::parameters() {
     return mine;
 }
 
+COVEY_INLINE std::string parallel_strategy::name_of(const at::Tensor& tensor) const {
+    for (const auto& each : tensors_of(*m_model)) {
+        if (each.second.is_same(tensor)) return each.first;
+    }
+    return {};
+}
+
 COVEY_INLINE task<at::Tensor> parallel_strategy::run_linked(unique_function<at::Tensor()> compute, double weight) {
     const task_context& here = co_await get_context();
     m_pass_context = &here;
@@ -153,6 +162,11 @@ COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double w
                     "data_parallel: a parameter was unfrozen after data_parallel::parameters(), and no optimizer has it; "
                     "call parameters() again, and give the new ones to an optimizer");
     }
+}
+
+COVEY_INLINE task<void> parallel_strategy::check_seeds() {
+    if (ranks() == 1 || m_has_found_equal_seeds || !std::has_single_bit(++m_passes)) co_return;
+    m_has_found_equal_seeds = co_await warn_of_equal_seeds(m_run, m_parameters.front().device());
 }
 
 COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash) {
@@ -225,27 +239,33 @@ COVEY_INLINE task<double> parallel_strategy::clip_grad_norm(double norm_max) {
     co_return norm;
 }
 
-COVEY_INLINE void parallel_strategy::save_with(train::checkpoint& to, const torch::optim::Optimizer& optimizer, bool has_owners) const {
+COVEY_INLINE void parallel_strategy::save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
     save_model(to, *m_model, m_name);
-    save_optimizer(to, *m_model, optimizer, has_owners, m_name + ".optimizer");
+    save_optimizer(to, *m_model, optimizer, has_owners(), m_name + ".optimizer");
 }
 
 COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {
     const std::string optimizer_name = m_name + ".optimizer";
     co_await load_model(from, *m_model, m_name);
-    co_await load_optimizer(from, *m_model, *optimizer, optimizer_name);
+    restore_options how{.reports = has_owners() || m_run->rank() == 0};
+    if (has_owners()) how.has_common_groups = co_await agree(hash_of_rates(*optimizer));
+    co_await load_optimizer_with(from, *m_model, *optimizer, optimizer_name, how);
     forget_samples();
 }
 
 COVEY_INLINE task<tensor_map> parallel_strategy::state_dict() {
     tensor_map all = tensors_of(*m_model);
+    std::unordered_map<const void*, at::Tensor> copies;  // a tied parameter has several names
     for (auto& each : all) {
-        at::Tensor whole = local_part(each.second).detach();
-        if (const piece* const mine = piece_of(each.second)) {
-            co_await join(&whole, mine->shape);
-            whole = whole.cpu();
+        const auto known = copies.try_emplace(each.second.unsafeGetTensorImpl());
+        at::Tensor& copy = known.first->second;
+        if (known.second) {
+            at::Tensor whole = local_part(each.second).detach();
+            const piece* const mine = piece_of(each.second);
+            if (mine != nullptr) co_await join(&whole, mine->shape);
+            if (m_run->rank() == 0) copy = mine == nullptr && whole.is_cpu() ? whole.clone() : whole.cpu();
         }
-        each.second = m_run->rank() == 0 ? whole : at::Tensor();
+        each.second = copy;
     }
     if (m_run->rank() != 0) all.clear();
     co_return all;

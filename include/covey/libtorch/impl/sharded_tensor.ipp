@@ -3,6 +3,7 @@
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/layer_link.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 
@@ -147,7 +148,9 @@ COVEY_INLINE void keep_piece(const at::Tensor& parameter, std::size_t rank, std:
         throw error(errc::bad_argument, "shard: a parameter is sparse, or the result of an operation; register a dense, detached tensor");
     const piece layout{{}, parameter.sizes().vec(), rank, ranks};
     parameter.mutable_grad().reset();
-    parameter.set_data(make_sharded(cut_piece(parameter, layout), layout));
+    const at::Tensor sharded = make_sharded(cut_piece(parameter, layout), layout);
+    piece_of(sharded)->origin = std::make_shared<const footprint>(parameter);
+    parameter.set_data(sharded);
 }
 
 COVEY_INLINE const at::Tensor& gradient_of(const at::Tensor& parameter) {

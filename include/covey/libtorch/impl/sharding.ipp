@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
@@ -48,6 +49,7 @@ public:
         if (!lockable_storage<c10::StorageImpl>)
             throw error(errc::bad_argument, "shard_parameters: this libtorch is too old; use a newer one");
         tensor_list buffers = distinct(m_model->buffers());
+        require_no_shared_memory(buffers);
         co_await require_agreement(hash_combine(hash_of_layout(m_parameters), hash_of_layout(buffers)),
                                    "data_parallel: the ranks have different models");
         co_await broadcast(std::move(buffers), 0);
@@ -64,7 +66,7 @@ public:
 
     task<at::Tensor> forward(unique_function<at::Tensor()> compute) override {
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (m_parameters[i].is_alias_of(m_slots[i].sharded)) continue;
+            if (piece_of(m_parameters[i]) == piece_of(m_slots[i].sharded)) continue;
             throw error(errc::bad_argument, "shard_parameters: a parameter was replaced, converted or moved; do that before it is sharded");
         }
         co_await drop_unreachable_calls();
@@ -105,6 +107,7 @@ public:
 
     task<void> backward(at::Tensor loss, double weight) override {
         check_pass(loss, weight);
+        co_await check_seeds();
         const bool has_changed = m_parameter_sample.defined() && !m_parameter_sample.equal(sample(m_parameters));
         std::uint64_t hash = hash_combine(hash_of_layout(m_parameters), m_calls.size());
         for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
@@ -170,6 +173,19 @@ private:
     };
 
     void forget_samples() noexcept override { m_parameter_sample.reset(); }
+
+    /// Each parameter gets a piece of its own, which would undo a tie through memory.
+    void require_no_shared_memory(const tensor_list& buffers) const {
+        tensor_list all = m_parameters;
+        all.insert(all.end(), buffers.begin(), buffers.end());
+        const std::vector<std::size_t> firsts = first_tied(all);
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            if (firsts[i] == i || firsts[i] >= m_parameters.size()) continue;
+            throw error(errc::bad_argument,
+                        "shard_parameters: \"" + name_of(all[firsts[i]]) + "\" and \"" + name_of(all[i]) +
+                            "\" share memory, which sharding would undo; use one tensor in both places, or shard_optimizer");
+        }
+    }
 
     std::vector<std::size_t> indices_of(const tensor_list& parameters) const {
         std::vector<std::size_t> indices;

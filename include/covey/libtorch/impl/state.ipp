@@ -1,12 +1,11 @@
 #pragma once
 
-#include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
+#include <covey/libtorch/detail/stored_state.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
-#include <covey/train/session.hpp>
 
-#include <ATen/Context.h>
 #include <torch/nn/module.h>
 #include <torch/optim/adagrad.h>
 #include <torch/optim/adam.h>
@@ -16,7 +15,7 @@
 #include <torch/optim/schedulers/reduce_on_plateau_scheduler.h>
 #include <torch/optim/sgd.h>
 
-#include <mutex>
+#include <algorithm>
 #include <unordered_map>
 
 namespace covey::libtorch {
@@ -126,16 +125,21 @@ struct piece_layout {
     std::uint64_t ranks = 1;
 };
 
+/// Follows the name of each stored state. The settings are next to the state, so that reading them needs no other blob.
+constexpr const char* settings_suffix = "#settings";
+
 /// Adds a value that belongs to a parameter, which may be a piece.
 template <class T>
-void put_for(train::checkpoint& to, const named_tensor& parameter, const T& value, bool is_owned_alone) {
-    if (const piece* const mine = piece_of(parameter.tensor)) {
-        to.put(parameter.name + "#", piece_layout{mine->shape, mine->ranks});
-        to.put_shard(parameter.name + "#" + std::to_string(mine->rank), value);
-    } else if (is_owned_alone) {
-        to.put_shard(parameter.name, value);
+void put_for(train::checkpoint& to, const named_tensor& parameter, const T& value, bool is_owned_alone, std::string_view suffix = {}) {
+    std::string name = parameter.name;
+    const piece* const mine = piece_of(parameter.tensor);
+    if (mine != nullptr && suffix.empty()) to.put(name + "#", piece_layout{mine->shape, mine->ranks});
+    if (mine != nullptr) name += "#" + std::to_string(mine->rank);
+    name += suffix;
+    if (mine != nullptr || is_owned_alone) {
+        to.put_shard(name, value);
     } else {
-        to.put(parameter.name, value);
+        to.put(name, value);
     }
 }
 
@@ -194,37 +198,66 @@ inline void import_tensor(const named_tensor& target, const at::Tensor& stored) 
 }
 
 /// Loads the states of the targets into an optimizer, or without one the targets themselves. It reads what one rank wrote before it goes
-/// on to the next, so that the cache of blobs suffices.
-inline task<void> load_tensors(train::saved_checkpoint from, std::vector<named_tensor> targets, torch::optim::Optimizer* optimizer) {
+/// on to the next, so that the cache of blobs suffices. Returns the stored settings of each state.
+inline task<std::vector<parameter_settings>> load_tensors(train::saved_checkpoint from, std::vector<named_tensor> targets,
+                                                          torch::optim::Optimizer* optimizer) {
     std::vector<assembly> all;
+    std::vector<parameter_settings> settings;
     std::uint64_t last = 0;
     for (named_tensor& target : targets) {
         const std::string name = target.name + "#";
         std::optional<piece_layout> layout;
         if (from.contains(name)) layout = co_await from.get<piece_layout>(name);
+        settings.push_back({target.name, {}});
         last = std::max(last, all.emplace_back(std::move(target), layout).last());
     }
     for (std::uint64_t part = 0; part <= last; ++part) {
-        for (assembly& each : all) {
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            assembly& each = all[i];
             if (!each.needs(part)) continue;
-            const std::string name = each.name_of(part);
+            const std::string name = each.name_of(part), settings_name = name + settings_suffix;
             parameter_state stored;
             if (optimizer != nullptr) stored = co_await from.get<parameter_state>(name);
             if (optimizer == nullptr) stored.tensors.push_back(co_await from.get<at::Tensor>(name));
+            if (from.contains(settings_name)) settings[i].values = co_await from.get<std::vector<setting>>(settings_name);
             const std::optional<parameter_state> complete = each.add(part, std::move(stored));
             if (complete && optimizer != nullptr) import_state(*optimizer, each.target(), *complete);
             if (complete && optimizer == nullptr) import_tensor(each.target(), complete->tensors.front());
         }
     }
+    co_return settings;
+}
+
+/// Tensors that are tied are loaded into copies first, because the checkpoint may be of a model in which they were not.
+inline task<void> load_values(train::saved_checkpoint from, std::vector<named_tensor> targets) {
+    std::vector<at::Tensor> tensors;
+    tensors.reserve(targets.size());
+    for (const named_tensor& each : targets) tensors.push_back(each.tensor);
+    const std::vector<bool> is_tied = are_tied(tensors);
+    std::vector<assignment> tied;
+    for (std::size_t i = 0; i < targets.size(); ++i) {
+        if (!is_tied[i]) continue;
+        targets[i].tensor = tensors[i].detach().clone();
+        tied.push_back({targets[i].name, local_elements(tensors[i]).detach(), local_elements(targets[i].tensor)});
+    }
+    co_await load_tensors(from, std::move(targets), nullptr);
+    if (const auto names = assign_tied(tied)) {
+        throw error(errc::bad_argument, "load: \"" + names->first + "\" and \"" + names->second +
+                                            "\" differ in the checkpoint, but are tied in the model; load first, and tie them afterwards");
+    }
 }
 
 inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimizer* optimizer, std::vector<named_tensor> parameters,
-                              std::string name) {
-    const auto rates = co_await from.get<std::vector<double>>(name);
-    if (rates.size() != optimizer->param_groups().size())
-        throw error(errc::bad_argument, "the optimizer in the checkpoint has another number of parameter groups");
-    for (std::size_t i = 0; i < rates.size(); ++i) optimizer->param_groups()[i].options().set_lr(rates[i]);
-    co_await load_tensors(from, std::move(parameters), optimizer);
+                              std::string name, restore_options how) {
+    const auto group_rates = co_await from.get<std::vector<double>>(name);
+    const std::vector<parameter_settings> stored = co_await load_tensors(from, std::move(parameters), optimizer);
+    restore_settings(*optimizer, stored, group_rates, how);
+    complete_states(*optimizer);
+}
+
+COVEY_INLINE task<void> load_optimizer_with(const train::saved_checkpoint& from, const torch::nn::Module& model,
+                                            torch::optim::Optimizer& optimizer, std::string_view name, restore_options how) {
+    return load_states(from, &optimizer, optimizer_parameters(model, optimizer, name), std::string(name), how);
 }
 
 /// Constants such as attention masks may hold infinities.
@@ -273,21 +306,6 @@ inline task<void> load_plateau(task<plateau_state> stored, plateau_scheduler* sc
     for (std::size_t i = 0; i < state.counters.size(); ++i) scheduler->*members.counters.at(i) = state.counters.at(i);
 }
 
-inline std::string random_name(c10::Device device, std::size_t rank) {
-    return "random/" + c10::DeviceTypeName(device.type(), true) + "/" + std::to_string(rank);
-}
-
-inline task<void> load_generator(train::saved_checkpoint from, std::size_t rank, c10::Device device) {
-    const bool existed = from.contains(random_name(device, rank));
-    const std::string name = random_name(device, existed ? rank : 0);
-    const auto state = co_await from.get<at::Tensor>(name);
-    at::Generator generator = at::globalContext().defaultGenerator(device);
-    const std::lock_guard lock(generator.mutex());
-    if (existed) co_return generator.set_state(state);
-    const std::string_view bytes(static_cast<const char*>(state.const_data_ptr()), state.nbytes());
-    generator.set_current_seed(hash_combine(hash_combine(fnv1a(bytes), from.step()), rank));
-}
-
 }  // namespace detail
 
 COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
@@ -297,15 +315,19 @@ COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& mod
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
-    return detail::load_tensors(from, detail::model_tensors(model, name), nullptr);
+    return detail::load_values(from, detail::model_tensors(model, name));
 }
 
 COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
                                  bool is_sharded, std::string_view name) {
     std::vector<double> rates;
-    rates.reserve(optimizer.param_groups().size());
-    for (const auto& group : optimizer.param_groups()) rates.push_back(group.options().get_lr());
+    std::vector<std::vector<detail::setting>> settings;  // by parameter
+    for (const auto& group : optimizer.param_groups()) {
+        rates.push_back(group.options().get_lr());
+        settings.insert(settings.end(), group.params().size(), detail::settings_of(group.options()));
+    }
     to.put(name, rates);
+    auto next_settings = settings.begin();
     for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
         detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
         for (at::Tensor& each : state.tensors) {
@@ -313,12 +335,13 @@ COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module&
             each = detail::local_part(each);
         }
         detail::put_for(to, parameter, state, is_sharded);
+        detail::put_for(to, parameter, *next_settings++, is_sharded, detail::settings_suffix);
     }
 }
 
 COVEY_INLINE task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model,
                                        torch::optim::Optimizer& optimizer, std::string_view name) {
-    return detail::load_states(from, &optimizer, detail::optimizer_parameters(model, optimizer, name), std::string(name));
+    return detail::load_optimizer_with(from, model, optimizer, name, {});
 }
 
 COVEY_INLINE void save_scheduler(train::checkpoint& to, const torch::optim::LRScheduler& scheduler, std::string_view name) {
@@ -339,16 +362,6 @@ COVEY_INLINE task<void> load_scheduler(const train::saved_checkpoint& from, torc
 COVEY_INLINE task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::ReduceLROnPlateauScheduler& scheduler,
                                        std::string_view name) {
     return detail::load_plateau(from.get<detail::plateau_state>(name), &scheduler);
-}
-
-COVEY_INLINE void save_random(train::checkpoint& to, const train::session& run, c10::Device device) {
-    at::Generator generator = at::globalContext().defaultGenerator(device);
-    const std::lock_guard lock(generator.mutex());
-    to.put_shard(detail::random_name(device, run.rank()), generator.get_state());
-}
-
-COVEY_INLINE task<void> load_random(const train::saved_checkpoint& from, const train::session& run, c10::Device device) {
-    return detail::load_generator(from, run.rank(), device);
 }
 
 }  // namespace covey::libtorch

@@ -2,6 +2,7 @@
 
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
+#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/safetensors.hpp>
@@ -48,6 +49,28 @@ inline void check_fits(const std::string& name, const at::Tensor& given, const a
     }
 }
 
+[[noreturn]] inline void throw_tied(const std::string& one, const std::string& other) {
+    throw error(errc::bad_argument,
+                "load_state_dict: \"" + one + "\" and \"" + other + "\" differ, but are tied in the model; erase one of them");
+}
+
+/// Copies nothing if tensors that share memory would get different values.
+inline void assign_all(const std::vector<assignment>& all) {
+    std::vector<at::Tensor> targets;
+    targets.reserve(all.size());
+    for (const assignment& each : all) targets.push_back(each.target);
+    std::vector<bool> is_tied = are_tied(targets);
+    std::vector<assignment> tied;
+    for (std::size_t i = 0; i < all.size(); ++i) {
+        is_tied[i] = is_tied[i] && piece_of(targets[i]) == nullptr;  // data_parallel::create refuses the others
+        if (is_tied[i]) tied.push_back(all[i]);
+    }
+    if (const auto names = assign_tied(tied)) throw_tied(names->first, names->second);
+    for (std::size_t i = 0; i < all.size(); ++i) {
+        if (!is_tied[i]) all[i].target.copy_(all[i].values);
+    }
+}
+
 }  // namespace detail
 
 COVEY_INLINE tensor_map read_torchscript(const std::string& path) {
@@ -86,10 +109,7 @@ COVEY_INLINE void load_state_dict(torch::nn::Module& model, const tensor_map& fr
         }
         detail::check_fits(each.first, each.second, target->second);
         const auto* const first = sources.emplace(target->second.unsafeGetTensorImpl(), &each).first->second;
-        if (first != &each && !first->second.equal(each.second.to(first->second.options()))) {
-            throw error(errc::bad_argument, "load_state_dict: \"" + first->first + "\" and \"" + each.first +
-                                                "\" differ, but are tied in the model; erase one of them");
-        }
+        if (first != &each && !first->second.equal(each.second.to(first->second.options()))) detail::throw_tied(first->first, each.first);
     }
     for (const auto& each : targets) {
         // Older models lack this counter, and PyTorch accepts them.
@@ -99,7 +119,13 @@ COVEY_INLINE void load_state_dict(torch::nn::Module& model, const tensor_map& fr
     if (!options.allow_missing) detail::require_none(missing, "there is no tensor for", "rename the tensors, or set allow_missing");
     if (!options.allow_unused) detail::require_none(unused, "the model does not have", "rename the tensors, or set allow_unused");
     if (sources.empty() && !targets.empty()) throw error(errc::bad_argument, "load_state_dict: no name matches; rename the tensors");
-    for (const auto& each : sources) targets.at(each.second->first).detach().copy_(each.second->second.detach());
+    std::vector<detail::assignment> all;
+    for (const auto& each : from) {
+        const auto target = targets.find(each.first);
+        if (target != targets.end() && sources.at(target->second.unsafeGetTensorImpl()) == &each)
+            all.push_back({each.first, target->second.detach(), each.second.detach()});
+    }
+    detail::assign_all(all);
 }
 
 }  // namespace covey::libtorch
