@@ -85,6 +85,8 @@ public:
     /// Keeps `owner` alive for as long as NCCL may use the memory of these operations, which after a failure can be longer than the await.
     /// It is for views of memory that another library has allocated. It may be destroyed on any thread.
     void keep(std::shared_ptr<const void> owner) { m_bundle.owners.push_back(std::move(owner)); }
+    /// Orders these operations after what is in the stream, as for a buffer of that stream. The stream must outlive the await.
+    void after(const stream& earlier) { m_bundle.homes.push_back(earlier.state().get()); }
 
 private:
     friend class group;
