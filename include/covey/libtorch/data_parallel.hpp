@@ -46,6 +46,8 @@ struct data_parallel_options {
 };
 
 /// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.
+///
+/// If the model is on a GPU, that is the current device within each task and on the thread on which its caller continues.
 class data_parallel {
 public:
     /// Copies the parameters and buffers of rank 0 to the other ranks. The model must already be on its device. Without `group`, tensors

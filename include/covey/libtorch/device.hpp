@@ -18,6 +18,8 @@ namespace detail {
 int usable_gpus();
 /// Returns the rank's GPU, or else this thread's current one, or else the CPU.
 c10::Device presumed_device(const train::session& run);
+/// Makes a device this thread's current one, unless it is the CPU.
+void select_device(c10::Device device);
 }  // namespace detail
 
 }  // namespace covey::libtorch

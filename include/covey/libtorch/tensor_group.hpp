@@ -15,8 +15,7 @@ class cpu_group;
 
 namespace covey::libtorch {
 
-/// Operations work in place on contiguous tensors, and all ranks await them in the same order. The device must have finished writing a
-/// tensor before its operation begins.
+/// Operations work in place on contiguous tensors, and all ranks await them in the same order. The result is complete when the await ends.
 class tensor_group {
 public:
     tensor_group() = default;
@@ -32,9 +31,12 @@ public:
     virtual task<void> all_gather(at::Tensor rows);
     /// As `all_reduce`, which it is by default, but rank r needs only row r of the result.
     virtual task<void> reduce_scatter(at::Tensor rows) { return all_reduce(std::move(rows)); }
+    /// Returns whether each operation orders itself after the work that is in libtorch's current stream when it is called. If not,
+    /// `data_parallel` waits for that work before it calls the operation.
+    virtual bool follows_stream() const noexcept { return false; }
 };
 
-/// Returns a group that copies GPU tensors through host memory. `ranks` must outlive it.
+/// Returns a group that copies GPU tensors through host memory. It follows libtorch's stream. `ranks` must outlive it.
 std::shared_ptr<tensor_group> make_cpu_group(const cpu_group& ranks);
 
 namespace detail {

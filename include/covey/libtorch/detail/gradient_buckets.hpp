@@ -1,11 +1,11 @@
 // Collects gradients into flat buffers while the backward pass runs.
 #pragma once
 
+#include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
 #include <ATen/core/Tensor.h>
-#include <c10/core/Event.h>
 
 #include <atomic>
 #include <optional>
@@ -38,8 +38,11 @@ public:
     void fill(std::size_t index, const at::Tensor& gradient);
     /// After the backward pass: fills in the parameters that it did not reach.
     void complete();
-    /// Waits until the buffer is full, and returns what is to be reduced.
-    task<at::Tensor> wait_until_full();
+    task<void> wait_until_full();
+    /// Sums the full buffer over the ranks. It does not wait for the work that the device was given after the last gradient.
+    task<void> reduce(tensor_group& ranks) const;
+    /// After the reduction: returns the flags, on the device.
+    at::Tensor flags() const;
 
     /// The sum over the ranks for one parameter.
     struct sum {
@@ -49,8 +52,8 @@ public:
         at::Tensor withheld;
         bool is_hooked = false;  ///< on any rank
     };
-    /// After the reduction: returns the result for each parameter.
-    std::vector<sum> finish();
+    /// Returns the result for each parameter, given the flags as doubles on the CPU.
+    std::vector<sum> finish(const at::Tensor& read_flags);
 
 private:
     struct slot {
@@ -63,7 +66,7 @@ private:
     at::Tensor m_flat, m_flags, m_wire;
     double m_weight = 1;
     std::atomic<std::size_t> m_missing{0};
-    std::optional<c10::Event> m_written;  // on a GPU
+    std::shared_ptr<const c10::Event> m_written;  // on a GPU
     event m_full;
 };
 

@@ -43,6 +43,7 @@ public:
     void refresh();
     /// Returns whether a gradient has passes that only this rank has seen.
     bool is_local(std::size_t index) const noexcept;
+    bool has_local() const noexcept;
     /// Makes the next backward pass clear all gradients first.
     void expire() noexcept { m_has_expired = true; }
 

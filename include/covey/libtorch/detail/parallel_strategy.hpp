@@ -16,11 +16,9 @@ namespace covey::libtorch::detail {
 std::vector<at::Tensor> distinct(std::vector<at::Tensor> tensors);
 std::uint64_t hash_of_layout(const std::vector<at::Tensor>& tensors);
 std::uint64_t hash_of_rates(const torch::optim::Optimizer& optimizer);
-/// Returns some elements of each defined tensor, as doubles on the CPU. They show changes that bypass libtorch's version counters, as
-/// those of its optimizers and of its clipping do.
+/// Returns some elements of each defined tensor, as doubles on the device of the first. They show changes that bypass libtorch's version
+/// counters, as those of its optimizers and of its clipping do.
 at::Tensor sample(const std::vector<at::Tensor>& tensors);
-/// Returns the tensor once its device has finished writing it.
-at::Tensor written(at::Tensor tensor);
 /// Returns the defined parameters and buffers.
 tensor_map tensors_of(const torch::nn::Module& model);
 
@@ -34,6 +32,8 @@ public:
     virtual ~parallel_strategy() = default;
 
     std::size_t ranks() const noexcept;
+    /// Returns the device of the first parameter that is not on the CPU, or else the CPU.
+    c10::Device device() const noexcept { return m_device; }
     std::vector<at::Tensor> parameters();
     virtual task<void> synchronize() = 0;
     virtual task<at::Tensor> forward(unique_function<at::Tensor()> compute) { return run_linked(std::move(compute), -1); }
@@ -81,7 +81,7 @@ protected:
 
     train::session* m_run;
     torch::nn::Module* m_model;
-    std::shared_ptr<tensor_group> m_group;
+    std::shared_ptr<tensor_group> m_group;  // follows libtorch's stream
     std::size_t m_bucket_bytes;
     std::optional<at::ScalarType> m_wire_type;
     std::vector<at::Tensor> m_parameters;  // also the frozen ones
@@ -96,6 +96,9 @@ private:
         bool was_trainable = false;  // in the latest backward pass
     };
 
+    void check_device(bool has_group) const;
+
+    c10::Device m_device = c10::kCPU;
     std::string m_name;
     bool m_has_pieces;
     std::vector<registration> m_registrations;

@@ -19,8 +19,8 @@ struct piece {
     at::Tensor memory;                ///< its padding may hold anything
     std::vector<std::int64_t> shape;  ///< of the whole parameter
     std::size_t rank = 0, ranks = 1;
-    std::uint64_t edits = 0;      ///< a hash of the operations that have changed it since the last step
-    bool has_overflowed = false;  ///< the backward pass left a value that is not finite in some rank's piece of this gradient
+    std::uint64_t edits = 0;                    ///< a hash of the operations that have changed it since the last step
+    bool has_overflowed = false;                ///< the backward pass left a value that is not finite in some rank's piece of this gradient
     std::shared_ptr<const footprint> origin{};  ///< of a parameter: the memory that it had when it was whole
 
     /// Returns the position of its first element in the flattened parameter.

@@ -5,7 +5,9 @@
 #include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/detail/watched_gradient.hpp>
+#include <covey/libtorch/device.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/compute_threads.hpp>
 #include <covey/task/when_all.hpp>
@@ -51,6 +53,25 @@ inline std::optional<double> common_factor(const at::Tensor& before, const at::T
     return after.allclose(before.mul(factor), 1e-2, 0) ? factor : 1;
 }
 
+/// The current device belongs to a thread, and a coroutine may continue on another one. So it is selected again for the caller.
+template <class T>
+task<T> run_on_device(c10::Device device, task<T> operation) {
+    select_device(device);
+    if constexpr (std::is_void_v<T>) {
+        co_await std::move(operation);
+        select_device(device);
+    } else {
+        T result = co_await std::move(operation);
+        select_device(device);
+        co_return result;
+    }
+}
+
+template <class T>
+task<T> on_device(const parallel_strategy& of, task<T> operation) {
+    return of.device().is_cpu() ? std::move(operation) : run_on_device(of.device(), std::move(operation));
+}
+
 }  // namespace detail
 
 /// Every rank has the whole model.
@@ -79,7 +100,7 @@ public:
         for (const std::size_t first : detail::first_tied(all)) hash = hash_combine(hash + 1, first);
         co_await require_agreement(hash, "data_parallel: the ranks have different models");
         co_await broadcast(std::move(all), 0);
-        if (is_replicated()) m_replica_sample = detail::sample(m_parameters);
+        if (is_replicated()) m_replica_sample = detail::sample(m_parameters).cpu();
     }
 
     void accumulate(const at::Tensor& loss, double weight) override {
@@ -100,6 +121,7 @@ public:
         begin_buckets(weight);
         const auto compute = [this, &loss, weight] {
             at::internal::lazy_init_num_threads();
+            detail::select_device(device());
             if (weight != 0 || (m_link->is_in_graphs() && loss.defined() && loss.requires_grad())) loss.backward();
             for (detail::gradient_bucket& bucket : m_buckets) bucket.complete();
         };
@@ -117,14 +139,15 @@ public:
             co_await when_all(blocking(compute), reduce());  // the worker stays free to run the reductions
         }
         collecting.reset();
-        co_await assign_gradients();
+        const std::vector<at::Tensor> results = read_results();
+        co_await assign_gradients(results);
         if (is_sharded()) m_gradient_samples = sample_gradients();
-        if (is_replicated()) co_await check_replicas();
+        if (is_replicated()) co_await check_replicas(results.back());
     }
 
     task<void> step(torch::optim::Optimizer* optimizer) override {
         check(*optimizer);
-        m_gradients.refresh();
+        if (m_gradients.has_local()) m_gradients.refresh();
         std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
         for (std::size_t i = 0; i < m_parameters.size(); ++i) {
             if (is_updated[i] == 0 || !m_gradients.is_local(i)) continue;
@@ -138,6 +161,7 @@ public:
             co_await check_gradients();
         }
 
+        detail::select_device(device());
         optimizer->step();
         optimizer->zero_grad();
         m_gradients.expire();
@@ -221,7 +245,9 @@ private:
     /// Refuses gradients that each rank has clipped by the norm of its own share, or that only some ranks have cleared.
     task<void> check_gradients() {
         const std::optional<bool> is_measured = has_measured_share();
-        const std::array<at::Tensor, 2> before = std::exchange(m_gradient_samples, {}), after = sample_gradients();
+        const std::array<at::Tensor, 2> earlier = std::exchange(m_gradient_samples, {}), now = sample_gradients();
+        const std::vector<at::Tensor> read = detail::read_together({earlier[0], earlier[1], now[0], now[1]});
+        const std::span<const at::Tensor> before = std::span(read).first(2), after = std::span(read).last(2);
         const std::optional<double> factor = detail::common_factor(before[0], after[0]);
         const bool has_own = after[0].any().item<bool>(), has_others = after[1].any().item<bool>();
         enum : std::uint8_t { factor_max, negated_factor_min, measured, not_measured, cleared, not_cleared };
@@ -249,8 +275,8 @@ private:
 
     /// Refuses replicas that have changed differently since the last call. It compares changes, not values, because the rounding errors
     /// of different processors add up.
-    task<void> check_replicas() {
-        const at::Tensor now = detail::sample(m_parameters), before = std::exchange(m_replica_sample, now);
+    task<void> check_replicas(at::Tensor now) {
+        const at::Tensor before = std::exchange(m_replica_sample, now);
         if (before.sizes() != now.sizes()) co_return;
         const at::Tensor bounds = now.sub(before).repeat({2, 1});
         bounds[1].neg_();
@@ -273,10 +299,12 @@ private:
 
     /// Refuses a share that has changed on some ranks only.
     task<void> check_updates() {
-        const std::vector<at::Tensor> before = std::exchange(m_parameter_samples, sample_shares());
+        std::vector<at::Tensor> samples = std::exchange(m_parameter_samples, sample_shares());
+        const std::size_t earlier = samples.size();
+        samples.insert(samples.end(), m_parameter_samples.begin(), m_parameter_samples.end());
+        samples = detail::read_together(std::move(samples));
         std::uint64_t changes = 0;
-        for (std::size_t i = 0; i < before.size(); ++i)
-            changes = hash_combine(changes + 1, before[i].equal(m_parameter_samples[i]) ? 0 : 1);
+        for (std::size_t i = 0; i < earlier; ++i) changes = hash_combine(changes + 1, samples[i].equal(samples[earlier + i]) ? 0 : 1);
         co_await require_agreement(changes,
                                    "data_parallel: with shard_optimizer, parameters changed on some ranks only; "
                                    "call data_parallel::step(optimizer) instead of optimizer.step()");
@@ -322,10 +350,19 @@ private:
         }
     }
 
-    task<void> assign_gradients() {
+    /// Returns the flags of each bucket, followed by the sample for `check_replicas`.
+    std::vector<at::Tensor> read_results() const {
+        std::vector<at::Tensor> results;
+        results.reserve(m_buckets.size() + 1);
+        for (const detail::gradient_bucket& bucket : m_buckets) results.push_back(bucket.flags());
+        if (is_replicated()) results.push_back(detail::sample(m_parameters));
+        return detail::read_together(std::move(results));
+    }
+
+    task<void> assign_gradients(std::span<const at::Tensor> flags) {
         auto next = m_trainable.begin();
-        for (detail::gradient_bucket& bucket : m_buckets) {
-            const std::vector<detail::gradient_bucket::sum> sums = bucket.finish();
+        for (std::size_t i = 0; i < m_buckets.size(); ++i) {
+            const std::vector<detail::gradient_bucket::sum> sums = m_buckets[i].finish(flags[i]);
             for (const detail::gradient_bucket::sum& each : sums) {
                 if (each.withheld.defined()) co_await m_run->watch(m_group->all_reduce(each.withheld), "the reduction of gradients");
                 assign_gradient(*next++, each);
@@ -339,6 +376,7 @@ private:
         at::Tensor gradient = reduced.gradient;
         const bool is_new = reduced.withheld.defined() ? reduced.withheld[-1].item<bool>() : gradient.defined();
         if (is_new) {
+            if (reduced.is_hooked) detail::select_device(device());
             // The copy keeps a later pass from adding to a tensor that the hook still holds.
             const at::Tensor hooked = detail::run_hooks(m_parameters[index], gradient);
             if (!hooked.is_same(gradient)) gradient.copy_(hooked.detach().to_dense());
@@ -350,12 +388,12 @@ private:
 
     task<void> reduce() {
         for (detail::gradient_bucket& bucket : m_buckets) {
-            at::Tensor full = co_await bucket.wait_until_full();
-            co_await m_run->watch(m_group->all_reduce(std::move(full)), "the reduction of gradients");
+            co_await bucket.wait_until_full();
+            co_await m_run->watch(bucket.reduce(*m_group), "the reduction of gradients");
         }
     }
 
-    std::vector<std::size_t> m_owners;  // empty unless the optimizer is sharded
+    std::vector<std::size_t> m_owners;     // empty unless the optimizer is sharded
     std::vector<const void*> m_addresses;  // of the parameters, when their ties were last checked
     std::vector<facts> m_facts;
     std::vector<std::size_t> m_trainable;  // in the order of the buckets
@@ -377,7 +415,7 @@ COVEY_INLINE task<data_parallel> data_parallel::create(train::session& run, torc
 }
 
 COVEY_INLINE task<data_parallel> data_parallel::synchronize(std::unique_ptr<detail::parallel_strategy> fresh) {
-    co_await fresh->synchronize();
+    co_await detail::on_device(*fresh, fresh->synchronize());
     co_return data_parallel(std::move(fresh));
 }
 
@@ -387,20 +425,28 @@ COVEY_INLINE data_parallel& data_parallel::operator=(data_parallel&& other) noex
 COVEY_INLINE data_parallel::~data_parallel() = default;
 
 COVEY_INLINE std::vector<at::Tensor> data_parallel::parameters() const { return m_state->parameters(); }
-COVEY_INLINE task<at::Tensor> data_parallel::forward(unique_function<at::Tensor()> compute) { return m_state->forward(std::move(compute)); }
+COVEY_INLINE task<at::Tensor> data_parallel::forward(unique_function<at::Tensor()> compute) {
+    return detail::on_device(*m_state, m_state->forward(std::move(compute)));
+}
 COVEY_INLINE void data_parallel::accumulate(const at::Tensor& loss, double weight) { m_state->accumulate(loss, weight); }
-COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss, double weight) { return m_state->backward(std::move(loss), weight); }
+COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss, double weight) {
+    return detail::on_device(*m_state, m_state->backward(std::move(loss), weight));
+}
 COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss) {
     return backward(std::move(loss), 1 / static_cast<double>(m_state->ranks()));
 }
-COVEY_INLINE task<double> data_parallel::clip_grad_norm(double norm_max) { return m_state->clip_grad_norm(norm_max); }
-COVEY_INLINE task<tensor_map> data_parallel::state_dict() { return m_state->state_dict(); }
-COVEY_INLINE task<void> data_parallel::step(torch::optim::Optimizer& optimizer) { return m_state->step(&optimizer); }
+COVEY_INLINE task<double> data_parallel::clip_grad_norm(double norm_max) {
+    return detail::on_device(*m_state, m_state->clip_grad_norm(norm_max));
+}
+COVEY_INLINE task<tensor_map> data_parallel::state_dict() { return detail::on_device(*m_state, m_state->state_dict()); }
+COVEY_INLINE task<void> data_parallel::step(torch::optim::Optimizer& optimizer) {
+    return detail::on_device(*m_state, m_state->step(&optimizer));
+}
 COVEY_INLINE void data_parallel::save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
     m_state->save(to, optimizer);
 }
 COVEY_INLINE task<void> data_parallel::load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer) {
-    return m_state->load(from, &optimizer);
+    return detail::on_device(*m_state, m_state->load(from, &optimizer));
 }
 
 }  // namespace covey::libtorch

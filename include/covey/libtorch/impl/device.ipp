@@ -24,6 +24,10 @@ COVEY_INLINE c10::Device presumed_device(const train::session& run) {
     return run.team().call().gpus() != 0 ? device_of(run) : c10::impl::getDeviceGuardImpl(c10::kCUDA)->getDevice();
 }
 
+COVEY_INLINE void select_device(c10::Device device) {
+    if (!device.is_cpu()) c10::impl::getDeviceGuardImpl(device.type())->setDevice(device);
+}
+
 }  // namespace detail
 
 COVEY_INLINE c10::Device device_of(const train::session& run) {

@@ -1,11 +1,11 @@
 #pragma once
 
 #include <covey/libtorch/detail/gradient_buckets.hpp>
-#include <covey/sched/blocking.hpp>
 
 #include <ATen/ops/empty.h>
 #include <ATen/ops/mul.h>
 #include <ATen/ops/scalar_tensor.h>
+#include <c10/core/StreamGuard.h>
 #include <c10/core/impl/VirtualGuardImpl.h>
 
 #include <cmath>
@@ -80,10 +80,7 @@ COVEY_INLINE void gradient_bucket::fill(std::size_t index, const at::Tensor& gra
     }
     if (--m_missing != 0) return;
     if (!m_wire.is_same(m_flat)) m_wire.copy_(m_flat);
-    if (!m_flat.is_cpu()) {
-        const c10::Device device = m_flat.device();
-        m_written.emplace(device.type()).record(c10::impl::VirtualGuardImpl(device.type()).getStream(device));
-    }
+    m_written = mark_stream(m_wire);
     m_full.set();
 }
 
@@ -93,22 +90,25 @@ COVEY_INLINE void gradient_bucket::complete() {
     }
 }
 
-COVEY_INLINE task<at::Tensor> gradient_bucket::wait_until_full() {
-    co_await m_full.wait();
-    if (m_written) {
-        const auto synchronize = [written = &*m_written] { written->synchronize(); };
-        co_await blocking(synchronize);
-    }
-    co_return m_wire;
+COVEY_INLINE task<void> gradient_bucket::wait_until_full() { co_await m_full.wait(); }
+
+COVEY_INLINE task<void> gradient_bucket::reduce(tensor_group& ranks) const {
+    if (m_written == nullptr) return ranks.all_reduce(m_wire);
+    // The group follows the current stream, and the usual one may hold the rest of the backward pass by now.
+    const c10::Stream side = c10::impl::VirtualGuardImpl(m_wire.device().type()).getStreamFromGlobalPool(m_wire.device(), true);
+    m_written->block(side);
+    const c10::StreamGuard current(side);
+    return ranks.all_reduce(m_wire);
 }
 
-COVEY_INLINE std::vector<gradient_bucket::sum> gradient_bucket::finish() {
+COVEY_INLINE at::Tensor gradient_bucket::flags() const { return m_wire.narrow(0, m_wire.numel() - m_flags.numel(), m_flags.numel()); }
+
+COVEY_INLINE std::vector<gradient_bucket::sum> gradient_bucket::finish(const at::Tensor& read_flags) {
     if (!m_wire.is_same(m_flat)) m_flat.copy_(m_wire);
-    const at::Tensor flags = m_flags.to(at::kCPU, at::kFloat);
     std::vector<sum> sums(m_slots.size());
     for (std::size_t i = 0; i < m_slots.size(); ++i) {
         slot& each = m_slots[i];
-        const float flag = flags.const_data_ptr<float>()[i];
+        const double flag = read_flags.const_data_ptr<double>()[i];
         if (flag != 0) sums[i].gradient = each.view.variable_data();  // with a version counter of its own
         sums[i].is_hooked = !std::isfinite(flag);
         if (!sums[i].is_hooked || flag < 0) continue;

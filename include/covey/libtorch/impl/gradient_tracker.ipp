@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/libtorch/detail/gradient_tracker.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
 
 #include <ATen/core/grad_mode.h>
 #include <ATen/ops/arange.h>
@@ -107,13 +108,19 @@ COVEY_INLINE double gradient_tracker::combined_weight(const entry& of) const noe
 }
 
 COVEY_INLINE void gradient_tracker::refresh() {
+    std::vector<at::Tensor> is_nonzero(m_entries.size());  // defined for the gradients that have changed
+    for (std::size_t i = 0; i < m_entries.size(); ++i) {
+        const at::Tensor& gradient = m_entries[i].parameter.grad();
+        if (gradient.defined() && gradient._version() != m_entries[i].version) is_nonzero[i] = gradient.to_dense().any();
+    }
+    is_nonzero = read_together(std::move(is_nonzero));
     bool has_cleared_own = false, has_kept_other = false;
-    for (entry& each : m_entries) {
-        const at::Tensor& gradient = each.parameter.grad();
+    for (std::size_t i = 0; i < m_entries.size(); ++i) {
+        entry& each = m_entries[i];
         const bool was_local = each.gradient.kind == entry::contents::local;
-        if (!gradient.defined()) {
+        if (!each.parameter.grad().defined()) {
             each.gradient = {};
-        } else if (gradient._version() != each.version && !gradient.to_dense().any().item<bool>()) {
+        } else if (is_nonzero[i].defined() && !is_nonzero[i].item<bool>()) {
             each.gradient = {entry::contents::zeros, combined_weight(each)};
         }
         each.note_version();
@@ -178,6 +185,10 @@ COVEY_INLINE bool gradient_tracker::is_trivial() const noexcept {
 COVEY_INLINE bool gradient_tracker::is_local(std::size_t index) const noexcept {
     const entry::meaning& held = m_entries[index].gradient;
     return held.kind == entry::contents::local && (m_ranks != 1 || held.weight != 1);
+}
+
+COVEY_INLINE bool gradient_tracker::has_local() const noexcept {
+    return std::any_of(m_entries.begin(), m_entries.end(), [](const entry& each) { return each.gradient.kind == entry::contents::local; });
 }
 
 COVEY_INLINE at::Tensor run_hooks(const at::Tensor& parameter, at::Tensor gradient) {

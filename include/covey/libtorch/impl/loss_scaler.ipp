@@ -3,6 +3,7 @@
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/loss_scaler.hpp>
 
 #include <torch/nn/module.h>
@@ -21,6 +22,7 @@ COVEY_INLINE at::Tensor loss_scaler::scale(const at::Tensor& loss) const {
 COVEY_INLINE bool loss_scaler::unscale(torch::nn::Module& model) {
     constexpr double factor_min = 0x1p-24, factor_max = 0x1p64;
     std::unordered_set<const void*> seen;  // a tied parameter is listed several times
+    std::vector<at::Tensor> are_finite;
     bool is_finite = true;
     for (const at::Tensor& each : model.parameters()) {
         if (!each.defined() || !each.grad().defined() || !seen.insert(each.unsafeGetTensorImpl()).second) continue;
@@ -28,9 +30,10 @@ COVEY_INLINE bool loss_scaler::unscale(torch::nn::Module& model) {
         if (const detail::piece* const mine = detail::piece_of(gradient)) {
             is_finite = is_finite && !mine->has_overflowed;
         } else {
-            is_finite = is_finite && (gradient.is_sparse() ? gradient._values() : gradient).isfinite().all().item<bool>();
+            are_finite.push_back((gradient.is_sparse() ? gradient._values() : gradient).isfinite().all());
         }
     }
+    for (const at::Tensor& each : detail::read_together(std::move(are_finite))) is_finite = is_finite && each.item<bool>();
     if (is_finite) {
         if (++good_steps < growth_interval) return true;
         factor = std::min(2 * factor, factor_max);

@@ -6,6 +6,10 @@
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stored_state.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
+#include <covey/libtorch/detail/warning.hpp>
+#include <covey/libtorch/device.hpp>
+#include <covey/place/team.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/train/session.hpp>
@@ -13,7 +17,6 @@
 #include <ATen/Parallel.h>
 #include <ATen/ops/cat.h>
 #include <ATen/ops/zeros.h>
-#include <c10/core/impl/VirtualGuardImpl.h>
 #include <c10/util/accumulate.h>
 #include <torch/nn/module.h>
 #include <torch/optim/optimizer.h>
@@ -50,25 +53,22 @@ COVEY_INLINE std::uint64_t hash_of_rates(const torch::optim::Optimizer& optimize
 }
 
 COVEY_INLINE at::Tensor sample(const std::vector<at::Tensor>& tensors) {
-    std::vector<at::Tensor> parts{at::zeros({1}, at::kDouble)};
+    std::vector<at::Tensor> parts;
     for (const at::Tensor& each : tensors) {
         if (!each.defined()) continue;
         const at::Tensor flat = local_part(each).detach().to_dense().reshape({-1});
-        parts.push_back(flat.slice(0, 0, flat.numel(), (flat.numel() / 32) | 1).to(at::kCPU, at::kDouble));
+        const at::Device device = parts.empty() ? flat.device() : parts.front().device();
+        parts.push_back(flat.slice(0, 0, flat.numel(), (flat.numel() / 32) | 1).to(device, at::kDouble));
     }
+    parts.push_back(parts.empty() ? at::zeros({1}, at::kDouble) : parts.front().new_zeros({1}));
     return at::cat(parts).nan_to_num(0, 0, 0);
-}
-
-COVEY_INLINE at::Tensor written(at::Tensor tensor) {
-    if (!tensor.is_cpu()) c10::impl::VirtualGuardImpl(tensor.device().type()).getStream(tensor.device()).synchronize();
-    return tensor;
 }
 
 inline at::Tensor concatenate(const std::vector<at::Tensor>& tensors) {
     std::vector<at::Tensor> rows;
     rows.reserve(tensors.size());
     for (const at::Tensor& each : tensors) rows.push_back(each.detach().reshape({-1}));
-    return written(at::cat(rows));
+    return at::cat(rows);
 }
 
 inline void scatter(const at::Tensor& flat, const std::vector<at::Tensor>& tensors) {
@@ -83,7 +83,7 @@ COVEY_INLINE parallel_strategy::parallel_strategy(train::session& run, torch::nn
                                                   std::shared_ptr<tensor_group> group)
     : m_run(&run),
       m_model(&model),
-      m_group(group != nullptr ? std::move(group) : make_cpu_group(run.group())),
+      m_group(std::move(group)),
       m_bucket_bytes(options.bucket_bytes),
       m_parameters(distinct(model.parameters())),
       m_link(std::make_shared<layer_link>(run.size())),
@@ -95,9 +95,23 @@ COVEY_INLINE parallel_strategy::parallel_strategy(train::session& run, torch::nn
             throw error(errc::bad_argument, "data_parallel: the model has sharded parameters; set shard_parameters");
         m_indices.emplace(each.unsafeGetTensorImpl(), m_registrations.size());
         m_registrations.push_back({each.scalar_type(), each.device(), each.requires_grad()});
+        if (m_device.is_cpu()) m_device = each.device();
     }
     if (std::none_of(m_parameters.begin(), m_parameters.end(), [](const at::Tensor& each) { return each.requires_grad(); }))
         throw error(errc::bad_argument, "data_parallel: the model has no trainable parameters");
+    check_device(m_group != nullptr);
+    m_group = m_group != nullptr ? in_stream_order(std::move(m_group)) : make_cpu_group(run.group());
+}
+
+COVEY_INLINE void parallel_strategy::check_device(bool has_group) const {
+    if (!m_device.is_cuda()) return;
+    const std::uint64_t held = m_run->team().call().gpus();
+    if (held != 0 && (m_device.index() >= 64 || (held >> m_device.index() & 1) == 0)) {
+        warn(c10::str("data_parallel: the model of rank ", m_run->rank(), " is on ", m_device,
+                      ", which that rank does not hold; move it to libtorch::device_of(run)"));
+    }
+    if (!has_group && ranks() > 1 && m_run->rank() == 0)
+        warn("data_parallel: without a tensor_group, gradients pass through host memory, which is slow; pass make_nccl_group(...)");
 }
 
 COVEY_INLINE std::size_t parallel_strategy::ranks() const noexcept { return m_run->size(); }
@@ -126,6 +140,7 @@ COVEY_INLINE task<at::Tensor> parallel_strategy::run_linked(unique_function<at::
     const auto all_reduce = [this](const at::Tensor& tensor) { wait(m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm")); };
     const auto run = [&] {
         at::internal::lazy_init_num_threads();
+        select_device(m_device);
         const layer_link::pass linked(*m_link, all_reduce, weight);
         return compute();
     };
@@ -166,7 +181,7 @@ COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double w
 
 COVEY_INLINE task<void> parallel_strategy::check_seeds() {
     if (ranks() == 1 || m_has_found_equal_seeds || !std::has_single_bit(++m_passes)) co_return;
-    m_has_found_equal_seeds = co_await warn_of_equal_seeds(m_run, m_parameters.front().device());
+    m_has_found_equal_seeds = co_await warn_of_equal_seeds(m_run, m_device);
 }
 
 COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash) {
@@ -192,7 +207,7 @@ COVEY_INLINE task<void> parallel_strategy::broadcast(std::vector<at::Tensor> ten
 
 COVEY_INLINE task<void> parallel_strategy::gather(at::Tensor rows, const at::Tensor& mine) {
     rows[static_cast<std::int64_t>(m_run->rank())].copy_(mine);
-    return m_run->watch(m_group->all_gather(written(std::move(rows))), "the gathering of parameters");
+    return m_run->watch(m_group->all_gather(std::move(rows)), "the gathering of parameters");
 }
 
 COVEY_INLINE task<void> parallel_strategy::join(at::Tensor* piece, std::vector<std::int64_t> shape) {
@@ -210,7 +225,7 @@ COVEY_INLINE task<std::vector<std::uint8_t>> parallel_strategy::parameters_in(co
         if (found == m_indices.end()) foreign_gradients.push_back(each.grad());
     }
     if (foreign_gradients.empty()) co_return flags;
-    const at::Tensor some = sample(foreign_gradients);
+    const at::Tensor some = sample(foreign_gradients).cpu();
     co_await require_agreement(fnv1a(std::string_view(static_cast<const char*>(some.const_data_ptr()), some.nbytes())),
                                "data_parallel: the optimizer has a parameter that is not in the model, and whose gradient differs "
                                "between the ranks; register it in the model");
@@ -225,13 +240,14 @@ COVEY_INLINE void parallel_strategy::note_step(std::span<const std::uint8_t> is_
 
 COVEY_INLINE task<double> parallel_strategy::clip_grad_norm(double norm_max) {
     if (!(norm_max > 0)) throw error(errc::bad_argument, "clip_grad_norm: the limit must be positive");
-    std::vector<at::Tensor> gradients;
-    double squares = 0;
+    std::vector<at::Tensor> gradients, norms;
     for (const at::Tensor& each : m_parameters) {
         if (!each.grad().defined()) continue;
         gradients.push_back(gradient_of(each).variable_data());
-        squares += std::pow(local_elements(gradients.back()).to_dense().to(at::kDouble).norm().item<double>(), 2);
+        norms.push_back(local_elements(gradients.back()).to_dense().to(at::kDouble).norm());
     }
+    double squares = 0;
+    for (const at::Tensor& each : read_together(std::move(norms))) squares += std::pow(each.item<double>(), 2);
     if (m_has_pieces) squares = co_await m_run->total(squares);
     const double norm = std::sqrt(squares), factor = norm_max / (norm + 1e-6);
     if (factor >= 1) co_return norm;

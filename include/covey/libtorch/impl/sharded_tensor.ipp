@@ -11,6 +11,7 @@
 #include <ATen/core/dispatch/Dispatcher.h>
 #include <ATen/core/grad_mode.h>
 #include <ATen/ops/from_blob.h>
+#include <torch/csrc/autograd/graph_task.h>
 
 #include <algorithm>
 #include <array>
@@ -67,6 +68,11 @@ inline std::uint64_t hash_of_call(std::string_view name, std::span<const c10::IV
     return hash;
 }
 
+/// The backward pass of a device runs on a thread of autograd's, which has no link.
+inline bool is_in_pass(const at::Tensor& operand) {
+    return layer_link::current() != nullptr || (!operand.is_cpu() && torch::autograd::get_current_graph_task_id() != -1);
+}
+
 /// The kernel of every operation that has a sharded argument.
 inline void run_on_pieces(const c10::OperatorHandle& operation, torch::jit::Stack* stack) {
     const c10::impl::ExcludeDispatchKeyGuard not_again(sharded_key);
@@ -78,8 +84,8 @@ inline void run_on_pieces(const c10::OperatorHandle& operation, torch::jit::Stac
     const std::span<c10::IValue> arguments = std::span(*stack).last(schema.arguments().size());
     const auto is_sharded = [](const c10::IValue& each) { return each.isTensor() && piece_of(each.toTensor()) != nullptr; };
     const auto found = std::find_if(arguments.begin(), arguments.end(), is_sharded);
-    const bool is_in_pass = layer_link::current() != nullptr;
-    if (found == arguments.end() || is_in_pass || !is_elementwise(operation)) throw error(errc::bad_argument, needs_whole(name));
+    if (found == arguments.end() || is_in_pass(found->toTensor()) || !is_elementwise(operation))
+        throw error(errc::bad_argument, needs_whole(name));
     const at::Tensor first = found->toTensor();
     const piece& layout = *piece_of(first);
 

@@ -5,6 +5,8 @@
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
+#include <covey/libtorch/device.hpp>
 #include <covey/libtorch/sharding.hpp>
 #include <covey/train/session.hpp>
 
@@ -130,6 +132,7 @@ public:
     task<void> step(torch::optim::Optimizer* optimizer) override {
         const std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
         co_await require_agreement(hash_combine(take_edits(), hash_of_rates(*optimizer)), different_updates);
+        select_device(device());
         optimizer->step();
         optimizer->zero_grad();
         take_edits();
@@ -334,7 +337,7 @@ private:
         at::Tensor rows = each.mine.new_zeros(each.rows.sizes());
         if (m_parameters[index].grad().defined())
             copy_overlap(rows, 0, std::exchange(m_parameters[index].mutable_grad(), {}).to_dense(), 0);
-        rows = written(rows.mul_(weight).to(m_wire_type.value_or(rows.scalar_type())));
+        rows = rows.mul_(weight).to(m_wire_type.value_or(rows.scalar_type()));
         wait(m_run->watch(m_group->reduce_scatter(rows), "the reduction of gradients"));
         if (!each.sum.defined()) each.sum = at::zeros_like(each.mine);
         each.sum.add_(rows[static_cast<std::int64_t>(m_run->rank())]);
@@ -342,20 +345,24 @@ private:
 
     /// Runs the hooks on whole gradients. Tells all ranks which gradients are not finite, so that their loss scalers skip alike.
     task<void> finish_gradients() {
-        std::vector<std::uint8_t> is_infinite(m_slots.size());
+        tensor_list are_finite(m_slots.size());
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             slot& each = m_slots[i];
             if (each.is_hooked && each.sum.defined()) {
                 at::Tensor whole = each.sum;
                 co_await join(&whole, piece_of(each.sharded)->shape);
+                select_device(device());
                 copy_overlap(each.sum, piece_of(each.sharded)->begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
             }
             if (each.withheld.defined()) each.sum = each.sum.defined() ? each.sum.add_(each.withheld) : each.withheld;
             each.withheld.reset();
             if (!each.sum.defined()) continue;
             m_parameters[i].mutable_grad() = make_sharded(std::exchange(each.sum, {}), *piece_of(each.sharded));
-            is_infinite[i] = local_elements(m_parameters[i].grad()).isfinite().all().item<bool>() ? 0 : 1;
+            are_finite[i] = local_elements(m_parameters[i].grad()).isfinite().all();
         }
+        std::vector<std::uint8_t> is_infinite;
+        for (const at::Tensor& each : read_together(std::move(are_finite)))
+            is_infinite.push_back(each.defined() && !each.item<bool>() ? 1 : 0);
         co_await m_run->all_reduce(is_infinite, maximum);
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             if (piece* const mine = piece_of(m_parameters[i].grad())) mine->has_overflowed = is_infinite[i] != 0;

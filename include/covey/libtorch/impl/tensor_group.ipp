@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/group/cpu_group.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/tensor_group.hpp>
 
 #include <functional>
@@ -78,7 +79,7 @@ COVEY_INLINE task<void> tensor_group::all_gather(at::Tensor rows) {
 }
 
 COVEY_INLINE std::shared_ptr<tensor_group> make_cpu_group(const cpu_group& ranks) {
-    return std::make_shared<detail::host_tensor_group>(ranks);
+    return detail::in_stream_order(std::make_shared<detail::host_tensor_group>(ranks));
 }
 
 }  // namespace covey::libtorch
