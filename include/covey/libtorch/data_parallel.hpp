@@ -32,7 +32,8 @@ enum class precision : std::uint8_t {
 
 /// The options of `data_parallel`.
 struct data_parallel_options {
-    /// Gradients are reduced in buckets of about this size, each as soon as the backward pass has filled it.
+    /// Gradients are reduced in buckets of about this size, each as soon as the backward pass has filled it. With `shard_parameters`, up to
+    /// this many bytes of small parameters stay whole on every rank.
     std::size_t bucket_bytes = std::size_t{4} << 20;
     /// A 16-bit type halves the traffic of a float model, and rounds its gradients.
     precision gradients = precision::native;

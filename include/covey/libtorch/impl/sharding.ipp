@@ -4,6 +4,7 @@
 #include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
+#include <covey/libtorch/detail/piece_buckets.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/device.hpp>
@@ -11,8 +12,10 @@
 #include <covey/train/session.hpp>
 
 #include <ATen/core/grad_mode.h>
+#include <ATen/ops/cat.h>
 #include <ATen/ops/zeros_like.h>
 #include <c10/core/DeviceGuard.h>
+#include <c10/core/InferenceMode.h>
 #include <c10/util/ScopeExit.h>
 #include <c10/util/accumulate.h>
 #include <torch/csrc/autograd/autograd.h>
@@ -33,10 +36,35 @@ namespace detail {
 constexpr const char* used_outside =
     "shard_parameters: a parameter was used outside with_parameters, or a tensor that depends on it was not returned from there";
 
+/// The nodes of autograd's graph that a backward pass from some tensors would reach.
+class reached_nodes {
+public:
+    void add(const at::Tensor& root) {
+        std::vector<const torch::autograd::Node*> open;
+        const auto reach = [&](const torch::autograd::Node* node) {
+            if (node != nullptr && m_seen.insert(node).second) open.push_back(node);
+        };
+        reach(root.grad_fn().get());
+        while (!open.empty()) {
+            const torch::autograd::Node* const node = open.back();
+            open.pop_back();
+            for (const torch::autograd::Edge& edge : node->next_edges()) reach(edge.function.get());
+        }
+    }
+
+    bool contains(const at::Tensor& leaf) const { return m_seen.contains(torch::autograd::impl::try_get_grad_accumulator(leaf).get()); }
+
+private:
+    std::unordered_set<const torch::autograd::Node*> m_seen;
+};
+
 /// Between passes each parameter is a sharded tensor, so that optimizers, freezing and clearing need not know about sharding.
 ///
 /// `with_parameters` cuts the autograd graph behind its results. The backward pass runs the parts in reverse, which gives the ranks one
 /// order of collective operations even if their graphs differ.
+///
+/// The large parameters of a call are gathered and reduced together. The small ones of the whole model are gathered when a forward pass
+/// begins and reduced when a backward pass ends, so a call that has only those does not communicate.
 class sharded_strategy final : public parallel_strategy {
 public:
     using parallel_strategy::parallel_strategy;
@@ -55,6 +83,7 @@ public:
         co_await require_agreement(hash_combine(hash_of_layout(m_parameters), hash_of_layout(buffers)),
                                    "data_parallel: the ranks have different models");
         co_await broadcast(std::move(buffers), 0);
+        m_small = small_parameters(m_parameters, m_bucket_bytes);
         for (const at::Tensor& each : m_parameters) {
             tensor_list one(1, each);
             if (piece_of(each) == nullptr) co_await broadcast(std::move(one), 0);
@@ -62,6 +91,7 @@ public:
             const std::vector<std::int64_t>& shape = piece_of(each)->shape;
             const at::Tensor mine = local_part(each), rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
             m_slots.push_back({each.variable_data(), mine, rows, rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape)});
+            m_slots.back().is_small = std::binary_search(m_small.begin(), m_small.end(), m_slots.size() - 1);
             release(m_slots.size() - 1);
         }
     }
@@ -71,14 +101,18 @@ public:
             if (piece_of(m_parameters[i]) == piece_of(m_slots[i].sharded)) continue;
             throw error(errc::bad_argument, "shard_parameters: a parameter was replaced, converted or moved; do that before it is sharded");
         }
+        co_await require_agreement(0, different_calls);  // a tensor_group may hang if another rank does something else
         co_await drop_unreachable_calls();
+        m_hash_of_calls = 1;
         const auto run = [&] {
             const auto end = c10::make_scope_exit([] { current() = nullptr; });
             current() = this;
+            gather_small();
             return compute();
         };
         at::Tensor result = co_await run_linked(run, -1);
-        co_await require_agreement(0, different_calls);
+        m_small_version = version_of_small();
+        co_await require_agreement(mix64(m_hash_of_calls), different_calls);
         co_return result;
     }
 
@@ -87,9 +121,9 @@ public:
         if (made.parameters.empty()) return compute();
         if (m_is_gathered)
             throw error(errc::bad_argument, "with_parameters: the calls are nested; list all parameters in the outer one only");
-        std::uint64_t hash = at::GradMode::is_enabled() ? 1 : 2;
-        for (const std::size_t each : made.parameters) hash = hash_combine(hash + 1, each);
-        wait(require_agreement(hash, different_calls));
+        m_hash_of_calls = hash_combine(m_hash_of_calls, at::GradMode::is_enabled() ? 1 : 2);
+        for (const std::size_t each : made.parameters) m_hash_of_calls = hash_combine(m_hash_of_calls + 1, each);
+        if (!large_among(made.parameters).empty()) wait(require_agreement(m_hash_of_calls, different_calls));
 
         const auto end = c10::make_scope_exit([&] { release(made.parameters); });
         acquire(made.parameters);
@@ -109,12 +143,15 @@ public:
 
     task<void> backward(at::Tensor loss, double weight) override {
         check_pass(loss, weight);
-        co_await check_seeds();
         const bool has_changed = m_parameter_sample.defined() && !m_parameter_sample.equal(sample(m_parameters));
         std::uint64_t hash = hash_combine(hash_of_layout(m_parameters), m_calls.size());
         for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
-        co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
-        co_await require_agreement(take_edits(), different_updates);
+        const bool is_same = co_await agree(hash_combine(hash + 1, take_edits()));
+        if (!is_same) {
+            co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
+            throw error(errc::bad_argument, different_updates);
+        }
+        co_await check_seeds();
         if (has_changed)
             throw error(errc::bad_argument, "shard_parameters: call data_parallel::step(optimizer) instead of optimizer.step()");
         if (std::exchange(m_have_gradients_expired, false)) {
@@ -152,11 +189,15 @@ private:
     /// What belongs to one parameter.
     struct slot {
         at::Tensor sharded, mine;  // the parameter between passes, and its piece
-        at::Tensor rows, whole;    // share a storage, which is empty and locked unless the parameter is gathered
+        at::Tensor rows, whole;    // share a storage, which is locked between uses, and then empty unless the parameter is small
+        bool is_small = false;
         // During a backward pass, the parameter holds only this rank's whole gradient, and has no hooks.
         at::Tensor sum{};
-        at::Tensor withheld{};  // the earlier gradient of a parameter with hooks
+        at::Tensor withheld{};   // the earlier gradient of a parameter with hooks
+        at::Tensor unreduced{};  // this rank's whole gradient
         bool is_hooked = false;
+        bool had_sum = false;  // before this pass
+        bool is_used = false;  // by this pass on this rank
     };
 
     /// A call of `with_parameters` whose backward pass has not run.
@@ -203,23 +244,61 @@ private:
         return indices;
     }
 
-    void acquire(std::span<const std::size_t> indices) {
-        m_is_gathered = true;
-        for (const std::size_t i : indices) {
-            const slot& each = m_slots[i];
-            set_access_error(each.rows, nullptr);
-            const c10::DeviceGuard on_device(each.rows.device());
-            each.rows.storage().set_data_ptr_noswap(each.rows.storage().allocator()->allocate(each.rows.nbytes()));
-            wait(gather(each.rows, each.mine));
-            m_parameters[i].set_data(each.whole);
+    index_list large_among(index_list indices) const {
+        std::erase_if(indices, [this](std::size_t i) { return m_slots[i].is_small; });
+        return indices;
+    }
+
+    /// Fills the storages of these parameters, and unlocks them. The group never gets one of those, because after a failure it may have to
+    /// keep its memory, which `release` takes away.
+    void gather_whole(std::span<const std::size_t> indices) {
+        const c10::InferenceMode ordinary_tensors(false);  // the group writes to them on another thread
+        for (const index_list& bucket : divide_by_type(m_parameters, indices)) {
+            tensor_list pieces;
+            for (const std::size_t i : bucket) pieces.push_back(m_slots[i].mine);
+            const at::Tensor mine = pieces.size() == 1 ? pieces.front() : at::cat(pieces);
+            const at::Tensor rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
+            wait(gather(rows, mine));
+            const c10::DeviceGuard on_device(rows.device());
+            std::int64_t offset = 0;
+            for (const std::size_t i : bucket) {
+                const slot& each = m_slots[i];
+                const c10::Storage& storage = each.rows.storage();
+                set_access_error(each.rows, nullptr);
+                if (!each.is_small) storage.set_data_ptr_noswap(storage.allocator()->allocate(each.rows.nbytes()));
+                each.rows.copy_(rows.narrow(1, offset, each.mine.numel()));
+                offset += each.mine.numel();
+            }
         }
     }
 
-    /// Frees the memory even though the graph has saved views of it. The backward pass fills the same storage again.
+    void gather_small() {
+        const auto end = c10::make_scope_exit([this] { release(m_small); });
+        gather_whole(m_small);
+        m_small_version = version_of_small();
+    }
+
+    /// Grows with every change to the piece of a small parameter.
+    std::int64_t version_of_small() const {
+        std::int64_t version = 0;
+        for (const std::size_t i : m_small) version += m_slots[i].mine._version();
+        return version;
+    }
+
+    void acquire(const index_list& indices) {
+        m_is_gathered = true;
+        gather_whole(large_among(indices));
+        for (const std::size_t i : indices) {
+            set_access_error(m_slots[i].rows, nullptr);
+            m_parameters[i].set_data(m_slots[i].whole);
+        }
+    }
+
+    /// Frees or locks the memory even though the graph has saved views of it. The backward pass uses the same storage again.
     void release(std::size_t index) {
         const slot& each = m_slots[index];
         m_parameters[index].set_data(each.sharded);
-        each.rows.storage().set_data_ptr_noswap(at::DataPtr(nullptr, each.rows.device()));
+        if (!each.is_small) each.rows.storage().set_data_ptr_noswap(at::DataPtr(nullptr, each.rows.device()));
         set_access_error(each.rows, used_outside);
     }
 
@@ -259,8 +338,10 @@ private:
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             slot& each = m_slots[i];
             each.is_hooked = !hooks[i].empty();
-            each.sum = each.withheld = at::Tensor();
+            each.sum = each.withheld = each.unreduced = at::Tensor();
             (each.is_hooked ? each.withheld : each.sum) = local_part(gradient_of(m_parameters[i]));
+            each.had_sum = each.sum.defined();
+            each.is_used = false;
             m_parameters[i].mutable_grad().reset();
         }
         for (const call& each : m_calls) *each.takes_gradients = true;
@@ -268,36 +349,48 @@ private:
         if (loss.defined()) require_gathered({loss}, {});
         // The graph is retained because the operations between two calls may lead to several later ones.
         if (weight != 0 || (m_link->is_in_graphs() && loss.requires_grad())) loss.backward({}, true);
+        std::vector<std::uint8_t> is_reached = prepare_calls();
+        bool is_current = true;
         for (std::size_t i = m_calls.size(); i-- > 0;) {
-            const tensor_list& leaves = m_calls[i].leaves;
-            std::array<std::uint8_t, 1> is_reached{};
-            is_reached[0] = std::any_of(leaves.begin(), leaves.end(), [](const at::Tensor& each) { return each.grad().defined(); }) ? 1 : 0;
-            wait(m_run->all_reduce(is_reached, maximum));
-            if (is_reached[0] == 0) continue;  // it may belong to the next micro-batch
+            // The later calls may have led here in a way that their graphs did not show.
+            if (is_reached[i] == 0 && !std::exchange(is_current, true)) is_reached = prepare_calls();
+            if (is_reached[i] == 0) continue;  // it may belong to the next micro-batch
             *m_calls[i].takes_gradients = false;
             backward_through(m_calls[i], weight);
             m_calls.erase(m_calls.begin() + static_cast<std::ptrdiff_t>(i));
+            is_current = false;
         }
         for (const at::Tensor& each : m_parameters) require_no_gradient(each);
+        reduce_remaining(weight);
+    }
+
+    /// Returns a flag for each call that has gradients on some rank, or will get them from a later call. Gathers the small parameters
+    /// again if they have changed since the forward pass.
+    std::vector<std::uint8_t> prepare_calls() {
+        std::vector<std::uint8_t> flags(m_calls.size());
+        reached_nodes reached;
+        for (std::size_t i = m_calls.size(); i-- > 0;) {
+            const call& each = m_calls[i];
+            for (std::size_t k = 0; k < each.leaves.size(); ++k) {
+                if (!each.leaves[k].grad().defined() && !reached.contains(each.leaves[k])) continue;
+                flags[i] = 1;
+                reached.add(each.outputs[k]);
+            }
+        }
+        flags.push_back(version_of_small() != m_small_version ? 1 : 0);
+        wait(m_run->all_reduce(flags, maximum));
+        if (flags.back() != 0) gather_small();
+        flags.pop_back();
+        return flags;
     }
 
     /// Refuses a graph that leads to other parameters than these, whose gradients would not be reduced.
     void require_gathered(const tensor_list& roots, std::span<const std::size_t> gathered) const {
-        std::unordered_set<const torch::autograd::Node*> seen{nullptr};
-        std::vector<const torch::autograd::Node*> open;
-        const auto reach = [&](const torch::autograd::Node* node) {
-            if (seen.insert(node).second) open.push_back(node);
-        };
-        for (const at::Tensor& each : roots) reach(each.grad_fn().get());
-        while (!open.empty()) {
-            const torch::autograd::Node* const node = open.back();
-            open.pop_back();
-            for (const torch::autograd::Edge& edge : node->next_edges()) reach(edge.function.get());
-        }
-        seen.erase(nullptr);
-        for (const std::size_t i : gathered) seen.erase(torch::autograd::impl::try_get_grad_accumulator(m_parameters[i]).get());
-        for (const at::Tensor& each : m_parameters) {
-            if (seen.contains(torch::autograd::impl::try_get_grad_accumulator(each).get())) throw error(errc::bad_argument, used_outside);
+        reached_nodes reached;
+        for (const at::Tensor& each : roots) reached.add(each);
+        for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+            if (reached.contains(m_parameters[i]) && std::find(gathered.begin(), gathered.end(), i) == gathered.end())
+                throw error(errc::bad_argument, used_outside);
         }
     }
 
@@ -321,26 +414,52 @@ private:
             acquire(part.parameters);
             if (!outputs.empty()) torch::autograd::backward(outputs, gradients, true);
         }
-        std::vector<std::uint8_t> is_used;
         for (const std::size_t i : part.parameters) {
-            if (weight == 0) m_parameters[i].mutable_grad().reset();
-            is_used.push_back(m_parameters[i].grad().defined() ? 1 : 0);
+            slot& each = m_slots[i];
+            const at::Tensor gradient = std::exchange(m_parameters[i].mutable_grad(), {});
+            if (!gradient.defined() || weight == 0) continue;
+            each.unreduced = each.unreduced.defined() ? each.unreduced.add(gradient.to_dense()) : gradient.to_dense();
+            each.is_used = true;
         }
-        wait(m_run->all_reduce(is_used, maximum));
-        for (std::size_t i = 0; i < is_used.size(); ++i) {
-            if (is_used[i] != 0) reduce(part.parameters[i], weight);
-        }
+        index_list large = large_among(part.parameters);
+        std::erase_if(large, [this](std::size_t i) { return !m_parameters[i].requires_grad(); });
+        reduce(large, weight);
     }
 
-    void reduce(std::size_t index, double weight) {
-        slot& each = m_slots[index];
-        at::Tensor rows = each.mine.new_zeros(each.rows.sizes());
-        if (m_parameters[index].grad().defined())
-            copy_overlap(rows, 0, std::exchange(m_parameters[index].mutable_grad(), {}).to_dense(), 0);
-        rows = rows.mul_(weight).to(m_wire_type.value_or(rows.scalar_type()));
-        wait(m_run->watch(m_group->reduce_scatter(rows), "the reduction of gradients"));
-        if (!each.sum.defined()) each.sum = at::zeros_like(each.mine);
-        each.sum.add_(rows[static_cast<std::int64_t>(m_run->rank())]);
+    /// Reduces the small parameters, and leaves those that no rank has used without a gradient, as in one process.
+    void reduce_remaining(double weight) {
+        std::vector<std::uint8_t> is_used;
+        is_used.reserve(m_slots.size());
+        for (const slot& each : m_slots) is_used.push_back(each.is_used ? 1 : 0);
+        wait(m_run->all_reduce(is_used, maximum));
+        index_list small;
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            if (is_used[i] != 0 && m_slots[i].is_small) small.push_back(i);
+            if (is_used[i] == 0 && !m_slots[i].had_sum) m_slots[i].sum.reset();
+        }
+        reduce(small, weight);
+    }
+
+    /// Adds the weighted sum of the ranks' unreduced gradients to the pieces.
+    void reduce(std::span<const std::size_t> indices, double weight) {
+        for (const index_list& bucket : divide_by_type(m_parameters, indices)) {
+            std::vector<std::int64_t> widths;
+            for (const std::size_t i : bucket) widths.push_back(m_slots[i].mine.numel());
+            at::Tensor rows = m_slots[bucket.front()].mine.new_zeros({static_cast<std::int64_t>(ranks()), c10::sum_integers(widths)});
+            std::int64_t offset = 0;
+            for (std::size_t k = 0; k < bucket.size(); offset += widths[k++]) {
+                const at::Tensor gradient = std::exchange(m_slots[bucket[k]].unreduced, {});
+                if (gradient.defined()) copy_to_rows(rows.narrow(1, offset, widths[k]), gradient);
+            }
+            rows = rows.mul_(weight).to(m_wire_type.value_or(rows.scalar_type()));
+            wait(m_run->watch(m_group->reduce_scatter(rows), "the reduction of gradients"));
+            const tensor_list pieces = rows[static_cast<std::int64_t>(m_run->rank())].split_with_sizes(widths);
+            for (std::size_t k = 0; k < bucket.size(); ++k) {
+                slot& each = m_slots[bucket[k]];
+                if (!each.sum.defined()) each.sum = at::zeros_like(each.mine);
+                each.sum.add_(pieces[k]);
+            }
+        }
     }
 
     /// Runs the hooks on whole gradients. Tells all ranks which gradients are not finite, so that their loss scalers skip alike.
@@ -381,6 +500,9 @@ private:
 
     std::vector<slot> m_slots;
     std::vector<call> m_calls;
+    index_list m_small;
+    std::int64_t m_small_version = 0;   // of the pieces that the small parameters hold
+    std::uint64_t m_hash_of_calls = 0;  // of the current forward pass
     bool m_is_gathered = false;
     bool m_have_gradients_expired = false;
     at::Tensor m_parameter_sample;  // from a backward pass until the step
