@@ -256,8 +256,9 @@ COVEY_INLINE task<double> parallel_strategy::clip_grad_norm(double norm_max) {
 }
 
 COVEY_INLINE void parallel_strategy::save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
-    save_model(to, *m_model, m_name);
-    save_optimizer(to, *m_model, optimizer, has_owners(), m_name + ".optimizer");
+    const saving_rank self{m_run->rank(), ranks()};
+    save_model_with(to, *m_model, m_name, self);
+    save_optimizer_with(to, *m_model, optimizer, has_owners(), m_name + ".optimizer", self);
 }
 
 COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {

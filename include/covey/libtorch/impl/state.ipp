@@ -3,6 +3,7 @@
 #include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stored_state.hpp>
+#include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 
@@ -17,6 +18,7 @@
 
 #include <algorithm>
 #include <unordered_map>
+#include <unordered_set>
 
 namespace covey::libtorch {
 
@@ -260,14 +262,86 @@ COVEY_INLINE task<void> load_optimizer_with(const train::saved_checkpoint& from,
     return load_states(from, &optimizer, optimizer_parameters(model, optimizer, name), std::string(name), how);
 }
 
-/// Constants such as attention masks may hold infinities.
-inline void check_finite(const std::string& name, const at::Tensor& tensor, bool allows_infinity) {
-    if (!tensor.defined() || tensor.layout() != at::kStrided || !(tensor.is_floating_point() || tensor.is_complex())) return;
+/// Returns whether the values may be saved, on their device, or nothing if they always may. Constants such as attention masks may hold
+/// infinities.
+inline at::Tensor is_finite(const at::Tensor& tensor, bool allows_infinity) {
+    if (!tensor.defined() || tensor.layout() != at::kStrided || !(tensor.is_floating_point() || tensor.is_complex())) return {};
     const at::Tensor values = local_elements(tensor).detach().to(tensor.element_size() == 1 ? at::kFloat : tensor.scalar_type());
-    if (allows_infinity ? !values.isnan().any().item<bool>() : values.isfinite().all().item<bool>()) return;
-    throw error(errc::bad_argument, "save: \"" + name +
-                                        "\" is not finite, so the last checkpoint was kept; "
-                                        "lower the learning rate, clip the gradients or check the data, and run again");
+    return allows_infinity ? values.isnan().any().logical_not() : values.isfinite().all();
+}
+
+/// `results` are those of `is_finite`.
+inline void require_finite(const std::vector<named_tensor>& results) {
+    std::vector<at::Tensor> flags;
+    flags.reserve(results.size());
+    for (const named_tensor& each : results) flags.push_back(each.tensor);
+    flags = read_together(std::move(flags));
+    for (std::size_t i = 0; i < flags.size(); ++i) {
+        if (!flags[i].defined() || flags[i].item<bool>()) continue;
+        throw error(errc::bad_argument, "save: \"" + results[i].name +
+                                            "\" is not finite, so the last checkpoint was kept; "
+                                            "lower the learning rate, clip the gradients or check the data, and run again");
+    }
+}
+
+/// Returns the names of the parameters that the other ranks save. Each rank has a consecutive run of about equal size, and its own pieces.
+inline std::unordered_set<std::string> saved_by_others(const torch::nn::Module& model, std::string_view prefix, saving_rank self) {
+    std::vector<named_tensor> all = model_tensors(model, prefix);
+    all.resize(model.named_parameters().size());
+    const auto is_whole = [](const named_tensor& each) { return piece_of(each.tensor) == nullptr; };
+    const auto size_of = [&](const named_tensor& each) {
+        return each.tensor.defined() && is_whole(each) ? static_cast<std::size_t>(each.tensor.numel() * each.tensor.element_size()) : 0;
+    };
+    std::size_t total = 1, before = 0;
+    for (const named_tensor& each : all) total += size_of(each);
+    std::unordered_set<std::string> names;
+    for (const named_tensor& each : all) {
+        if (is_whole(each) && (before + size_of(each) / 2) * self.ranks / total != self.rank) names.insert(each.name);
+        before += size_of(each);
+    }
+    return names;
+}
+
+COVEY_INLINE void save_model_with(train::checkpoint& to, const torch::nn::Module& model, std::string_view name, saving_rank self) {
+    const std::vector<named_tensor> all = model_tensors(model, name);
+    std::vector<named_tensor> results;
+    results.reserve(all.size());
+    for (const named_tensor& each : all) results.push_back({each.name, is_finite(each.tensor, !each.tensor.requires_grad())});
+    require_finite(results);
+    const std::unordered_set<std::string> others = saved_by_others(model, name, self);
+    const std::size_t divided = self.ranks > 1 ? model.named_parameters().size() : 0;  // not buffers, whose sizes may differ between ranks
+    for (std::size_t i = 0; i < all.size(); ++i) {
+        if (!others.contains(all[i].name)) put_for(to, all[i], local_part(all[i].tensor), i < divided);
+    }
+}
+
+COVEY_INLINE void save_optimizer_with(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
+                                      bool is_sharded, std::string_view name, saving_rank self) {
+    std::vector<double> rates;
+    std::vector<std::vector<setting>> settings;  // by parameter
+    for (const auto& group : optimizer.param_groups()) {
+        rates.push_back(group.options().get_lr());
+        settings.insert(settings.end(), group.params().size(), settings_of(group.options()));
+    }
+    to.put(name, rates);
+    const std::vector<named_tensor> parameters = optimizer_parameters(model, optimizer, name);
+    std::vector<parameter_state> states;
+    std::vector<named_tensor> results;
+    for (const named_tensor& parameter : parameters) {
+        for (at::Tensor& each : states.emplace_back(export_state(optimizer, parameter.tensor)).tensors) {
+            results.push_back({parameter.name, is_finite(each, false)});
+            each = local_part(each);
+        }
+    }
+    require_finite(results);
+
+    // The ranks may list their parameters in different orders, but have the same model.
+    const std::unordered_set<std::string> others = saved_by_others(model, name, is_sharded ? saving_rank() : self);
+    for (std::size_t i = 0; i < parameters.size(); ++i) {
+        if (others.contains(parameters[i].name)) continue;
+        put_for(to, parameters[i], states[i], is_sharded || self.ranks > 1);
+        put_for(to, parameters[i], settings[i], is_sharded || self.ranks > 1, settings_suffix);
+    }
 }
 
 // libtorch has no accessors for the state of its schedulers. An explicit instantiation may name private members.
@@ -309,9 +383,7 @@ inline task<void> load_plateau(task<plateau_state> stored, plateau_scheduler* sc
 }  // namespace detail
 
 COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name) {
-    const std::vector<detail::named_tensor> all = detail::model_tensors(model, name);
-    for (const detail::named_tensor& each : all) detail::check_finite(each.name, each.tensor, !each.tensor.requires_grad());
-    for (const detail::named_tensor& each : all) detail::put_for(to, each, detail::local_part(each.tensor), false);
+    detail::save_model_with(to, model, name, {});
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
@@ -320,23 +392,7 @@ COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::n
 
 COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
                                  bool is_sharded, std::string_view name) {
-    std::vector<double> rates;
-    std::vector<std::vector<detail::setting>> settings;  // by parameter
-    for (const auto& group : optimizer.param_groups()) {
-        rates.push_back(group.options().get_lr());
-        settings.insert(settings.end(), group.params().size(), detail::settings_of(group.options()));
-    }
-    to.put(name, rates);
-    auto next_settings = settings.begin();
-    for (const detail::named_tensor& parameter : detail::optimizer_parameters(model, optimizer, name)) {
-        detail::parameter_state state = detail::export_state(optimizer, parameter.tensor);
-        for (at::Tensor& each : state.tensors) {
-            detail::check_finite(parameter.name, each, false);
-            each = detail::local_part(each);
-        }
-        detail::put_for(to, parameter, state, is_sharded);
-        detail::put_for(to, parameter, *next_settings++, is_sharded, detail::settings_suffix);
-    }
+    detail::save_optimizer_with(to, model, optimizer, is_sharded, name, {});
 }
 
 COVEY_INLINE task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model,
