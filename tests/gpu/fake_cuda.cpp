@@ -61,6 +61,10 @@ void go_on() {
     runtime::get().stands_still = false;
     runtime::get().news.notify_all();
 }
+void shuffle_streams(std::uint64_t seed) {
+    const std::lock_guard lock(runtime::get().mutex);
+    runtime::get().shuffle.emplace(seed);
+}
 void fail_next(const std::string& function, cudaError_t with) {
     const std::lock_guard lock(runtime::get().mutex);
     runtime::get().failures[function] = with;
@@ -271,6 +275,7 @@ cudaError_t CUDARTAPI cudaEventElapsedTime(float* ms, cudaEvent_t start, cudaEve
 }
 cudaError_t CUDARTAPI cudaStreamWaitEvent(cudaStream_t stream, cudaEvent_t event, unsigned) {
     ENTER("cudaStreamWaitEvent");
+    event->last->is_awaited = true;
     return r.put(stream, {.run = nullptr, .is_ready = [waits_for = event->last] { return waits_for->has_passed; }});
 }
 

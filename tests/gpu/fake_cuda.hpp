@@ -21,6 +21,8 @@ void set_devices(int n);
 /// The devices begin nothing more until `go_on`. What is under way is finished first.
 void stand_still();
 void go_on();
+/// From now on, a random choice decides which stream goes next.
+void shuffle_streams(std::uint64_t seed);
 /// The next call of this function gives this error.
 void fail_next(const std::string& function, cudaError_t with);
 /// So many calls of any functions from now on `f` is called, in the middle of that one. 0: never.

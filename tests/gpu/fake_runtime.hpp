@@ -3,6 +3,8 @@
 
 #include "fake_cuda.hpp"
 
+#include <covey/core/random.hpp>
+
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -15,6 +17,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <thread>
 #include <utility>
@@ -24,6 +27,7 @@ struct CUevent_st {
     /// Streams wait for this one, also when the event has been recorded once more.
     struct recording {
         bool has_passed = false;
+        bool is_awaited = false;  // by another stream
         std::chrono::steady_clock::time_point at{};
     };
     std::shared_ptr<recording> last = std::make_shared<recording>(recording{.has_passed = true});
@@ -123,6 +127,7 @@ public:
     bool events_fire = true;
     bool host_functions_run = true;
     bool has_dma_bufs = true;
+    std::optional<covey::random_source> shuffle;
     double copy_rate = 0;
     std::vector<fake_cuda::copy> copies;
     cudaError_t poison = cudaSuccess;
@@ -171,12 +176,16 @@ private:
     }
     CUstream_st* ready() {
         if (stands_still || poison != cudaSuccess) return nullptr;
+        CUstream_st* chosen = nullptr;
+        std::uint64_t candidates = 0;
         for (CUstream_st* s : streams) {
             if (s->queue.empty()) continue;
             const CUstream_st::work& first = s->queue.front();
-            if (first.is_ready == nullptr || first.is_ready()) return s;
+            if (first.is_ready != nullptr && !first.is_ready()) continue;
+            if (!shuffle) return s;
+            if (shuffle->below(++candidates) == 0) chosen = s;
         }
-        return nullptr;
+        return chosen;
     }
 };
 
