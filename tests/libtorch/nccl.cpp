@@ -1,4 +1,4 @@
-// Gradients through the fake NCCL. This libtorch has no CUDA, so the tensors are copied to the fake devices.
+// Gradients through the fake NCCL. The tensors are on the CPU, so they are copied to the fake devices.
 #include <gpu/support.hpp>
 #include <libtorch/support.hpp>
 
@@ -11,10 +11,8 @@ using namespace covey_test_libtorch;
 task<tensors> gradients_of(train::session& run, libtorch::precision wire) {
     network model(1 + static_cast<double>(run.rank()));
     const covey::gpu::group_options device{.on = {static_cast<int>(run.rank())}};
-    // [nccl]
     auto gpus = libtorch::make_nccl_group(co_await run.team().join<covey::gpu::group>(device));
     auto replicas = co_await libtorch::data_parallel::create(run, model, {.bucket_bytes = 1, .gradients = wire}, gpus);
-    // [/nccl]
     const train::batch batch = train::cursor({.samples = 11, .batch = 11, .shuffle = false}).next(run.rank(), run.size());
     co_await replicas.backward(model.loss(batch.indices), batch.weight());
     co_return model.gradients();
