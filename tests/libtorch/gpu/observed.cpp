@@ -107,8 +107,8 @@ TEST_CASE("a step reads from the device once, however many parameters and bucket
     CHECK(found.scaled_waits <= found.plain_waits + 2);
     CHECK(found.saved_share < 0.45);
     if (sharded != sharding::parameters) return;
-    const std::size_t passes = 3 * 3;  // of all ranks
-    CHECK(fake_nccl::all_gathers() - gathers == passes * (bucket_bytes == 1 ? 24 : 1));
+    const std::size_t passes = 3 * 3, predicted = 2 * 3;  // of all ranks
+    CHECK(fake_nccl::all_gathers() - gathers == (bucket_bytes == 1 ? passes * 24 - predicted : passes));
     CHECK(fake_nccl::reduce_scatters() - scatters == passes * (bucket_bytes == 1 ? 12 : 1));
 }
 

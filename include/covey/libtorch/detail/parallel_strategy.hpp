@@ -46,6 +46,16 @@ public:
     task<tensor_map> state_dict();
 
 protected:
+    /// Flags that are sent with a comparison, so that they need no exchange of their own. Each becomes true if it is on some rank.
+    struct remarks {
+        bool is_comparing_calls = false;
+        bool reaches_all_calls = false;
+        bool has_changed_pieces = false;
+        bool has_new_seed = false;
+    };
+
+    static constexpr const char* different_calls =
+        "with_parameters: the ranks made different calls; make each on all ranks, also on those without samples for it";
     static constexpr const char* different_updates =
         "data_parallel: the ranks update the model differently; skip, clear, scale, load and schedule alike on all ranks, "
         "and decide from session::total instead of a rank's own loss";
@@ -58,6 +68,8 @@ protected:
     virtual bool is_owned(std::size_t /*index*/) const noexcept { return true; }
     /// Says that a checkpoint has replaced the parameters.
     virtual void forget_samples() noexcept = 0;
+    /// Called within a pass, before a layer sums a tensor over the ranks.
+    virtual void before_layer_sum() {}
 
     /// Returns the name of a parameter or buffer, for a message.
     std::string name_of(const at::Tensor& tensor) const;
@@ -68,11 +80,14 @@ protected:
     void check_pass(const at::Tensor& loss, double weight);
     /// Warns once if ranks have the same seed. Called for each backward pass, it communicates in passes 1, 2, 4, 8 and so on.
     task<void> check_seeds();
+    /// Returns whether `check_seeds` has yet to compare this rank's current seed.
+    bool has_new_seed() const;
     /// Returns a flag for each parameter. Refuses others whose gradients differ between the ranks.
     task<std::vector<std::uint8_t>> parameters_in(const torch::optim::Optimizer* optimizer);
     void note_step(std::span<const std::uint8_t> is_updated);
-    task<bool> agree(std::uint64_t hash);
-    task<void> require_agreement(std::uint64_t hash, const char* otherwise);
+    /// Returns whether all ranks have this hash. Throws instead if they differ while some rank is comparing its calls.
+    task<bool> agree(std::uint64_t hash, remarks* shared = nullptr);
+    task<void> require_agreement(std::uint64_t hash, const char* otherwise, remarks* shared = nullptr);
     task<void> broadcast(std::vector<at::Tensor> tensors, std::size_t root);
     /// Fills `rows`, which has one for each rank, with the ranks' pieces.
     task<void> gather(at::Tensor rows, const at::Tensor& mine);
@@ -104,6 +119,7 @@ private:
     std::vector<registration> m_registrations;
     const task_context* m_pass_context = nullptr;
     std::uint64_t m_passes = 0;
+    std::optional<std::uint64_t> m_compared_seed;
     bool m_has_found_equal_seeds = false;
     bool m_has_offered = false;
     bool m_has_stepped = false;  // since the last backward pass

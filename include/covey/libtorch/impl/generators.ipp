@@ -21,7 +21,7 @@ namespace covey::libtorch {
 
 namespace detail {
 
-inline std::uint64_t seed_of(c10::Device device) {
+COVEY_INLINE std::uint64_t seed_of(c10::Device device) {
     at::Generator generator = at::globalContext().defaultGenerator(device);
     const std::lock_guard lock(generator.mutex());
     return generator.current_seed();

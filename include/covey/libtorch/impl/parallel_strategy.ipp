@@ -137,7 +137,10 @@ COVEY_INLINE std::string parallel_strategy::name_of(const at::Tensor& tensor) co
 COVEY_INLINE task<at::Tensor> parallel_strategy::run_linked(unique_function<at::Tensor()> compute, double weight) {
     const task_context& here = co_await get_context();
     m_pass_context = &here;
-    const auto all_reduce = [this](const at::Tensor& tensor) { wait(m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm")); };
+    const auto all_reduce = [this](const at::Tensor& tensor) {
+        before_layer_sum();
+        wait(m_run->watch(m_group->all_reduce(tensor), "sync_batch_norm"));
+    };
     const auto run = [&] {
         at::internal::lazy_init_num_threads();
         select_device(m_device);
@@ -181,17 +184,27 @@ COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double w
 
 COVEY_INLINE task<void> parallel_strategy::check_seeds() {
     if (ranks() == 1 || m_has_found_equal_seeds || !std::has_single_bit(++m_passes)) co_return;
+    m_compared_seed = seed_of(m_device);
     m_has_found_equal_seeds = co_await warn_of_equal_seeds(m_run, m_device);
 }
 
-COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash) {
-    std::array<std::uint64_t, 2> bounds{hash, ~hash};
-    co_await m_run->all_reduce(bounds, minimum);
-    co_return bounds[0] == ~bounds[1];
+COVEY_INLINE bool parallel_strategy::has_new_seed() const { return m_compared_seed != seed_of(m_device); }
+
+COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash, remarks* shared) {
+    remarks none;
+    remarks& said = shared != nullptr ? *shared : none;
+    const std::array flags{&said.is_comparing_calls, &said.reaches_all_calls, &said.has_changed_pieces, &said.has_new_seed};
+    std::array<std::uint64_t, 2 + std::tuple_size_v<decltype(flags)>> words{hash, ~hash};
+    for (std::size_t i = 0; i < flags.size(); ++i) words.at(2 + i) = *flags.at(i) ? 1 : 0;
+    co_await m_run->all_reduce(words, maximum);
+    for (std::size_t i = 0; i < flags.size(); ++i) *flags.at(i) = words.at(2 + i) != 0;
+    const bool is_same = words[0] == ~words[1];
+    if (!is_same && said.is_comparing_calls) throw error(errc::bad_argument, different_calls);
+    co_return is_same;
 }
 
-COVEY_INLINE task<void> parallel_strategy::require_agreement(std::uint64_t hash, const char* otherwise) {
-    const bool is_same = co_await agree(hash);
+COVEY_INLINE task<void> parallel_strategy::require_agreement(std::uint64_t hash, const char* otherwise, remarks* shared) {
+    const bool is_same = co_await agree(hash, shared);
     if (!is_same) throw error(errc::bad_argument, otherwise);
 }
 

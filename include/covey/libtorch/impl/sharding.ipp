@@ -1,10 +1,13 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/libtorch/detail/call_plan.hpp>
 #include <covey/libtorch/detail/footprint.hpp>
+#include <covey/libtorch/detail/gathered_parameters.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/piece_buckets.hpp>
+#include <covey/libtorch/detail/reached_nodes.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/device.hpp>
@@ -14,12 +17,10 @@
 #include <ATen/core/grad_mode.h>
 #include <ATen/ops/cat.h>
 #include <ATen/ops/zeros_like.h>
-#include <c10/core/DeviceGuard.h>
 #include <c10/core/InferenceMode.h>
 #include <c10/util/ScopeExit.h>
 #include <c10/util/accumulate.h>
 #include <torch/csrc/autograd/autograd.h>
-#include <torch/csrc/autograd/function.h>
 #include <torch/csrc/autograd/function_hook.h>
 #include <torch/csrc/autograd/variable.h>
 #include <torch/nn/module.h>
@@ -27,44 +28,18 @@
 
 #include <algorithm>
 #include <span>
-#include <unordered_set>
 
 namespace covey::libtorch {
 
 namespace detail {
-
-constexpr const char* used_outside =
-    "shard_parameters: a parameter was used outside with_parameters, or a tensor that depends on it was not returned from there";
-
-/// The nodes of autograd's graph that a backward pass from some tensors would reach.
-class reached_nodes {
-public:
-    void add(const at::Tensor& root) {
-        std::vector<const torch::autograd::Node*> open;
-        const auto reach = [&](const torch::autograd::Node* node) {
-            if (node != nullptr && m_seen.insert(node).second) open.push_back(node);
-        };
-        reach(root.grad_fn().get());
-        while (!open.empty()) {
-            const torch::autograd::Node* const node = open.back();
-            open.pop_back();
-            for (const torch::autograd::Edge& edge : node->next_edges()) reach(edge.function.get());
-        }
-    }
-
-    bool contains(const at::Tensor& leaf) const { return m_seen.contains(torch::autograd::impl::try_get_grad_accumulator(leaf).get()); }
-
-private:
-    std::unordered_set<const torch::autograd::Node*> m_seen;
-};
 
 /// Between passes each parameter is a sharded tensor, so that optimizers, freezing and clearing need not know about sharding.
 ///
 /// `with_parameters` cuts the autograd graph behind its results. The backward pass runs the parts in reverse, which gives the ranks one
 /// order of collective operations even if their graphs differ.
 ///
-/// The large parameters of a call are gathered and reduced together. The small ones of the whole model are gathered when a forward pass
-/// begins and reduced when a backward pass ends, so a call that has only those does not communicate.
+/// The large parameters of a call are gathered and reduced together. The small ones of the whole model go with the first gather and the
+/// last reduction, so a call that has only those does not communicate.
 class sharded_strategy final : public parallel_strategy {
 public:
     using parallel_strategy::parallel_strategy;
@@ -83,36 +58,39 @@ public:
         co_await require_agreement(hash_combine(hash_of_layout(m_parameters), hash_of_layout(buffers)),
                                    "data_parallel: the ranks have different models");
         co_await broadcast(std::move(buffers), 0);
-        m_small = small_parameters(m_parameters, m_bucket_bytes);
-        for (const at::Tensor& each : m_parameters) {
-            tensor_list one(1, each);
-            if (piece_of(each) == nullptr) co_await broadcast(std::move(one), 0);
-            keep_piece(each, m_run->rank(), ranks());
-            const std::vector<std::int64_t>& shape = piece_of(each)->shape;
-            const at::Tensor mine = local_part(each), rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
-            m_slots.push_back({each.variable_data(), mine, rows, rows.view({-1}).narrow(0, 0, c10::multiply_integers(shape)).view(shape)});
-            m_slots.back().is_small = std::binary_search(m_small.begin(), m_small.end(), m_slots.size() - 1);
-            release(m_slots.size() - 1);
+        const index_list small = small_parameters(m_parameters, m_bucket_bytes);
+        for (std::size_t i = 0; i < m_parameters.size(); ++i) {
+            tensor_list one(1, m_parameters[i]);
+            if (piece_of(m_parameters[i]) == nullptr) co_await broadcast(std::move(one), 0);
+            keep_piece(m_parameters[i], m_run->rank(), ranks());
+            m_gathered.add(m_parameters[i], std::ranges::binary_search(small, i));
         }
+        m_slots.resize(m_parameters.size());
     }
 
     task<at::Tensor> forward(unique_function<at::Tensor()> compute) override {
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (piece_of(m_parameters[i]) == piece_of(m_slots[i].sharded)) continue;
+            if (piece_of(m_parameters[i]) == piece_of(m_gathered.sharded(i))) continue;
             throw error(errc::bad_argument, "shard_parameters: a parameter was replaced, converted or moved; do that before it is sharded");
         }
         co_await require_agreement(0, different_calls);  // a tensor_group may hang if another rank does something else
         co_await drop_unreachable_calls();
         m_hash_of_calls = 1;
+        m_gathered.forget();
+        m_plan.begin_pass();
         const auto run = [&] {
             const auto end = c10::make_scope_exit([] { current() = nullptr; });
             current() = this;
-            gather_small();
-            return compute();
+            at::Tensor result = compute();
+            if (!m_plan.is_complete()) {
+                depart_from_plan();
+                compare_calls(mix64(m_hash_of_calls));
+            }
+            return result;
         };
         at::Tensor result = co_await run_linked(run, -1);
-        m_small_version = version_of_small();
-        co_await require_agreement(mix64(m_hash_of_calls), different_calls);
+        m_plan.end_pass();
+        m_gathered_version = m_gathered.version();
         co_return result;
     }
 
@@ -123,18 +101,23 @@ public:
             throw error(errc::bad_argument, "with_parameters: the calls are nested; list all parameters in the outer one only");
         m_hash_of_calls = hash_combine(m_hash_of_calls, at::GradMode::is_enabled() ? 1 : 2);
         for (const std::size_t each : made.parameters) m_hash_of_calls = hash_combine(m_hash_of_calls + 1, each);
-        if (!large_among(made.parameters).empty()) wait(require_agreement(m_hash_of_calls, different_calls));
+        m_gathered.free_large();
+        call_plan::call next{m_hash_of_calls, m_gathered.missing(made.parameters)};
+        if (!m_plan.expects(next)) {
+            depart_from_plan();
+            if (!next.gathered.empty()) compare_calls(m_hash_of_calls);
+        }
+        m_plan.add(std::move(next));
 
-        const auto end = c10::make_scope_exit([&] { release(made.parameters); });
+        // The backward pass begins with the last call, whose parameters therefore stay.
+        const auto end = c10::make_scope_exit([&] { release(made.parameters, m_plan.is_complete() && at::GradMode::is_enabled()); });
         acquire(made.parameters);
         tensor_list results = compute();
         for (at::Tensor& each : results) {
             if (each.defined() && each.requires_grad() && at::GradMode::is_enabled()) each = made.cut(each);
             if (each.defined()) each = each.clone();  // it may be a view of a parameter, and a leaf cannot be changed in place
         }
-        for (const std::size_t i : made.parameters) {  // keeps changes in place
-            m_slots[i].mine.copy_(m_slots[i].rows[static_cast<std::int64_t>(m_run->rank())]);
-        }
+        m_gathered.keep_changes(made.parameters);
         if (at::GradMode::is_enabled()) m_calls.push_back(made);
         return results;
     }
@@ -146,19 +129,25 @@ public:
         const bool has_changed = m_parameter_sample.defined() && !m_parameter_sample.equal(sample(m_parameters));
         std::uint64_t hash = hash_combine(hash_of_layout(m_parameters), m_calls.size());
         for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
-        const bool is_same = co_await agree(hash_combine(hash + 1, take_edits()));
+        const bool runs_loss = weight != 0 || (m_link->is_in_graphs() && loss.requires_grad());
+        remarks shared{.reaches_all_calls = std::ranges::count(reached_calls(runs_loss ? loss : at::Tensor()), 0) == 0,
+                       .has_changed_pieces = m_gathered.version() != m_gathered_version,
+                       .has_new_seed = has_new_seed()};
+        const bool is_same = co_await agree(hash_combine(hash + 1, take_edits()), &shared);
         if (!is_same) {
             co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
             throw error(errc::bad_argument, different_updates);
         }
-        co_await check_seeds();
+        if (shared.has_new_seed) co_await check_seeds();
+        if (shared.has_changed_pieces) m_gathered.forget();
+        m_gathered_version = m_gathered.version();
         if (has_changed)
             throw error(errc::bad_argument, "shard_parameters: call data_parallel::step(optimizer) instead of optimizer.step()");
         if (std::exchange(m_have_gradients_expired, false)) {
             for (const at::Tensor& each : m_parameters) each.mutable_grad().reset();
         }
         const auto run = [&] {
-            run_backward(loss, weight);
+            run_backward(loss, runs_loss, shared.reaches_all_calls, weight);
             return at::Tensor();
         };
         co_await run_linked(run, weight);
@@ -169,6 +158,7 @@ public:
     task<void> step(torch::optim::Optimizer* optimizer) override {
         const std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
         co_await require_agreement(hash_combine(take_edits(), hash_of_rates(*optimizer)), different_updates);
+        m_gathered.forget();
         select_device(device());
         optimizer->step();
         optimizer->zero_grad();
@@ -181,23 +171,17 @@ public:
     }
 
 private:
-    static constexpr const char* different_calls =
-        "with_parameters: the ranks made different calls; make each on all ranks, also on those without samples for it";
     static constexpr const char* local_pass =
         "shard_parameters: a backward pass needs all ranks; call data_parallel::backward for every micro-batch, once for each forward pass";
 
-    /// What belongs to one parameter.
+    /// The gradient of a parameter during a backward pass. The parameter itself then holds only this rank's whole gradient, and no hooks.
     struct slot {
-        at::Tensor sharded, mine;  // the parameter between passes, and its piece
-        at::Tensor rows, whole;    // share a storage, which is locked between uses, and then empty unless the parameter is small
-        bool is_small = false;
-        // During a backward pass, the parameter holds only this rank's whole gradient, and has no hooks.
         at::Tensor sum{};
         at::Tensor withheld{};   // the earlier gradient of a parameter with hooks
         at::Tensor unreduced{};  // this rank's whole gradient
         bool is_hooked = false;
-        bool had_sum = false;  // before this pass
-        bool is_used = false;  // by this pass on this rank
+        bool had_gradient = false;  // before this pass
+        bool is_used = false;       // by this pass on this rank
     };
 
     /// A call of `with_parameters` whose backward pass has not run.
@@ -217,6 +201,23 @@ private:
     };
 
     void forget_samples() noexcept override { m_parameter_sample.reset(); }
+
+    void before_layer_sum() override {
+        if (current() != this) return;
+        depart_from_plan();
+        m_plan.mark_unpredictable();
+    }
+
+    void depart_from_plan() {
+        for (const call_plan::call& each : m_plan.depart()) {
+            for (const index_list& bucket : divide_by_type(m_parameters, each.gathered)) gather_rows(bucket);
+        }
+    }
+
+    void compare_calls(std::uint64_t hash) {
+        remarks shared{.is_comparing_calls = true};
+        wait(require_agreement(hash, different_calls, &shared));
+    }
 
     /// Each parameter gets a piece of its own, which would undo a tie through memory.
     void require_no_shared_memory(const tensor_list& buffers) const {
@@ -244,66 +245,27 @@ private:
         return indices;
     }
 
-    index_list large_among(index_list indices) const {
-        std::erase_if(indices, [this](std::size_t i) { return m_slots[i].is_small; });
-        return indices;
-    }
-
-    /// Fills the storages of these parameters, and unlocks them. The group never gets one of those, because after a failure it may have to
-    /// keep its memory, which `release` takes away.
-    void gather_whole(std::span<const std::size_t> indices) {
+    at::Tensor gather_rows(const index_list& bucket) {
         const c10::InferenceMode ordinary_tensors(false);  // the group writes to them on another thread
-        for (const index_list& bucket : divide_by_type(m_parameters, indices)) {
-            tensor_list pieces;
-            for (const std::size_t i : bucket) pieces.push_back(m_slots[i].mine);
-            const at::Tensor mine = pieces.size() == 1 ? pieces.front() : at::cat(pieces);
-            const at::Tensor rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
-            wait(gather(rows, mine));
-            const c10::DeviceGuard on_device(rows.device());
-            std::int64_t offset = 0;
-            for (const std::size_t i : bucket) {
-                const slot& each = m_slots[i];
-                const c10::Storage& storage = each.rows.storage();
-                set_access_error(each.rows, nullptr);
-                if (!each.is_small) storage.set_data_ptr_noswap(storage.allocator()->allocate(each.rows.nbytes()));
-                each.rows.copy_(rows.narrow(1, offset, each.mine.numel()));
-                offset += each.mine.numel();
-            }
-        }
-    }
-
-    void gather_small() {
-        const auto end = c10::make_scope_exit([this] { release(m_small); });
-        gather_whole(m_small);
-        m_small_version = version_of_small();
-    }
-
-    /// Grows with every change to the piece of a small parameter.
-    std::int64_t version_of_small() const {
-        std::int64_t version = 0;
-        for (const std::size_t i : m_small) version += m_slots[i].mine._version();
-        return version;
+        tensor_list pieces;
+        for (const std::size_t i : bucket) pieces.push_back(m_gathered.mine(i));
+        const at::Tensor mine = pieces.size() == 1 ? pieces.front() : at::cat(pieces);
+        at::Tensor rows = mine.new_empty({static_cast<std::int64_t>(ranks()), mine.numel()});
+        wait(gather(rows, mine));
+        return rows;
     }
 
     void acquire(const index_list& indices) {
         m_is_gathered = true;
-        gather_whole(large_among(indices));
-        for (const std::size_t i : indices) {
-            set_access_error(m_slots[i].rows, nullptr);
-            m_parameters[i].set_data(m_slots[i].whole);
-        }
+        m_gathered.free_large(indices);
+        for (const index_list& bucket : divide_by_type(m_parameters, m_gathered.missing(indices)))
+            m_gathered.fill(bucket, gather_rows(bucket));
+        m_gathered.unlock(indices);
     }
 
-    /// Frees or locks the memory even though the graph has saved views of it. The backward pass uses the same storage again.
-    void release(std::size_t index) {
-        const slot& each = m_slots[index];
-        m_parameters[index].set_data(each.sharded);
-        if (!each.is_small) each.rows.storage().set_data_ptr_noswap(at::DataPtr(nullptr, each.rows.device()));
-        set_access_error(each.rows, used_outside);
-    }
-
-    void release(std::span<const std::size_t> indices) {
-        for (const std::size_t each : indices) release(each);
+    void release(const index_list& indices, bool stays_filled) {
+        m_gathered.lock(indices);
+        if (!stays_filled) m_gathered.free_large();
         m_is_gathered = false;
     }
 
@@ -325,7 +287,7 @@ private:
         }
     }
 
-    void run_backward(const at::Tensor& loss, double weight) {
+    void run_backward(const at::Tensor& loss, bool runs_loss, bool reaches_all_calls, double weight) {
         std::vector<std::vector<std::unique_ptr<torch::autograd::FunctionPreHook>>> hooks(m_slots.size());
         const auto swap_hooks = [&] {
             for (std::size_t i = 0; i < hooks.size(); ++i) hooks[i].swap(torch::autograd::impl::hooks(m_parameters[i]));
@@ -340,7 +302,7 @@ private:
             each.is_hooked = !hooks[i].empty();
             each.sum = each.withheld = each.unreduced = at::Tensor();
             (each.is_hooked ? each.withheld : each.sum) = local_part(gradient_of(m_parameters[i]));
-            each.had_sum = each.sum.defined();
+            each.had_gradient = each.sum.defined() || each.withheld.defined();
             each.is_used = false;
             m_parameters[i].mutable_grad().reset();
         }
@@ -348,27 +310,54 @@ private:
 
         if (loss.defined()) require_gathered({loss}, {});
         // The graph is retained because the operations between two calls may lead to several later ones.
-        if (weight != 0 || (m_link->is_in_graphs() && loss.requires_grad())) loss.backward({}, true);
-        std::vector<std::uint8_t> is_reached = prepare_calls();
+        if (runs_loss) loss.backward({}, true);
+        backward_through_calls(reaches_all_calls ? std::vector<std::uint8_t>(m_calls.size(), 1) : reached_on_any_rank(), weight);
+        for (const at::Tensor& each : m_parameters) require_no_gradient(each);
+    }
+
+    void backward_through_calls(std::vector<std::uint8_t> is_reached, double weight) {
+        std::vector<std::uint8_t> is_pending(m_slots.size());
+        const auto reduce_pending = [&](const auto& is_due) {
+            index_list due;
+            for (std::size_t i = 0; i < is_pending.size(); ++i) {
+                if (is_due(i) && std::exchange(is_pending[i], 0) != 0) due.push_back(i);
+            }
+            reduce(due, weight);
+        };
+        // The gradients of the last call wait for the first one that is tied to it, so that they are sent only once.
+        const index_list held = m_calls.empty() ? index_list() : m_calls.back().parameters;
+        const std::size_t held_until = first_call_with_large(held);
         bool is_current = true;
         for (std::size_t i = m_calls.size(); i-- > 0;) {
             // The later calls may have led here in a way that their graphs did not show.
-            if (is_reached[i] == 0 && !std::exchange(is_current, true)) is_reached = prepare_calls();
+            if (is_reached[i] == 0 && !std::exchange(is_current, true)) is_reached = reached_on_any_rank();
             if (is_reached[i] == 0) continue;  // it may belong to the next micro-batch
             *m_calls[i].takes_gradients = false;
             backward_through(m_calls[i], weight);
+            for (const std::size_t k : m_calls[i].parameters) is_pending[k] = m_parameters[k].requires_grad() ? 1 : 0;
             m_calls.erase(m_calls.begin() + static_cast<std::ptrdiff_t>(i));
             is_current = false;
+            const bool is_last = std::ranges::find(is_reached, 1) == is_reached.begin() + static_cast<std::ptrdiff_t>(i);
+            if (is_last) continue;
+            reduce_pending([&](std::size_t k) { return !m_gathered.is_small(k) && (i <= held_until || std::ranges::count(held, k) == 0); });
         }
-        for (const at::Tensor& each : m_parameters) require_no_gradient(each);
-        reduce_remaining(weight);
+        reduce_pending([](std::size_t /*index*/) { return true; });
     }
 
-    /// Returns a flag for each call that has gradients on some rank, or will get them from a later call. Gathers the small parameters
-    /// again if they have changed since the forward pass.
-    std::vector<std::uint8_t> prepare_calls() {
+    /// Returns the position of the first call that has one of the large ones among these parameters, or the number of calls.
+    std::size_t first_call_with_large(index_list indices) const {
+        std::erase_if(indices, [this](std::size_t i) { return m_gathered.is_small(i); });
+        const auto has_one = [&](const call& each) {
+            return std::ranges::find_first_of(each.parameters, indices) != each.parameters.end();
+        };
+        return static_cast<std::size_t>(std::ranges::find_if(m_calls, has_one) - m_calls.begin());
+    }
+
+    /// Returns a flag for each call that has gradients on this rank, or will get them from `loss` or a later call.
+    std::vector<std::uint8_t> reached_calls(const at::Tensor& loss) const {
         std::vector<std::uint8_t> flags(m_calls.size());
         reached_nodes reached;
+        if (loss.defined()) reached.add(loss);
         for (std::size_t i = m_calls.size(); i-- > 0;) {
             const call& each = m_calls[i];
             for (std::size_t k = 0; k < each.leaves.size(); ++k) {
@@ -377,10 +366,12 @@ private:
                 reached.add(each.outputs[k]);
             }
         }
-        flags.push_back(version_of_small() != m_small_version ? 1 : 0);
+        return flags;
+    }
+
+    std::vector<std::uint8_t> reached_on_any_rank() const {
+        std::vector<std::uint8_t> flags = reached_calls({});
         wait(m_run->all_reduce(flags, maximum));
-        if (flags.back() != 0) gather_small();
-        flags.pop_back();
         return flags;
     }
 
@@ -410,7 +401,7 @@ private:
         require_gathered(outputs, part.parameters);
         for (const std::size_t i : part.parameters) require_no_gradient(m_parameters[i]);
         {
-            const auto end = c10::make_scope_exit([&] { release(part.parameters); });
+            const auto end = c10::make_scope_exit([&] { release(part.parameters, false); });
             acquire(part.parameters);
             if (!outputs.empty()) torch::autograd::backward(outputs, gradients, true);
         }
@@ -421,31 +412,14 @@ private:
             each.unreduced = each.unreduced.defined() ? each.unreduced.add(gradient.to_dense()) : gradient.to_dense();
             each.is_used = true;
         }
-        index_list large = large_among(part.parameters);
-        std::erase_if(large, [this](std::size_t i) { return !m_parameters[i].requires_grad(); });
-        reduce(large, weight);
-    }
-
-    /// Reduces the small parameters, and leaves those that no rank has used without a gradient, as in one process.
-    void reduce_remaining(double weight) {
-        std::vector<std::uint8_t> is_used;
-        is_used.reserve(m_slots.size());
-        for (const slot& each : m_slots) is_used.push_back(each.is_used ? 1 : 0);
-        wait(m_run->all_reduce(is_used, maximum));
-        index_list small;
-        for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (is_used[i] != 0 && m_slots[i].is_small) small.push_back(i);
-            if (is_used[i] == 0 && !m_slots[i].had_sum) m_slots[i].sum.reset();
-        }
-        reduce(small, weight);
     }
 
     /// Adds the weighted sum of the ranks' unreduced gradients to the pieces.
     void reduce(std::span<const std::size_t> indices, double weight) {
         for (const index_list& bucket : divide_by_type(m_parameters, indices)) {
             std::vector<std::int64_t> widths;
-            for (const std::size_t i : bucket) widths.push_back(m_slots[i].mine.numel());
-            at::Tensor rows = m_slots[bucket.front()].mine.new_zeros({static_cast<std::int64_t>(ranks()), c10::sum_integers(widths)});
+            for (const std::size_t i : bucket) widths.push_back(m_gathered.mine(i).numel());
+            at::Tensor rows = m_gathered.mine(bucket.front()).new_zeros({static_cast<std::int64_t>(ranks()), c10::sum_integers(widths)});
             std::int64_t offset = 0;
             for (std::size_t k = 0; k < bucket.size(); offset += widths[k++]) {
                 const at::Tensor gradient = std::exchange(m_slots[bucket[k]].unreduced, {});
@@ -456,35 +430,51 @@ private:
             const tensor_list pieces = rows[static_cast<std::int64_t>(m_run->rank())].split_with_sizes(widths);
             for (std::size_t k = 0; k < bucket.size(); ++k) {
                 slot& each = m_slots[bucket[k]];
-                if (!each.sum.defined()) each.sum = at::zeros_like(each.mine);
+                if (!each.sum.defined()) each.sum = at::zeros_like(m_gathered.mine(bucket[k]));
                 each.sum.add_(pieces[k]);
             }
         }
     }
 
-    /// Runs the hooks on whole gradients. Tells all ranks which gradients are not finite, so that their loss scalers skip alike.
+    /// Runs the hooks on whole gradients.
+    task<void> run_gradient_hooks() {
+        std::vector<std::uint8_t> is_used;
+        is_used.reserve(m_slots.size());
+        for (const slot& each : m_slots) is_used.push_back(each.is_used ? 1 : 0);
+        co_await m_run->all_reduce(is_used, maximum);
+        for (std::size_t i = 0; i < m_slots.size(); ++i) {
+            const slot& each = m_slots[i];
+            if (!each.is_hooked || !each.sum.defined() || is_used[i] == 0) continue;
+            const piece& layout = *piece_of(m_gathered.sharded(i));
+            at::Tensor whole = each.sum;
+            co_await join(&whole, layout.shape);
+            select_device(device());
+            copy_overlap(each.sum, layout.begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
+        }
+    }
+
+    /// Leaves the parameters that no rank has used without a gradient, as in one process. Tells all ranks which gradients are not finite,
+    /// so that their loss scalers skip alike.
     task<void> finish_gradients() {
+        if (std::ranges::any_of(m_slots, &slot::is_hooked)) co_await run_gradient_hooks();
         tensor_list are_finite(m_slots.size());
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
             slot& each = m_slots[i];
-            if (each.is_hooked && each.sum.defined()) {
-                at::Tensor whole = each.sum;
-                co_await join(&whole, piece_of(each.sharded)->shape);
-                select_device(device());
-                copy_overlap(each.sum, piece_of(each.sharded)->begin(), run_hooks(m_parameters[i], whole).detach().to_dense(), 0);
-            }
             if (each.withheld.defined()) each.sum = each.sum.defined() ? each.sum.add_(each.withheld) : each.withheld;
             each.withheld.reset();
             if (!each.sum.defined()) continue;
-            m_parameters[i].mutable_grad() = make_sharded(std::exchange(each.sum, {}), *piece_of(each.sharded));
+            m_parameters[i].mutable_grad() = make_sharded(std::exchange(each.sum, {}), *piece_of(m_gathered.sharded(i)));
             are_finite[i] = local_elements(m_parameters[i].grad()).isfinite().all();
         }
-        std::vector<std::uint8_t> is_infinite;
-        for (const at::Tensor& each : read_together(std::move(are_finite)))
-            is_infinite.push_back(each.defined() && !each.item<bool>() ? 1 : 0);
-        co_await m_run->all_reduce(is_infinite, maximum);
+        std::vector<std::uint8_t> flags;  // two for each parameter: whether it is used, and whether it has overflowed
+        for (const at::Tensor& each : read_together(std::move(are_finite))) {
+            flags.push_back(m_slots[flags.size() / 2].is_used ? 1 : 0);
+            flags.push_back(each.defined() && !each.item<bool>() ? 1 : 0);
+        }
+        co_await m_run->all_reduce(flags, maximum);
         for (std::size_t i = 0; i < m_slots.size(); ++i) {
-            if (piece* const mine = piece_of(m_parameters[i].grad())) mine->has_overflowed = is_infinite[i] != 0;
+            if (flags[2 * i] == 0 && !m_slots[i].had_gradient) m_parameters[i].mutable_grad().reset();
+            if (piece* const mine = piece_of(m_parameters[i].grad())) mine->has_overflowed = flags[2 * i + 1] != 0;
         }
     }
 
@@ -500,9 +490,10 @@ private:
 
     std::vector<slot> m_slots;
     std::vector<call> m_calls;
-    index_list m_small;
-    std::int64_t m_small_version = 0;   // of the pieces that the small parameters hold
-    std::uint64_t m_hash_of_calls = 0;  // of the current forward pass
+    call_plan m_plan;
+    gathered_parameters m_gathered;
+    std::int64_t m_gathered_version = 0;  // of the pieces that m_gathered was filled from
+    std::uint64_t m_hash_of_calls = 0;    // of the current forward pass
     bool m_is_gathered = false;
     bool m_have_gradients_expired = false;
     at::Tensor m_parameter_sample;  // from a backward pass until the step
