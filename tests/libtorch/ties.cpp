@@ -75,14 +75,64 @@ TEST_CASE("a tie that sharding cannot keep is refused", "[libtorch]") {
     const auto outcome = [&peers](bool shards_parameters, const char* how) {
         return failure_of(peers[0], train::run(on_ranks(2), fn<tie_and_step>, shards_parameters, how));
     };
-    for (const char* how : {"first", "before shard", "after shard"})
+    for (const char* how : {"first", "before shard"})
         CHECK_THAT(outcome(true, how), Contains("\"body.weight\" and \"head.weight\" share memory"));
     CHECK_THAT(outcome(true, "buffer"), Contains("\"body.weight\" and \"row\" share memory"));
     CHECK_THAT(outcome(true, "late"), Contains("do that before it is sharded"));
     CHECK_THAT(outcome(false, "late"), Contains("tie them before data_parallel::create"));
     CHECK_THAT(outcome(false, "one rank"), Contains("different models"));
-    for (const char* how : {"disjoint", "shard"}) CHECK(outcome(true, how) == "no failure");
+    for (const char* how : {"disjoint", "shard", "after shard"}) CHECK(outcome(true, how) == "no failure");
     for (const char* how : {"first", "buffer", "disjoint"}) CHECK(outcome(false, how) == "no failure");
+}
+
+/// Resumes, takes two steps, and saves. The weights are tied, and frozen unless they are tied after `shard`.
+task<libtorch::tensor_map> train_around_tie(train::session& run, bool is_sharded, std::size_t bucket_bytes, std::string how) {
+    two_layers model;
+    for (const at::Tensor& each : model.parameters()) each.detach().copy_(pattern(1, each.numel(), 0.4).view(each.sizes()).div(3));
+    if (is_sharded && how == "after shard") libtorch::shard(model, run);
+    model.tie();
+    if (how == "buffer") model.register_buffer("row", model.body->weight.detach()[1]);
+    for (const at::Tensor& each : {model.body->weight, model.head->weight}) each.set_requires_grad(how == "after shard");
+    const libtorch::data_parallel_options options{.bucket_bytes = bucket_bytes, .shard_parameters = is_sharded};
+    auto replicas = co_await libtorch::data_parallel::create(run, model, options);
+    torch::optim::SGD optimizer(model.parameters(), 0.1);
+    const train::saved_checkpoint saved = co_await run.restore();
+    if (saved) co_await replicas.load(saved, optimizer);
+    if (how == "one loaded") libtorch::load_state_dict(model, {{"body.weight", pattern(4, 4, 2)}}, {.allow_missing = true});
+    if (how == "both loaded")
+        libtorch::load_state_dict(model, {{"body.weight", pattern(4, 4, 2)}, {"head.weight", pattern(4, 4, 2)}}, {.allow_missing = true});
+    const auto compute = [&] {
+        const at::Tensor hidden = libtorch::with_parameters(*model.body, [&] { return model.body(at::ones({4})).tanh(); });
+        return libtorch::with_parameters(*model.head, [&] { return model.head(hidden).square().sum(); });
+    };
+    for (int step = 0; step < 2; ++step) {
+        if (how == "unfrozen" && step == 1) model.head->weight.set_requires_grad(true);
+        const at::Tensor loss = co_await replicas.forward(compute);
+        co_await replicas.backward(loss);
+        co_await replicas.step(optimizer);
+    }
+    train::checkpoint to(1);
+    replicas.save(to, optimizer);
+    co_await run.save(std::move(to));
+    co_return co_await replicas.state_dict();
+}
+
+TEST_CASE("sharded parameters may share memory as long as that gives the result of one process", "[libtorch]") {
+    group peers(3);
+    const auto train_twice = [&peers](std::size_t ranks, std::size_t bucket_bytes, const char* how) {
+        const temporary_directory folder;
+        peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<train_around_tie>, ranks > 1, bucket_bytes, how));
+        return peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<train_around_tie>, ranks > 1, bucket_bytes, how));
+    };
+    for (const std::size_t bucket_bytes : {1U, 1U << 20U}) {
+        for (const char* how : {"frozen", "buffer", "both loaded", "after shard"}) {
+            CAPTURE(bucket_bytes, how);
+            const libtorch::tensor_map found = train_twice(3, bucket_bytes, how);
+            for (const auto& each : train_twice(1, bucket_bytes, how)) CHECK(found.at(each.first).allclose(each.second, 0, 1e-5));
+        }
+        for (const char* how : {"one loaded", "unfrozen"})
+            CHECK_THROWS_WITH(train_twice(3, bucket_bytes, how), Contains("\"body.weight\" and \"head.weight\" share memory"));
+    }
 }
 
 task<void> save_untied(train::session& run) {

@@ -2,12 +2,12 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/libtorch/detail/call_plan.hpp>
-#include <covey/libtorch/detail/footprint.hpp>
 #include <covey/libtorch/detail/gathered_parameters.hpp>
 #include <covey/libtorch/detail/gradient_tracker.hpp>
 #include <covey/libtorch/detail/parallel_strategy.hpp>
 #include <covey/libtorch/detail/piece_buckets.hpp>
 #include <covey/libtorch/detail/reached_nodes.hpp>
+#include <covey/libtorch/detail/separated_ties.hpp>
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stream_order.hpp>
 #include <covey/libtorch/device.hpp>
@@ -54,7 +54,7 @@ public:
         if (!lockable_storage<c10::StorageImpl>)
             throw error(errc::bad_argument, "shard_parameters: this libtorch is too old; use a newer one");
         tensor_list buffers = distinct(m_model->buffers());
-        require_no_shared_memory(buffers);
+        m_ties = separated_ties(m_parameters, buffers);
         co_await require_agreement(hash_combine(hash_of_layout(m_parameters), hash_of_layout(buffers)),
                                    "data_parallel: the ranks have different models");
         co_await broadcast(std::move(buffers), 0);
@@ -66,6 +66,7 @@ public:
             m_gathered.add(m_parameters[i], std::ranges::binary_search(small, i));
         }
         m_slots.resize(m_parameters.size());
+        m_ties.accept_changes();
     }
 
     task<at::Tensor> forward(unique_function<at::Tensor()> compute) override {
@@ -73,6 +74,7 @@ public:
             if (piece_of(m_parameters[i]) == piece_of(m_gathered.sharded(i))) continue;
             throw error(errc::bad_argument, "shard_parameters: a parameter was replaced, converted or moved; do that before it is sharded");
         }
+        refuse(m_ties.find_changed());
         co_await require_agreement(0, different_calls);  // a tensor_group may hang if another rank does something else
         co_await drop_unreachable_calls();
         m_hash_of_calls = 1;
@@ -90,6 +92,7 @@ public:
         };
         at::Tensor result = co_await run_linked(run, -1);
         m_plan.end_pass();
+        m_ties.accept_changes();
         m_gathered_version = m_gathered.version();
         co_return result;
     }
@@ -158,6 +161,8 @@ public:
     task<void> step(torch::optim::Optimizer* optimizer) override {
         const std::vector<std::uint8_t> is_updated = co_await parameters_in(optimizer);
         co_await require_agreement(hash_combine(take_edits(), hash_of_rates(*optimizer)), different_updates);
+        refuse(m_ties.find_changed());
+        refuse(m_ties.find_updated(parameters_of(*optimizer)));
         m_gathered.forget();
         select_device(device());
         optimizer->step();
@@ -168,6 +173,7 @@ public:
         m_have_gradients_expired = true;
         tensor_list buffers = distinct(m_model->buffers());
         co_await broadcast(std::move(buffers), 0);
+        m_ties.accept_changes();
     }
 
 private:
@@ -219,17 +225,11 @@ private:
         wait(require_agreement(hash, different_calls, &shared));
     }
 
-    /// Each parameter gets a piece of its own, which would undo a tie through memory.
-    void require_no_shared_memory(const tensor_list& buffers) const {
-        tensor_list all = m_parameters;
-        all.insert(all.end(), buffers.begin(), buffers.end());
-        const std::vector<std::size_t> firsts = first_tied(all);
-        for (std::size_t i = 0; i < all.size(); ++i) {
-            if (firsts[i] == i || firsts[i] >= m_parameters.size()) continue;
-            throw error(errc::bad_argument,
-                        "shard_parameters: \"" + name_of(all[firsts[i]]) + "\" and \"" + name_of(all[i]) +
-                            "\" share memory, which sharding would undo; use one tensor in both places, or shard_optimizer");
-        }
+    void refuse(const separated_ties::tie* broken) const {
+        if (broken == nullptr) return;
+        throw error(errc::bad_argument, "shard_parameters: \"" + name_of(broken->parameter) + "\" and \"" + name_of(broken->other) +
+                                            "\" share memory, but a change to one would not reach the other once they are sharded; "
+                                            "use one tensor in both places, or shard_optimizer");
     }
 
     std::vector<std::size_t> indices_of(const tensor_list& parameters) const {
@@ -491,6 +491,7 @@ private:
     std::vector<slot> m_slots;
     std::vector<call> m_calls;
     call_plan m_plan;
+    separated_ties m_ties;
     gathered_parameters m_gathered;
     std::int64_t m_gathered_version = 0;  // of the pieces that m_gathered was filled from
     std::uint64_t m_hash_of_calls = 0;    // of the current forward pass

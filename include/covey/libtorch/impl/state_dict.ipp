@@ -62,7 +62,7 @@ inline void assign_all(const std::vector<assignment>& all) {
     std::vector<bool> is_tied = are_tied(targets);
     std::vector<assignment> tied;
     for (std::size_t i = 0; i < all.size(); ++i) {
-        is_tied[i] = is_tied[i] && piece_of(targets[i]) == nullptr;  // data_parallel::create refuses the others
+        is_tied[i] = is_tied[i] && piece_of(targets[i]) == nullptr;
         if (is_tied[i]) tied.push_back(all[i]);
     }
     if (const auto names = assign_tied(tied)) throw_tied(names->first, names->second);
