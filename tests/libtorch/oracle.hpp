@@ -318,7 +318,7 @@ inline task<libtorch::tensor_map> run_on_team(train::session* session, std::uint
         co_await run.all_reduce(bounds, covey::maximum);
         if (bounds[0] != -bounds[1]) each.detach().fill_(NAN);
     }
-    co_return co_await training.replicas().state_dict();
+    co_return co_await training.replicas().snapshot();
 }
 
 inline task<void> run_alone(loop* training) {

@@ -163,17 +163,32 @@ task<libtorch::tensor_map> take_snapshot(train::session& run, bool shards_optimi
     network model;
     const libtorch::data_parallel_options options{.shard_optimizer = shards_optimizer, .shard_parameters = shards_parameters};
     auto replicas = co_await libtorch::data_parallel::create(run, model, options);
-    libtorch::tensor_map snapshot = co_await replicas.state_dict();
+    libtorch::tensor_map snapshot = co_await replicas.snapshot();
     libtorch::load_state_dict(model, libtorch::state_dict(network(2)));
     co_return snapshot;
 }
 
-TEST_CASE("the result of data_parallel::state_dict does not change with the model, sharded or not", "[libtorch]") {
+TEST_CASE("a snapshot does not change with the model, sharded or not", "[libtorch]") {
     group peers(2);
     for (const auto& [optimizer, parameters] : {std::pair{false, false}, {true, false}, {false, true}}) {
         const libtorch::tensor_map found = peers[0].run(train::run(on_ranks(2), fn<take_snapshot>, optimizer, parameters));
         for (const auto& each : libtorch::state_dict(network())) CHECK(found.at(each.first).equal(each.second));
     }
+}
+
+task<bool> write_through_state_dict(train::session& run, bool shards_optimizer) {
+    network model;
+    const libtorch::data_parallel_options options{.shard_optimizer = shards_optimizer};
+    auto replicas = co_await libtorch::data_parallel::create(run, model, options);
+    const libtorch::tensor_map all = co_await replicas.state_dict();
+    for (const auto& each : all) each.second.fill_(7);
+    co_return model.first.eq(7).all().item<bool>() && model.seen.eq(7).all().item<bool>();
+}
+
+TEST_CASE("data_parallel::state_dict shares the memory of a model whose parameters are whole", "[libtorch]") {
+    group peers(2);
+    for (const bool shards_optimizer : {false, true})
+        CHECK(peers[0].run(train::run(on_ranks(2), fn<write_through_state_dict>, shards_optimizer)));
 }
 
 }  // namespace covey_test_libtorch_ties

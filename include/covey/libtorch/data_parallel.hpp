@@ -89,9 +89,11 @@ public:
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     /// Restores both, from a checkpoint of any number of ranks, as `load_model` and `load_optimizer` do.
     task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
-    /// Returns copies of the whole parameters and of the buffers on rank 0, and nothing on the other ranks. They are on the CPU, and later
-    /// steps do not change them.
+    /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks. Sharded parameters
+    /// are copied to the CPU. All other tensors share the model's memory, on its device.
     task<tensor_map> state_dict();
+    /// Returns the same as copies on the CPU, sharded or not, which later steps do not change.
+    task<tensor_map> snapshot();
 
 private:
     class state;

@@ -76,6 +76,22 @@ TEST_CASE("the model's GPU is the current one in passes, in hooks and after each
         CHECK(peers[0].run(train::run(on_ranks(gpus::count()), fn<count_wrong_devices>, shards_parameters)) == 0);
 }
 
+task<std::vector<std::string>> devices_of_results(train::session& run) {
+    const platform on = co_await join_gpus(&run);
+    network model;
+    model.to(on.device);
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {}, on.group);
+    libtorch::tensor_map shared = co_await replicas.state_dict(), copied = co_await replicas.snapshot();
+    co_return std::vector{shared.at("first").device().str(), copied.at("first").device().str()};
+}
+
+TEST_CASE("state_dict stays on the model's GPU, and a snapshot is on the CPU", "[libtorch]") {
+    const gpus devices;
+    if (!devices) return;
+    group peers(1);
+    CHECK(peers[0].run(train::run(on_ranks(1), fn<devices_of_results>)) == std::vector<std::string>{"cuda:0", "cpu"});
+}
+
 /// Returns the index of the rank's GPU, and the random number on it that follows the checkpoint.
 task<std::vector<double>> draw_after_checkpoint(train::session& run, std::uint64_t seed) {
     const at::Device device = libtorch::device_of(run);

@@ -43,7 +43,7 @@ public:
     virtual task<void> step(torch::optim::Optimizer* optimizer) = 0;
     virtual void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     task<void> load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer);
-    task<tensor_map> state_dict();
+    task<tensor_map> state_dict(bool copies);
 
 protected:
     /// Flags that are sent with a comparison, so that they need no exchange of their own. Each becomes true if it is on some rank.

@@ -438,7 +438,8 @@ COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss) {
 COVEY_INLINE task<double> data_parallel::clip_grad_norm(double norm_max) {
     return detail::on_device(*m_state, m_state->clip_grad_norm(norm_max));
 }
-COVEY_INLINE task<tensor_map> data_parallel::state_dict() { return detail::on_device(*m_state, m_state->state_dict()); }
+COVEY_INLINE task<tensor_map> data_parallel::state_dict() { return detail::on_device(*m_state, m_state->state_dict(false)); }
+COVEY_INLINE task<tensor_map> data_parallel::snapshot() { return detail::on_device(*m_state, m_state->state_dict(true)); }
 COVEY_INLINE task<void> data_parallel::step(torch::optim::Optimizer& optimizer) {
     return detail::on_device(*m_state, m_state->step(&optimizer));
 }

@@ -283,19 +283,15 @@ COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, to
     forget_samples();
 }
 
-COVEY_INLINE task<tensor_map> parallel_strategy::state_dict() {
+COVEY_INLINE task<tensor_map> parallel_strategy::state_dict(bool copies) {
     tensor_map all = tensors_of(*m_model);
-    std::unordered_map<const void*, at::Tensor> copies;  // a tied parameter has several names
     for (auto& each : all) {
-        const auto known = copies.try_emplace(each.second.unsafeGetTensorImpl());
-        at::Tensor& copy = known.first->second;
-        if (known.second) {
-            at::Tensor whole = local_part(each.second).detach();
-            const piece* const mine = piece_of(each.second);
-            if (mine != nullptr) co_await join(&whole, mine->shape);
-            if (m_run->rank() == 0) copy = mine == nullptr && whole.is_cpu() ? whole.clone() : whole.cpu();
-        }
-        each.second = copy;
+        at::Tensor whole = local_part(each.second).detach();
+        const piece* const mine = piece_of(each.second);
+        if (mine != nullptr) co_await join(&whole, mine->shape);
+        if (m_run->rank() != 0) continue;
+        if (mine != nullptr || copies) whole = mine == nullptr && whole.is_cpu() ? whole.clone() : whole.cpu();
+        each.second = whole;
     }
     if (m_run->rank() != 0) all.clear();
     co_return all;
