@@ -91,7 +91,7 @@ task<costs> measure(train::session& run, sharding sharded, std::size_t bucket_by
     const std::size_t before = stand_in::counts_of(on.device).bytes_to_host;
     train::checkpoint to(1);
     replicas.save(to, optimizer);
-    found.saved_share = static_cast<double>(stand_in::counts_of(on.device).bytes_to_host - before) / (3 * 12 * 72 * sizeof(float));
+    found.saved_share = static_cast<double>(stand_in::counts_of(on.device).bytes_to_host - before) / (sizeof(float) * 3 * 12 * 72);
     co_return found;
 }
 
@@ -107,7 +107,7 @@ TEST_CASE("a step reads from the device once, however many parameters and bucket
     CHECK(found.scaled_waits <= found.plain_waits + 2);
     CHECK(found.saved_share < 0.45);
     if (sharded != sharding::parameters) return;
-    const std::size_t passes = 3 * 3, predicted = 2 * 3;  // of all ranks
+    const std::size_t ranks = 3, passes = 3 * ranks, predicted = 2 * ranks;  // of all ranks
     CHECK(fake_nccl::all_gathers() - gathers == (bucket_bytes == 1 ? passes * 24 - predicted : passes));
     CHECK(fake_nccl::reduce_scatters() - scatters == passes * (bucket_bytes == 1 ? 12 : 1));
 }

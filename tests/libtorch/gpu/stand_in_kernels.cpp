@@ -43,6 +43,7 @@ at::Tensor empty_strided(c10::IntArrayRef sizes, c10::IntArrayRef strides, std::
     return at::detail::empty_strided_generic(sizes, strides, allocator(), cuda_key, c10::dtype_or_default(type));
 }
 
+// NOLINTBEGIN(bugprone-return-const-ref-from-parameter): the signature is that of libtorch's operation
 const at::Tensor& resize_in_place(const at::Tensor& self, c10::IntArrayRef sizes, std::optional<at::MemoryFormat> /*format*/) {
     if (self.sizes() == sizes) return self;
     const c10::Storage& storage = self.storage();
@@ -58,6 +59,7 @@ const at::Tensor& resize_in_place(const at::Tensor& self, c10::IntArrayRef sizes
     self.unsafeGetTensorImpl()->set_sizes_contiguous(sizes);
     return self;
 }
+// NOLINTEND(bugprone-return-const-ref-from-parameter)
 
 at::Tensor& copy(at::Tensor& to, const at::Tensor& from, bool /*non_blocking*/) {
     if (to.numel() == 0) return to;
