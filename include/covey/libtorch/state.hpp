@@ -52,7 +52,8 @@ task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::Red
 /// @}
 
 /// Gives the default generators new seeds that follow from their present ones and from the rank, so that the ranks draw different dropout
-/// masks. It covers the CPU and the rank's GPUs, or all GPUs if it holds none. Call it after `manual_seed` and before `load_random`.
+/// masks. It covers the CPU and the rank's GPUs, or all GPUs if it holds none. Call it after `manual_seed` and before `load_random`,
+/// or after that if the checkpoint has equal seeds.
 void separate_random(const train::session& run);
 /// Adds the state of this process's default generator for a device. With the CPU, it also adds that of the GPU of `device_of`, or of the
 /// current GPU if the rank holds none. Every rank must call it.

@@ -41,7 +41,7 @@ COVEY_INLINE task<bool> warn_of_equal_seeds(train::session* run, c10::Device dev
         if (run->rank() == 0) {
             warn(c10::str("data_parallel: ranks ", first, " and ", rank,
                           " have the same random seed, so dropout would draw the same masks for different samples; "
-                          "call libtorch::separate_random(run) after seeding"));
+                          "call libtorch::separate_random(run) after seeding, or after load_random if the checkpoint has equal seeds"));
         }
         co_return true;
     }
