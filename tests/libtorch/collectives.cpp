@@ -144,7 +144,8 @@ struct routed_network : torch::nn::Module {
     }
 
     tensors weights, biases;
-    torch::nn::BatchNorm1d norm{torch::nn::BatchNormOptions(4).affine(false).track_running_stats(false)};
+    // With the default eps, it would amplify rounding errors beyond the tolerance after the narrowest layer.
+    torch::nn::BatchNorm1d norm{torch::nn::BatchNormOptions(4).eps(0.1).affine(false).track_running_stats(false)};
 };
 
 /// Rank 1 takes `odd_route` in the last step, if there is one. A route that begins with "e" is only evaluated.
