@@ -32,7 +32,8 @@ enum class precision : std::uint8_t {
 
 /// The options of `data_parallel`.
 struct data_parallel_options {
-    /// Gradients are reduced in buckets of about this size, each as soon as the backward pass has filled it.
+    /// Gradients are reduced in buckets of about this size, each as soon as the backward pass has filled it. With `shard_parameters`, up to
+    /// this many bytes of small parameters stay whole on every rank.
     std::size_t bucket_bytes = std::size_t{4} << 20;
     /// A 16-bit type halves the traffic of a float model, and rounds its gradients.
     precision gradients = precision::native;
@@ -46,6 +47,8 @@ struct data_parallel_options {
 };
 
 /// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.
+///
+/// If the model is on a GPU, that is the current device within each task and on the thread on which its caller continues.
 class data_parallel {
 public:
     /// Copies the parameters and buffers of rank 0 to the other ranks. The model must already be on its device. Without `group`, tensors
@@ -84,10 +87,13 @@ public:
 
     /// Adds the model and the optimizer to a checkpoint. Throws as `save_model` does for values that are not finite.
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
-    /// Restores both, from a checkpoint of any number of ranks.
+    /// Restores both, from a checkpoint of any number of ranks, as `load_model` and `load_optimizer` do.
     task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
-    /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks.
+    /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks. Sharded parameters
+    /// are copied to the CPU. All other tensors share the model's memory, on its device.
     task<tensor_map> state_dict();
+    /// Returns the same as copies on the CPU, sharded or not, which later steps do not change.
+    task<tensor_map> snapshot();
 
 private:
     class state;
