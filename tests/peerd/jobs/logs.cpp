@@ -142,8 +142,8 @@ TEST_CASE("faults of a machine are told from those of a job") {
     CHECK(find_disk_fault(files.path(), true).empty());
     CHECK(std::filesystem::is_empty(files.path()));
     CHECK_THAT(find_disk_fault(files.file("gone"), false), Contains("No such file"));
-    CHECK(names_host_fault("tar: x: Cannot write: No space left on device"));
-    CHECK_FALSE(names_host_fault("./app: Exec format error"));
+    CHECK(is_host_fault(std::system_error(ENOSPC, std::generic_category(), "cannot write")));
+    CHECK_FALSE(is_host_fault(std::runtime_error("./No space left on device: Exec format error")));
 }
 
 }  // namespace covey_test_job_logs
