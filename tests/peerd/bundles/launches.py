@@ -60,7 +60,13 @@ def start_replica(options):
 
 def start_process(options):
     command = Process(str(Path(PEERD).with_name("launch_command")), *options)
-    return command, lambda: (Path("stop").touch(), command.child.wait(240), command.output())[2]
+
+    def stop():
+        Path("stop").touch()
+        command.child.wait(240)
+        return command.output()
+
+    return command, stop
 
 
 def check(way, kind, start, options):

@@ -158,9 +158,9 @@ def drivers():
     compile_c("probe", '#include <dlfcn.h>\n#include <stdio.h>\nint main(int n, char** words) { void* library = dlopen(words[1], RTLD_NOW);\n'
               'return !library || printf("%d\\n", ((int (*)(void))dlsym(library, "version"))()) < 0; }', "-ldl")
     start(f"LD_LIBRARY_PATH={os.getcwd()}/host")
-    for root, branch in (("new", "580\n"), ("old", "535\n")):
+    for root, expected in (("new", "580\n"), ("old", "535\n")):
         make_root(root, "./probe")
-        assert submit("--image", root, "probe", "libcuda.so.1")[0] == branch
+        assert submit("--image", root, "probe", "libcuda.so.1")[0] == expected
     assert submit("--image", "new", "probe", "libEGL_nvidia.so.0")[0] == "535\n"
 
 

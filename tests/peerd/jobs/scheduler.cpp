@@ -332,7 +332,7 @@ TEST_CASE_METHOD(scene, "ranks avoid older daemons, and those with GPUs share a 
 
 TEST_CASE_METHOD(scene, "each host gets exactly the ranks that --ranks-per-host names, or the job waits") {
     for (host_report& host : hosts) host.labels[ranks_label] = "yes";
-    settings.ranks = {2, 4};
+    settings.ranks = {2, 2};
     settings.ranks_per_host = 1;
     submit("a", 2, 1);
     CHECK((jobs["a"].spec.peers == 2 && jobs["a"].shares.size() == 2));

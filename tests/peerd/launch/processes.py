@@ -187,7 +187,7 @@ def options():
 
     def outcome(launcher, arguments, variables):
         result = run(launcher, *arguments.split(), **variables)
-        return result.returncode, sorted(re.sub(r"run-\w+|/proc/\d+/fd/\d+|_FD=\d+|process \d+", "", result.stdout).splitlines())
+        return result.returncode, sorted(re.sub(r"run-\w+|/proc/\d+/fd/\d+|_FD=\d+|process \d+|covey-tmp-\d+/\w+", "", result.stdout).splitlines())
 
     lines = {"env": 0, "-n3 env": 0, "--peers=2 --threads 3 -- env": 0, "--isolate env": 0, "--isolate=false -n 1 env": 0,
              "--key-file=a --ready-limit 1m --max-restarts 0 env": 0, "echo -n 3 --help --": 0, f"-n 3 {HELLO}": 0, "false": 1,

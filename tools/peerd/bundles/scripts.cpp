@@ -42,8 +42,7 @@ std::size_t index_of_script(const std::vector<std::string>& argv, bool is_python
 /// Returns the interpreter that a #! line names, also through env, or an empty text.
 std::string interpreter_of_script(const std::string& path) {
     const std::string line = first_line_of_program(path);
-    if (!line.starts_with("#!")) return "";
-    if (line.ends_with('\r')) throw start_failure{path + " has CRLF line ends; convert them to LF", 126};
+    if (!line.starts_with("#!") || line.ends_with('\r')) return "";  // its start explains CRLF
     std::istringstream words(line.substr(2));
     for (std::string word; words >> word;) {
         if (!word.ends_with("/env") && word[0] != '-' && word.find('=') == word.npos) return word;
@@ -119,6 +118,8 @@ private:
     }
 
     void use_executable(const std::string& path) {
+        if (const std::string line = first_line_of_program(path); m_job.has_ranks && line.starts_with("#!") && line.ends_with('\r'))
+            throw start_failure{path + " has CRLF line ends; convert them to LF", 126};
         const std::string interpreter = interpreter_of_script(path);
         if (interpreter.empty()) return warn_of_inner_python();
         if (m_job.has_ranks) {

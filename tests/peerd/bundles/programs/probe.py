@@ -49,6 +49,6 @@ signal.signal(signal.SIGTERM, on_sigterm)
 print(f"report {json.dumps(report)}\n", end="")
 sys.stderr.write("\r10%\r50%")
 if "PORT" in os.environ:
-    http.server.SimpleHTTPRequestHandler.log_message = lambda *_, **__: None  # type: ignore[method-assign]
-    http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
+    quiet = type("Quiet", (http.server.SimpleHTTPRequestHandler,), {"log_message": lambda *_: None})
+    http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), quiet).serve_forever()
 time.sleep(240)
