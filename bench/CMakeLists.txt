@@ -116,6 +116,7 @@ if(TARGET peerd AND TARGET serve_echo)
   add_custom_target(jobs_bench ALL
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/jobs.py $<TARGET_FILE_DIR:peerd>/bench_jobs
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/models.py $<TARGET_FILE_DIR:peerd>/bench_models
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/volumes.py $<TARGET_FILE_DIR:peerd>/bench_volumes
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/relay.py $<TARGET_FILE_DIR:peerd>/bench_relay)
   add_dependencies(jobs_bench peerd serve_echo)
   get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)

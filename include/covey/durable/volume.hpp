@@ -22,7 +22,7 @@ class mount_state;
 /// Operations throw storage::storage_error. Files must not be written while commit() or reload() runs.
 class volume {
 public:
-    /// Downloads the latest version into a new folder. A volume that has no commit is empty.
+    /// Downloads the latest version into a new folder. A volume that has no commit is empty. "NAME@3" downloads that version.
     static task<volume> mount(std::string_view name, const volume_options& options = {});
 
     /// Returns the absolute path of the folder.
@@ -31,7 +31,7 @@ public:
     std::string path(std::string_view relative) const;
 
     /// Publishes the files that were added, changed or removed here, atomically, and returns the latest version. Concurrent commits are
-    /// merged by file, and the later one wins. Throws errc::bad_argument if the folder has a symbolic link or a special file, and
+    /// merged by file, and the later one wins. Throws errc::bad_argument if the folder has a special or unreadable file, and
     /// `fenced` if a later start of this job has committed.
     task<std::uint64_t> commit() const;
     /// Applies the commits of others to the folder, and returns the latest version. Files with uncommitted changes stay as they are.

@@ -9,7 +9,7 @@ from app_clients import Load, addresses, deploy, settled
 from harness import PEERD, Process, peerd, run_case, until
 
 OLD = os.path.abspath(sys.argv[1])
-HAS_RANKS = "--ranks" in peerd("submit", "--help", program=OLD)  # and replicas
+HAS_RANKS = "--ranks" in peerd("submit", "--help", program=OLD)  # and replicas and volumes
 
 
 def start(program, name, *options):
@@ -39,6 +39,11 @@ def use_everything(program, daemon, target):
     script = Path(f"script-{daemon.address}.py")
     script.write_text("print('a script')")
     assert run("submit", "--where", f"name={target}", "--files", str(script), "python3", str(script)) == "a script\n"
+    if HAS_RANKS:
+        run("volume", "put", "shared", str(script))
+        for host in "abc":
+            run("submit", "--where", f"name={host}", "--volume", "shared=v", "sh", "-ec", f"cat v/{script}; mkdir -p v/d; echo >> v/d/{host}")
+        assert {"d/a", "d/b", "d/c"} <= set(peerd("volume", "list", "shared", program=OLD).split())
     job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 600").strip()
     until(lambda: run("logs", job), lambda text: "started" in text)
     assert job in run("top")
@@ -84,7 +89,7 @@ def upgrade():
         raise AssertionError("no new daemon became the leader")
     use_everything(OLD, old, "c")
     use_everything(PEERD, upgraded, "c")
-    assert len(json.loads(peerd("ps", "--all", "--json"))) == 13
+    assert len(json.loads(peerd("ps", "--all", "--json"))) == (25 if HAS_RANKS else 13)
 
 
 def upgrade_app():

@@ -151,9 +151,12 @@ def jobs():
     shell("printf new > 'some/data/same size'; printf 1 > some/data/f; exit 7", *volume, code=7)
     assert fetch("v") == {"same size": b"new", "f": b"1"}
     shell("rm -r some/data; mkdir -p some/data/f; printf 2 > some/data/f/g", *volume)
-    assert "removed or replaced" in shell("rm -r some", *volume, code=1)
-    for target in ("f", "missing", "latest", os.path.abspath("key")):
-        assert "latest is a link" in shell(f"cd some/data; printf 3 > h; ln -s '{target}' latest", *volume, code=1)
+    assert "removed or replaced" in shell("rm -r some; exit 3", *volume, code=3)
+    shell(f"rm -r some; mkdir some; ln -s '{os.getcwd()}' some/data", *volume)
+    for target in (os.path.abspath("key"), "f", "missing", "latest"):
+        shell(f"cd some/data; printf 3 > h; ln -sfn '{target}' latest", *volume)
+        assert [each["target"] for each in listing("volume", "list", "v", "latest")] == [target]
+    peerd("volume", "delete", "v", "latest")
     assert fetch("v") == {"f/g": b"2", "h": b"3"}
     # The layout of a Hugging Face cache, while the job runs and after its end.
     links = "cd cache; mkdir blobs snapshot; printf 1 > blobs/a; printf 2 > blobs/b; ln -s ../blobs/a snapshot/model; "
@@ -164,7 +167,7 @@ def jobs():
     Path("relink").touch()
     peerd("wait", "links")
     assert fetch("cache") == {"blobs/a": b"1", "blobs/b": b"2", "snapshot/model": b"2"}
-    for bad in ("v", "v=", "=x", "v=.", "v=/", "v=../x", "v=/proc/x", "v=x:ro", "w=some", "v=again"):
+    for bad in ("v", "v=", "=x", "v=.", "v=/", "v=../x", "v=/proc/x", "v=x:rw", "w=some", "v=again"):
         shell("true", *volume, "--volume", bad, code=2)
     write_tree("project", {"some/data/own": b""})
     assert "has files there" in shell("true", *volume, "--working-dir", "project", code=1)
@@ -250,20 +253,22 @@ def default_storage():
     os.environ["COVEY_ADDRESS"] = daemons["b"].address
     on_worker = ["--volume", "v=v", "--where", "node=w"]
     assert shell("cat v/f", *on_worker).strip() == "weights"
-    # The second start needs nothing but the cache, and a damaged cache is filled again.
+    # The second start needs nothing but the cache, and one that an earlier boot has left damaged is filled again.
     chunk = next(Path("a/storage/volumes/v/chunks").iterdir())
     chunk.rename("hidden")
     assert shell("cat v/f", *on_worker).strip() == "weights"
     Path("hidden").rename(chunk)
-    Path("w/volume-cache", chunk.name).write_bytes(b"torn")
+    [tree] = Path("w/volume-cache").glob("*/*")
+    (tree / "files/v/f").write_bytes(b"torn!!!")
+    (tree / "ready").write_text("earlier 1 7\nv")
+    tree.rename(tree.with_name("earlier"))
     shell("cp v/f new/g", *on_worker, "--volume", "new=new")
     worker.stop()
     shutil.rmtree("w")
     assert fetch("new") == {"g": b"weights"}
 
     # The workers on other daemons count too.
-    script = f"printf 1 > v/$COVEY_NAME; [ $COVEY_ROLE = main ] || ln -s x v/link; exec '{JOB}'"
-    assert "link is a link" in shell(script, "-n", "2", "--volume", "spread=v", code=1).split("failed: ")[-1]
+    shell(f"printf 1 > v/$COVEY_NAME; exec '{JOB}'", "-n", "2", "--volume", "spread=v")
     assert len(fetch("spread")) == 2
 
     daemons["a"].stop()
@@ -336,15 +341,19 @@ def start_s3():
     return {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
 
 
-def s3():
-    """Only the daemon has credentials."""
+def use_s3():
+    """Returns a storage on a new server, for which it sets the variables."""
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         del os.environ[name]
     os.environ.update(AWS_EC2_METADATA_DISABLED="true", HOME=os.getcwd(), no_proxy="127.0.0.1")
-    settings = start_s3()
-    os.environ.update(settings)
-    start("a", "--storage", "s3://bucket/covey")
-    for name in settings:
+    os.environ.update(start_s3())
+    return "s3://bucket/covey"
+
+
+def s3():
+    """Only the daemon has credentials."""
+    start("a", "--storage", use_s3())
+    for name in ("AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         del os.environ[name]
     round_trip(30, (8 << 20) + 1)
     check_journals()

@@ -3,6 +3,8 @@
 #include <peerd/bundles/image.hpp>
 #include <peerd/bundles/libraries.hpp>
 
+#include <covey/util/text.hpp>
+
 #include <algorithm>
 #include <cerrno>
 #include <cstdlib>
@@ -128,7 +130,10 @@ void workspace::fill(program_store& store, const bundle_manifest& manifest) {
         std::string& blob = blobs[each.blob];
         if (blob.empty()) blob = require_blob(store, each.blob);
         copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
+        m_shipped.push_back(std::hash<std::string>()(each.path));
     }
+    std::sort(m_shipped.begin(), m_shipped.end());
+    m_filled = fs::file_time_type::clock::now();
     if (!manifest.files.empty()) m_directory = folder_as_seen() + "/work";
 }
 
@@ -175,7 +180,7 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
         throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
     fs::create_directories(folder);
     if (!is_absolute) {
-        m_directory = folder_as_seen() + "/work";
+        keep(store, path);
         return folder;
     }
     const bool has_parent = check_mount_point(has_base() ? m_image->root : "", path);
@@ -189,6 +194,36 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
     }
     m_mounts[path] = {mount_kind::writable, folder};
     return folder;
+}
+
+void workspace::keep(program_store& store, const std::string& path) {
+    if (!m_folder) m_folder.emplace(store.workspaces());
+    fs::create_directories(m_folder->path() + "/work");
+    m_directory = folder_as_seen() + "/work";
+    m_kept.insert(path);
+}
+
+std::string workspace::name_new_files() const {
+    constexpr std::size_t max_named = 5, max_examined = 20'000;
+    if (!m_folder || m_kept.contains(".")) return {};
+    const std::string root = m_folder->path() + "/work/";
+    std::set<std::string> found;
+    std::size_t examined = 0;
+    std::error_code failure, unknown;
+    for (fs::recursive_directory_iterator at(root, fs::directory_options::skip_permission_denied, failure), end;
+         at != end && ++examined < max_examined; at.increment(failure)) {
+        const std::string name = at->path().string().substr(root.size());
+        if (m_kept.contains(name) || at->path().filename() == "__pycache__") {
+            at.disable_recursion_pending();
+        } else if (fs::is_regular_file(at->symlink_status(unknown))) {
+            const bool is_shipped = std::binary_search(m_shipped.begin(), m_shipped.end(), std::hash<std::string>()(name));
+            if (!is_shipped || at->last_write_time(unknown) > m_filled) found.insert(name);
+        }
+    }
+    std::string text;
+    std::size_t named = 0;
+    for (auto each = found.begin(); each != found.end() && named < max_named; ++each) text += (named++ == 0 ? "" : ", ") + *each;
+    return covey::util::printable(text) + (found.size() > named ? " and " + std::to_string(found.size() - named) + " more files" : "");
 }
 
 /// Mounts in an image the host's files that the launcher names in variables.

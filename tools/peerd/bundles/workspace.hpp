@@ -4,8 +4,10 @@
 #include <peerd/bundles/bundle.hpp>
 #include <peerd/launch/process.hpp>
 
+#include <filesystem>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -34,6 +36,13 @@ public:
     /// on one thread. Blocks. Throws std::runtime_error.
     std::string add_folder(program_store& store, const std::string& path);
 
+    /// Makes the processes start in the private working directory, where somebody takes care of `path`. Call it as `add_folder`.
+    void keep(program_store& store, const std::string& path);
+    /// Returns the folder, once either of those has been called.
+    const std::string& path() const { return m_folder.value().path(); }
+    /// Returns a short list of the other files that are new or changed in the working directory, or an empty text. Blocks.
+    std::string name_new_files() const;
+
     /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files.
     void apply(program& what) const;
     /// Returns true if the processes see an image's files in place of the host's.
@@ -55,6 +64,9 @@ private:
     std::shared_ptr<const launching::image_facts> m_image;
     std::shared_ptr<const void> m_image_hold;
     bool m_is_local = false;
+    std::set<std::string> m_kept;
+    std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths
+    std::filesystem::file_time_type m_filled;
 };
 
 }  // namespace peerd

@@ -360,6 +360,7 @@ void add_deploy_command(command_line& line) {
     add_secret_option(command, options.build.secrets);
     command.get_option("--secret")->check(check_by(check_app_variable));
     add_volume_options(command, options.job.spec.settings);
+    options.job.keeps_volume_versions = true;
     add_bundle_options(command, options.job.bundle);
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }

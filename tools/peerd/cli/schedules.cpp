@@ -128,6 +128,7 @@ void add_schedules(command_line& line) {
         ->check(CLI::IsMember(overlap_policy_names))
         ->capture_default_str();
     add_submit_options(add, added.job);
+    add_output_option(add, added.job.spec.settings);
 
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the schedules", run_schedule_list);
     add_mesh_options(list, listed, "a JSON array");

@@ -40,11 +40,11 @@ std::vector<storage_site> storage_client::sites() {
     return all;
 }
 
-std::shared_ptr<remote_storage> storage_client::backend(const storage_site& site) {
-    if (!peer_of_daemon(self().mesh_members(), site.daemon)) {
-        if (const covey::peer_id peer = peer_of_daemon(m_looking.view().members, site.daemon)) m_looking.wait_for(peer);
+std::shared_ptr<remote_storage> reach_storage(observer& looking, const storage_site& site) {
+    if (!peer_of_daemon(looking.self().mesh_members(), site.daemon)) {
+        if (const covey::peer_id peer = peer_of_daemon(looking.view().members, site.daemon)) looking.wait_for(peer);
     }
-    return std::make_shared<remote_storage>(self(), site.daemon, site.name);
+    return std::make_shared<remote_storage>(looking.self(), site.daemon, site.name);
 }
 
 covey::storage::store storage_client::open(const storage_site& site, const std::string& folder) {

@@ -16,9 +16,13 @@ struct storage_options {
     std::string name;    ///< of a volume or a job
     std::string item;    ///< a path, step or queue in it
     std::string local;   ///< a file or folder on this machine
+    unsigned count = 0;  ///< of versions
     bool overwrites = false;
     bool forgets = false;
 };
+
+/// Waits for the link to the site's daemon.
+std::shared_ptr<remote_storage> reach_storage(observer& looking, const storage_site& site);
 
 class storage_client {
 public:
@@ -33,7 +37,7 @@ public:
 
     /// Returns a daemon for each storage, or the one of --daemon. Warns of those that do not answer.
     std::vector<storage_site> sites();
-    std::shared_ptr<remote_storage> backend(const storage_site& site);
+    std::shared_ptr<remote_storage> backend(const storage_site& site) { return reach_storage(m_looking, site); }
     covey::storage::store open(const storage_site& site, const std::string& folder);
 
 private:

@@ -131,7 +131,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     job_outline outline{spec.environment, has_ranks(spec)};
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
     const bundle files = collect_command_line(spec.argv, options.bundle, outline);
-    prepare_volumes(looking, spec.settings);
+    prepare_volumes(looking, spec.settings, options.keeps_volume_versions);
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
@@ -230,6 +230,7 @@ void add_submit(command_line& line) {
     submit.add_flag("--resume", job.resumes, "If the job has ended without success, run it again with this program and options")
         ->needs("--id");
     add_submit_options(submit, job.job);
+    add_output_option(submit, job.job.spec.settings);
     add_json_option(submit, job.job.mesh.json, "one object per line");
 
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);

@@ -20,6 +20,7 @@ struct submit_options {
     std::vector<std::string> secrets;
     bundle_options bundle;
     std::uint32_t max_peers = 0;  ///< 0: the job does not grow
+    bool keeps_volume_versions = false;
 };
 
 /// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.
@@ -34,8 +35,10 @@ void check_ranks_per_host_option(rank_range range, std::uint64_t per_host);
 void add_secret_option(CLI::App& command, std::vector<std::string>& names);
 /// Adds --volume and --commit-every.
 void add_volume_options(CLI::App& command, job_settings& settings);
-/// Says which of the volumes are new. Throws if one is out of reach, or a daemon is too old for them.
-void prepare_volumes(observer& looking, const job_settings& settings);
+void add_output_option(CLI::App& command, job_settings& settings);
+/// Resolves the names of versions, and says which volumes are new. `keeps_versions`: the others get their latest. Throws if one is out of
+/// reach, or a daemon is too old for them.
+void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versions);
 /// Returns nothing, after printing the reason, if the command line names no program.
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command);
 

@@ -18,6 +18,7 @@
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/detail/node_types.hpp>
 #include <covey/sched/machine.hpp>
@@ -303,6 +304,7 @@ int run_up(const up_options& options) {
     set_drain_timeout(options.drain_timeout_s);
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
+    if (has_state) config.add_label(std::string(volume_format_label) + "=3");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;

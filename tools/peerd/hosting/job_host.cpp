@@ -1,6 +1,7 @@
 #include <peerd/hosting/job_host.hpp>
 
 #include <peerd/bundles/libraries.hpp>
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
@@ -363,6 +364,7 @@ void job_host::heed_wish(hosted_job& job) {
 void job_host::read_output(hosted_job& job, hosted_job::peer_process& of) {
     for (const bool is_error : {false, true}) {
         of.lifecycle.process().read_output(is_error, [&](std::string_view bytes) {
+            if (is_error) of.has_open_error_line = !bytes.ends_with('\n');
             if (is_error) of.first_errors += bytes.substr(0, first_error_bytes_max - of.first_errors.size());
             job.add({is_error ? happening::what::error_output : happening::what::output, of.number, 0, std::string(bytes)});
         });
@@ -416,6 +418,17 @@ void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
     job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
 }
 
+/// The log ends with the main peer. A replica's folder may be used again.
+void job_host::name_discarded_files(hosted_job& job, const hosted_job::peer_process& ended) {
+    const auto is_left = [&ended](std::uint32_t number) { return number != ended.number; };
+    const bool is_last = job.m_launch.has_main ? ended.number == 0 : std::ranges::none_of(job.describe().here, is_left);
+    const std::string names = is_last && !job.id().starts_with("app:") ? job.m_launch.folder->name_new_files() : "";
+    if (names.empty()) return;
+    job.add({happening::what::error_output, ended.number, 0,
+             std::string(ended.has_open_error_line ? "\n" : "") + "peerd: warning: the working directory is discarded, with " + names +
+                 "; `peerd submit` keeps files with --output PATH or --volume\n"});
+}
+
 bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
     const bool has_just_ended = peer.lifecycle.process().update();
     // What it says before its end stands before that.
@@ -432,6 +445,7 @@ bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
     }
     if (!peer.lifecycle.has_ended()) return true;
     if (peer.lifecycle.process().has_timed_out()) count_killed(1);
+    name_discarded_files(job, peer);
     if (job.m_is_evicted && job.m_launch.runs_ranks) {
         job.add({happening::what::ended, peer.number, happening::lost_status, "its peerd has shut down"});
     } else {

@@ -63,6 +63,8 @@ struct launch_options {
     resource_limits limits;
     /// The fencing token of a submitted job's start.
     std::uint64_t token = 0;
+    /// Adds a line to a submitted job's log, until the processes start. Only one thread at a time may call it. Blocks.
+    std::function<void(const std::string&)> log;
     /// For the job_runner; may be null.
     std::shared_ptr<job_companion> companion;
 };
@@ -110,6 +112,7 @@ private:
         supervisor lifecycle;
         std::string first_errors = {};  // for the loader's message
         std::string why_ended = {};
+        bool has_open_error_line = false;
     };
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
@@ -206,6 +209,7 @@ private:
     static void read_output(hosted_job& job, hosted_job::peer_process& of);
     void on_peer_end(hosted_job& job, hosted_job::peer_process& peer);
     void reap(hosted_job& job);
+    static void name_discarded_files(hosted_job& job, const hosted_job::peer_process& ended);
     /// Returns true if the peer runs, or will run again.
     bool supervise(hosted_job& job, hosted_job::peer_process& peer);
     /// Kills the process that is furthest above its reservation.

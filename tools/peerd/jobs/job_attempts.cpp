@@ -117,12 +117,19 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     if (what.kind == happening::what::failed) log.finish(false);
 }
 
+/// Blocks.
+void job_runner::append_own_line(attempt& each, const std::string& line) const try {
+    log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
+} catch (const std::exception&) {
+    // The job does not depend on its log.
+}
+
 covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
-    const auto append = [&] { log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)}); };
+    const auto append = [&] { append_own_line(each, line); };
     try {
         co_await covey::blocking(append);
     } catch (const std::exception&) {
-        // The job does not depend on its log.
+        // The daemon is closing.
     }
 }
 
@@ -158,7 +165,9 @@ covey::task<void> job_runner::launch(attempt& each) {
     const auto grant = [needs = spec.needs, share = each.assignment.share, is_rank = options.runs_ranks](
                            program& process, std::uint32_t number) { grant_resources(process, needs, share, number, is_rank); };
     if (each.policy.is_scheduled) options.adjustments.emplace_back(grant);
+    options.log = [this, &each](const std::string& line) { append_own_line(each, line); };
     co_await m_setup.prepare(spec, order, options);
+    options.log = nullptr;
     if (const auto& left = spec.settings.history.left_storage; left && each.has_main()) {
         std::string warning = "warning: the last start used the default storage of daemon " + *left + ". Unless " + m_setup.identity.name +
                               " now has that folder, its durable steps will RUN AGAIN; give all daemons the same --storage";

@@ -89,6 +89,7 @@ private:
     void log_for_companion(attempt& each) const;
     job_log_writer& log_of(attempt& each) const;
     void write_to_log(attempt& each, happening& what) const;
+    void append_own_line(attempt& each, const std::string& line) const;
     covey::task<void> add_to_log(attempt& each, std::string line);
     covey::task<void> save_log(attempt& each);
 

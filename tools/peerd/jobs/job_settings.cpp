@@ -17,6 +17,10 @@ void for_each_setting(Settings& all, Visitor&& visit) {
     visit("stop_grace", all.stop_grace_s);
     visit("commit_every", all.commit_every_s);
     visit("volume/", all.volumes);
+    visit("volume-read-only/", all.read_only_volumes);
+    visit("volume-version/", all.volume_versions);
+    visit("volume-since/", all.own_writes_since);
+    visit("output/", all.outputs);
     visit("secrets", all.secrets);
     visit("schedule/setbacks", all.setbacks);
     visit("app/version", all.replica.version);

@@ -81,6 +81,9 @@ struct job_settings {
     setting ranks_per_host, max_peers, time_limit_s, stop_grace_s;
     setting commit_every_s;                      ///< 0: only at the end
     std::map<std::string, std::string> volumes;  ///< their names, by normalized path
+    /// By the same paths; see volume_mount.
+    std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since;
+    std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;
     setting setbacks;  ///< how often its schedule has followed a clock that was set back
     replica_settings replica;

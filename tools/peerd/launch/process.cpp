@@ -13,6 +13,7 @@
 #include <system_error>
 
 #include <fcntl.h>
+#include <sched.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -86,6 +87,8 @@ void become(const program& what, const launch& how, char* const* argv, char* con
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
     if (!prepare()) return;
+    if (what.within && what.within->user && setns(what.within->user.get(), CLONE_NEWUSER) != 0) return;
+    if (what.within && setns(what.within->mounts.get(), CLONE_NEWNS) != 0) return;
     setrlimit(RLIMIT_NOFILE, &files);
     if (!how.directory.empty() && chdir(how.directory.c_str()) != 0) {
         constexpr char message[] = "peerd: cannot enter the working directory\n";
@@ -138,6 +141,8 @@ launch launch_of(const program& what) {
     launch made = launching::derive_launch(what, launching::inspect_host());
     launching::create_files(made);
     if (what.wrap != nullptr) what.wrap(made);
+    // Entering a mount namespace leads to its root.
+    if (what.within && made.directory.empty()) made.directory = covey::detail::images::absolute_path(".");
     return made;
 }
 

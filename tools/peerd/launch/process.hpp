@@ -37,6 +37,13 @@ enum class secret : bool {
 /// A file in memory that only this user can read, and that children read as /proc/self/fd/N: nothing of it is left on a disk. Throws std::system_error.
 descriptor secret_file(const std::string& text, secret whose);
 
+/// Descriptors that keep a mount namespace alive.
+struct mount_namespace {
+    descriptor user;  ///< the user namespace that owns it; none for the launcher's own
+    descriptor mounts;
+    descriptor top;  ///< a folder in it
+};
+
 /// What to start, and how it is supervised.
 struct program : launching::launch_request {
     /// Needed with an image or mounts: turns the launch into that of its wrapper, which ignores SIGTERM and SIGINT so that it outlives
@@ -51,6 +58,7 @@ struct program : launching::launch_request {
     int launcher_fd = -1;                             ///< the same for its end of the launcher socket
     bool reports_address = false;                     ///< it gets COVEY_READY_FD, for process_group::read_address
     bool is_preferred_oom_victim = false;             ///< without memory, the kernel kills it rather than this process
+    std::shared_ptr<const mount_namespace> within;    ///< may be null
     std::shared_ptr<control_group> cgroup;            ///< for it alone; may be null
 };
 

@@ -1,49 +1,58 @@
 // Finds what a program has changed in a folder, also while it runs.
 #pragma once
 
-#include <peerd/storage/transfer.hpp>
+#include <peerd/storage/open_files.hpp>
 
-#include <array>
 #include <set>
 
 namespace peerd {
 
-/// Not thread-safe. Its functions block, and throw std::system_error. A link to a file in the folder counts as a copy of that file, and
-/// no other link is followed.
+/// Not thread-safe. Its functions block, follow no link, and throw std::runtime_error.
 class folder_tracker {
 public:
-    /// Size, modification time, change time and inode. All 0: the file must be read again.
-    using stamp = std::array<std::int64_t, 4>;
-    using stamps = std::map<std::string, stamp>;
+    struct place {
+        int top = -1;                                     ///< a folder that the program cannot replace, as the program sees it
+        std::string path;                                 ///< below that
+        std::string upper{};                              ///< if it is in an overlay: where that keeps the writes below `top`
+        std::function<bool(const std::string&)> wants{};  ///< as for list_folder
+    };
+    using base_finder = std::function<const volumes::file_entry*(const std::string&)>;
 
     struct changes {
-        local_files written;
-        stamps present;           ///< all files that the volume should have afterwards
-        local_files links;        ///< those of them that are links, with the files that they lead to
-        std::string unsupported;  ///< the path of something that a volume cannot hold
+        volumes::local_changes local;
+        volumes::file_stamps stamps;                 ///< of those that are no removals
+        std::vector<covey::util::descriptor> files;  ///< through which sources are read
+        std::map<std::string, std::string> notes;    ///< what is not committed, and why
     };
 
-    /// Takes the present files as unchanged.
-    explicit folder_tracker(std::string folder);
+    /// `base_of` is as for volume_upload.
+    folder_tracker(place where, base_finder base_of) : m_place(std::move(where)), m_base_of(std::move(base_of)) {}
+
+    /// Takes the present files as unchanged. @{
+    void begin_with_copy();
+    void begin_with_layer(const volumes::file_set& layer);
+    /// @}
 
     /// For a folder that nobody writes any more.
     changes final_changes() const;
     /// Copies the changed files into `staging` until the copies match the folder at one moment. A file that is open for writing counts as
-    /// unchanged. If the folder never rests, each file is still whole, and none counts as removed.
+    /// unchanged, unless it is only appended to. If the folder never rests, each file is still whole, and none counts as removed.
     changes snapshot(const std::string& staging);
     /// Call it once they are committed.
-    void accept(changes& committed) { m_known = std::move(committed.present); }
+    void accept(const changes& committed);
 
 private:
     struct capture;
-    bool list(const std::string& prefix, changes& found) const;
-    bool add_link(const std::string& path, changes& found) const;
-    std::string source_of(const std::string& path, const changes& found) const;
-    bool capture_changed(const changes& listed, const std::string& staging, capture& taken) const;
+    covey::util::descriptor open_root() const;
+    volumes::folder_listing list(int root) const;
+    bool capture_changed(int root, const volumes::folder_listing& listed, capture& taken) const;
+    std::vector<std::string> find_gone(const volumes::folder_listing& listed, const changes& taken) const;
+    void capture_open(int root, capture& taken);
 
-    std::string m_folder;
-    stamps m_known;
-    std::set<std::string> m_open;  // at the last snapshot
+    const place m_place;
+    const base_finder m_base_of;
+    volumes::file_stamps m_known;
+    std::map<std::string, open_file_watch> m_open;  // at the last snapshot
 };
 
 }  // namespace peerd

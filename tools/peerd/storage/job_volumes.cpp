@@ -5,9 +5,8 @@
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/storage/journals.hpp>
-#include <peerd/storage/mounted_volume.hpp>
 #include <peerd/storage/volume_catalog.hpp>
-#include <peerd/storage/volume_mounts.hpp>
+#include <peerd/storage/volume_sharing.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -66,21 +65,26 @@ public:
     }
 
     covey::task<void> mount(const job_spec& spec, launch_options& launch) {
+        m_early_log = launch.log;
         const std::vector<volume_mount> mounts = volume_mounts(spec.settings);
         std::vector<std::string> folders;
         const std::function<void()> make = [&] {
-            m_workspace = std::make_shared<workspace>(m_owner.m_host.programs(), spec.program);
-            for (const volume_mount& each : mounts) folders.push_back(m_workspace->add_folder(m_owner.m_host.programs(), each.path));
+            program_store& programs = m_owner.m_host.programs();
+            m_workspace = std::make_shared<workspace>(programs, spec.program);
+            for (const volume_mount& each : mounts) folders.push_back(m_workspace->add_folder(programs, each.path));
+            for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         };
         co_await covey::blocking(make);
-        for (std::size_t i = 0; i < mounts.size(); ++i) {
-            const std::string& name = mounts[i].name;
-            const storage_site site = co_await locate_patiently(name);
-            m_volumes.emplace_back(name, volume_store(storage_at(site).sub(volume_folder(name)), journal_name(spec), m_result->token));
-            m_result->volumes.push_back(name);
-            co_await m_volumes.back().download(folders[i], m_leads && !spec.settings.history.daemons.empty());
+        for (const volume_mount& each : mounts) {
+            co_await add_volume(m_volumes, each, spec);
+            co_await m_volumes.back().fetch(&m_owner.m_cache, owner_of_volumes(spec), m_leads && !spec.settings.history.daemons.empty());
         }
+        const mounted_volume::logger to_log = [this](const std::string& line) { log(line); };
+        m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), to_log);
+        if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
+        if (m_placed.mounts) launch.adjustments.emplace_back([within = m_placed.mounts](program& p, std::uint32_t) { p.within = within; });
         launch.folder = m_workspace;
+        m_early_log = nullptr;
     }
 
     void start(const std::shared_ptr<hosted_job>& processes) override {
@@ -120,16 +124,50 @@ public:
     }
 
 private:
-    covey::storage::store storage_at(const storage_site& site) const {
+    covey::task<void> add_volume(std::list<mounted_volume>& to, const volume_mount& how, const job_spec& spec) {
+        const storage_site site = co_await locate_patiently(how.name);
         const record_store& records = m_owner.m_jobs.records();
-        if (site.daemon != records.id())
-            return covey::storage::store(
-                m_owner.m_cache.in_front_of(std::make_shared<remote_storage>(records.self(), site.daemon, site.name)));
-        own_storage& own = m_owner.m_storage;
-        return covey::storage::store(own.given().empty() ? own.backend() : m_owner.m_cache.in_front_of(own.backend()));
+        const covey::storage::store storage(site.daemon != records.id()
+                                                ? std::make_shared<remote_storage>(records.self(), site.daemon, site.name)
+                                                : m_owner.m_storage.backend());
+        const std::string owner = owner_of_volumes(spec);
+        volumes::volume_store store(storage.sub(volume_folder(how.name)), {journal_name(spec), m_result->token, how.version ? owner : "",
+                                                                           is_replica_id(spec.id) ? owner : "job " + spec.id});
+        store.prefer_first_format(find_daemon_of_first_format(records.daemons()).has_value());
+        to.emplace_back(how, std::move(store), [this](const std::string& line) { log(line); });
+        m_result->volumes.push_back(how.name);
+    }
+
+    /// The outputs are a volume on the working directory that starts empty, and is committed once.
+    covey::task<void> add_outputs(const job_spec& spec) {
+        const volume_mount how{output_volume_of(spec.id), "."};
+        co_await add_volume(m_outputs, how, spec);
+        m_output_paths = spec.settings.outputs;
+        const auto wants = [this, mounted = spec.settings.volumes](const std::string& path) {
+            return !mounted.contains(path) && std::ranges::any_of(m_output_paths, [&path](const auto& each) {
+                return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");
+            });
+        };
+        m_outputs.back().track({m_placed.top_as_seen(), "work", "", wants}, m_workspace->has_base() ? "" : m_workspace->path() + "/work");
+    }
+
+    /// Returns why that has failed, or an empty text.
+    covey::task<std::string> commit_outputs() {
+        if (m_outputs.empty()) co_return std::string();
+        mounted_volume& outputs = m_outputs.back();
+        const std::string failure = co_await outputs.commit(nullptr);
+        if (!failure.empty()) log(failure);
+        if (!failure.empty()) co_return failure;
+        for (const auto& each : m_output_paths) {
+            if (m_leads && each.first != "." && !outputs.committed().contains(each.first))
+                log("warning: --output " + each.first + " is not in the working directory, outside its volumes");
+        }
+        if (!outputs.committed().empty()) log("the output is kept; fetch it with: peerd volume get " + outputs.how().name);
+        co_return std::string();
     }
 
     void log(std::string line) {
+        if (m_early_log) return m_early_log(line);
         {
             const std::lock_guard lock(m_lines_mutex);
             m_lines.push_back(std::move(line));
@@ -149,10 +187,16 @@ private:
                 first_failure = "what the ranks wrote since their last joint commit is discarded: " + obstacle;
                 self->log(first_failure);
             }
+            const std::string output_failure = co_await self->commit_outputs();
+            if (first_failure.empty()) first_failure = output_failure;
             if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
             const auto alone = co_await self->m_committing.lock();
-            self->m_volumes.clear();
-            const std::function<void()> clean = [&self] { self->m_workspace.reset(); };
+            const std::function<void()> clean = [&self] {
+                self->m_volumes.clear();
+                self->m_outputs.clear();
+                self->m_placed = placed_volumes();
+                self->m_workspace.reset();
+            };
             co_await covey::blocking(clean);
         } catch (const std::exception& e) {
             first_failure = "cannot commit the volumes: " + words_of(e);
@@ -166,8 +210,10 @@ private:
         const auto alone = co_await m_committing.lock();
         const std::string scratch = m_owner.m_host.programs().workspaces();
         const std::string* const copies = is_last ? nullptr : &scratch;
+        const bool has_old_daemon = find_daemon_of_first_format(m_owner.m_jobs.records().daemons()).has_value();
         std::string first_failure;
         for (mounted_volume& each : m_volumes) {
+            each.store().prefer_first_format(has_old_daemon);
             const std::string failure = co_await each.commit(copies, which);
             if (is_last && !failure.empty()) log(failure);
             if (first_failure.empty()) first_failure = failure;
@@ -273,14 +319,17 @@ private:
     covey::async_mutex m_committing;  // guards the volumes once they are mounted
     const std::shared_ptr<result> m_result = std::make_shared<result>();
     std::shared_ptr<workspace> m_workspace;
-    std::list<mounted_volume> m_volumes;
+    placed_volumes m_placed;
+    std::list<mounted_volume> m_volumes, m_outputs;  // the second has at most one
+    std::map<std::string, std::uint64_t> m_output_paths;
+    mounted_volume::logger m_early_log;  // until the processes start
     covey::event m_has_ended;
     std::mutex m_lines_mutex;
     std::vector<std::string> m_lines;
 };
 
 covey::task<void> job_volumes::mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks) {
-    if (spec.settings.volumes.empty()) co_return;
+    if (spec.settings.volumes.empty() && spec.settings.outputs.empty()) co_return;
     const auto added = std::make_shared<share>(*this, tasks, spec, order, launch.token);
     launch.companion = added;
     co_await added->mount(spec, launch);

@@ -1,10 +1,10 @@
-// --volume on a daemon: copies volumes into a job's workspace, and commits what its processes write there.
+// --volume on a daemon: puts volumes into a job's workspace, and commits what its processes write there.
 #pragma once
 
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/storage/chunk_cache.hpp>
 #include <peerd/storage/storage_access.hpp>
+#include <peerd/storage/tree_cache.hpp>
 
 #include <covey/task/scope.hpp>
 
@@ -29,7 +29,7 @@ public:
     job_volumes(job_service& jobs, job_host& host, own_storage& storage)
         : m_jobs(jobs), m_host(host), m_storage(storage), m_cache(jobs.options().directory + "/volume-cache") {}
 
-    /// A launch step: if the job has volumes, makes its workspace with them, and sets its companion.
+    /// A launch step: if the job has volumes or outputs, makes its workspace with them, and sets its companion.
     covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
     /// Returns the jobs whose processes here have the volume.
     std::vector<std::string> users_of(const std::string& volume) const;
@@ -58,7 +58,7 @@ private:
     job_service& m_jobs;
     job_host& m_host;
     own_storage& m_storage;
-    chunk_cache m_cache;
+    tree_cache m_cache;
     mutable std::mutex m_mutex;                    // guards the list
     std::list<std::shared_ptr<result>> m_results;  // of the running shares, and the latest failed ones
 };

@@ -1,6 +1,5 @@
 #include <peerd/storage/mounted_volume.hpp>
 
-#include <peerd/bundles/program_store.hpp>
 #include <peerd/common/observer.hpp>
 
 #include <covey/durable/error.hpp>
@@ -8,23 +7,71 @@
 #include <covey/task/schedule.hpp>
 #include <covey/util/backoff.hpp>
 
+#include <filesystem>
+
 namespace peerd {
 
-covey::task<void> mounted_volume::download(std::string folder, bool fences) {
+mounted_volume::mounted_volume(volume_mount how, volumes::volume_store store, logger log)
+    : m_how(std::move(how)),
+      m_log(std::move(log)),
+      m_store(std::move(store)),
+      m_fetching([this](const std::string& text) { m_log("fetching the volume " + m_how.name + ": " + text); }),
+      m_copying([this](const std::string& text) { m_log("copying the volume " + m_how.name + ": " + text); }),
+      m_storing([this](const std::string& text) { m_log("committing the volume " + m_how.name + ": " + text); }) {}
+
+covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bool fences) {
+    constexpr int max_attempts = 10;
+    const volumes::file_changes none;
     co_await m_store.refresh();
-    if (fences || m_store.version() == 0) co_await m_store.commit(&m_base, &m_base, true);
-    m_base = m_store.files();
-    local_files targets;
-    for (const auto& each : m_base) targets[each.first] = folder + "/" + each.first;
-    co_await download_files(m_store, targets);
-    const std::function<void()> track = [&] { m_tracker.emplace(folder); };
-    co_await covey::blocking(track);
+    if ((fences && !m_how.is_read_only) || m_store.version() == 0) co_await m_store.commit(&none, true);
+    const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
+    for (int attempt = 1;; ++attempt) {
+        volumes::file_set files = co_await m_store.files_at(m_how.version.value_or(m_store.version()));
+        if (m_how.version) m_store.latest().add_own_writes(files, owner, m_how.own_writes_since);
+        if (files.empty()) co_return;
+        std::exception_ptr failure;
+        try {
+            covey::task<std::shared_ptr<const cached_tree>> getting =
+                cache->get(&m_store, m_how.name, std::move(files), prefix, &m_fetching);
+            m_tree = co_await std::move(getting);
+            co_return;
+        } catch (const covey::storage::storage_error&) {
+            failure = std::current_exception();
+        }
+        // A prune may have removed the version that was the latest.
+        const std::uint64_t epoch = m_store.latest().epoch;
+        co_await m_store.refresh();
+        if (m_store.latest().epoch == epoch || attempt == max_attempts) std::rethrow_exception(failure);
+    }
+}
+
+covey::task<void> mounted_volume::copy_to(std::string folder) {
+    volumes::file_set files = m_tree->files;
+    for (auto& each : files) each.second.mode &= m_how.is_read_only && each.second.kind != volumes::entry_kind::link ? ~0222U : ~0U;
+    const volumes::local_copy nearby{m_tree->folder, &m_tree->files, volumes::local_copy::use::copy};
+    const volumes::download_options options{&nearby, true};
+    const covey::util::descriptor target = volumes::open_folder(folder);
+    co_await volumes::download_files(&m_store, &files, target.get(), options, &m_copying);
+    if (m_how.is_read_only) chmod(folder.c_str(), 0500);
+}
+
+const volumes::file_entry* mounted_volume::base_of(const std::string& path) const {
+    if (const auto own = m_committed.find(path); own != m_committed.end()) return own->second ? &*own->second : nullptr;
+    return m_tree ? volumes::find_file(m_tree->files, path) : nullptr;
+}
+
+void mounted_volume::track(folder_tracker::place where, std::string temporary_path) {
+    m_temporary_path = std::move(temporary_path);
+    if (m_tree && !where.upper.empty()) m_layer = &m_tree->files;
+    m_tracker.emplace(std::move(where), [this](const std::string& path) { return base_of(path); });
+    if (m_tree && m_layer == nullptr) m_tracker->begin_with_copy();
 }
 
 covey::task<std::string> mounted_volume::commit(const std::string* scratch, steps which) {
     constexpr covey::util::backoff pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
     // The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
     constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
+    if (!m_tracker) co_return std::string();
     for (unsigned retry = 0;; ++retry) {
         try {
             if (which != steps::publish) co_await stage(scratch);
@@ -34,40 +81,51 @@ covey::task<std::string> mounted_volume::commit(const std::string* scratch, step
             const unsigned max_retries = dynamic_cast<const covey::error*>(&e) != nullptr                    ? max_retries_for_daemon
                                          : dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr ? max_retries_for_storage
                                                                                                              : 0;
-            if (scratch != nullptr || retry >= max_retries) co_return "cannot commit the volume " + m_name + ": " + words_of(e);
+            if (scratch != nullptr || retry >= max_retries) co_return "cannot commit the volume " + m_how.name + ": " + words_of(e);
         }
         co_await covey::schedule_after(pauses.at(retry));
     }
 }
 
+void mounted_volume::look(staged_changes& next, const std::string* scratch) {
+    constexpr std::size_t max_notes = 20;
+    if (m_layer != nullptr) m_tracker->begin_with_layer(*std::exchange(m_layer, nullptr));
+    next.found = scratch != nullptr ? m_tracker->snapshot(next.copies.emplace(*scratch).path()) : m_tracker->final_changes();
+    for (auto& [path, change] : next.found.local) {
+        if (!change.entry || m_temporary_path.empty() || !(change.entry->target + "/").starts_with(m_temporary_path + "/")) continue;
+        const std::filesystem::path folder = std::filesystem::path(m_temporary_path + "/" + path).parent_path();
+        change.entry->target = std::filesystem::path(change.entry->target).lexically_relative(folder);
+    }
+    for (const auto& [path, why] : next.found.notes) {
+        if (m_noted.size() > max_notes || !m_noted.insert(path).second) continue;
+        const std::string name = (std::filesystem::path(m_how.path) / (path == "." ? "" : path)).lexically_normal();
+        m_log(m_noted.size() <= max_notes ? "warning: " + name + " " + why
+                                          : "warning: the same holds for more files of the volume " + m_how.name);
+    }
+}
+
 covey::task<void> mounted_volume::stage(const std::string* scratch) {
-    m_staged.reset();
-    std::optional<scratch_directory> copies;
-    staged_changes next;
-    folder_tracker::changes& found = next.found;
-    const std::function<void()> look = [&] {
-        found = scratch != nullptr ? m_tracker->snapshot(copies.emplace(*scratch).path()) : m_tracker->final_changes();
-        next.local = m_base;
-        std::erase_if(next.local, [&found](const auto& each) { return !found.present.contains(each.first); });
+    std::unique_ptr<staged_changes> next;
+    const std::function<void()> prepare = [&] {
+        m_staged.reset();
+        look(*(next = std::make_unique<staged_changes>()), scratch);
+        next->upload.emplace(m_store, next->found.local, [this](const std::string& path) { return base_of(path); }, m_storing);
     };
-    co_await covey::blocking(look);
-    if (!found.written.empty()) co_await upload_files(m_store, found.written, next.local);
-    const std::function<void()> clean = [&copies] { copies.reset(); };
-    co_await covey::blocking(clean);
+    co_await covey::blocking(prepare);
+    co_await next->upload->stage();
     m_staged = std::move(next);
 }
 
 covey::task<void> mounted_volume::publish() {
-    if (!m_staged) co_return;
-    staged_changes next = std::move(*m_staged);
-    m_staged.reset();
-    if (next.local != m_base) co_await m_store.commit(&m_base, &next.local);
-    m_base = std::move(next.local);
-    m_tracker->accept(next.found);
-    if (!next.found.unsupported.empty()) {
-        throw std::runtime_error(next.found.unsupported +
-                                 " is a link that leads to no file in the volume, or a special file, so only the others were committed");
-    }
+    std::unique_ptr<staged_changes> next = std::move(m_staged);
+    if (!next) co_return;
+    if (!next->upload->staged().empty()) co_await next->upload->publish();
+    const std::function<void()> accept = [&] {
+        for (const auto& [path, entry] : next->upload->staged()) m_committed.insert_or_assign(path, entry);
+        m_tracker->accept(next->found);
+        next.reset();
+    };
+    co_await covey::blocking(accept);
 }
 
 }  // namespace peerd

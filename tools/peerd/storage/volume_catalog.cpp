@@ -127,22 +127,37 @@ bool names_volume(const job_settings& settings, const std::string& name) {
     throw std::runtime_error("the volume " + name + " is used by " + user + "; stop or remove that first");
 }
 
-void check_recorded_users(const record_map& records, const std::string& name, const std::vector<std::string>& mounted_by) {
-    for (const auto& [key, stored] : records) {
-        if (key.starts_with(apps_prefix)) {
-            if (names_volume(decode_settings(decode_app_definition(stored.value).versions.at(0).options.extras), name))
-                refuse_deletion(name, "app " + key.substr(apps_prefix.size()));
-            continue;
+struct volume_user {
+    std::string description, owner;
+    job_settings settings;
+    bool is_current = true;     ///< false for a build that only a rollback would start
+    std::string unique_name{};  ///< of a job
+};
+
+/// Returns all active jobs, schedules and builds, in the order of their records.
+covey::task<std::vector<volume_user>> read_volume_users(record_store& records) {
+    record_request request;
+    for (const std::string_view each : {std::string_view(active_jobs_prefix), schedules_prefix, apps_prefix, rollouts_prefix})
+        request.prefixes.emplace_back(each);
+    const record_result result = co_await records.execute(request);
+    if (result.status != record_status::done) throw std::runtime_error("the record store did not say who uses the volume; try again");
+    std::vector<volume_user> users;
+    for (const auto& [key, stored] : result.records) {
+        const std::string name = key.substr(key.find('/') + 1);
+        const bool is_app = key.starts_with(apps_prefix);
+        if (is_app || key.starts_with(rollouts_prefix)) {
+            const app_definition app = is_app ? decode_app_definition(stored.value) : decode_rollout(stored.value).app;
+            for (const app_version& each : app.versions)
+                users.push_back(
+                    {"app " + name, owner_for_app(name), decode_settings(each.options.extras), is_app && &each == app.versions.data()});
+        } else if (key.starts_with(schedules_prefix)) {
+            users.push_back({"schedule " + name, "", decode_job(decode_schedule(stored.value).job).spec.settings});
+        } else {
+            const job_spec spec = decode_job(stored.value).spec;
+            users.push_back({"job " + spec.id, owner_of_volumes(spec), spec.settings, true, journal_name(spec)});
         }
-        if (key.starts_with(schedules_prefix)) {
-            if (names_volume(decode_job(decode_schedule(stored.value).job).spec.settings, name))
-                refuse_deletion(name, "schedule " + key.substr(schedules_prefix.size()));
-            continue;
-        }
-        const job_spec spec = decode_job(stored.value).spec;
-        if (names_volume(spec.settings, name) || std::count(mounted_by.begin(), mounted_by.end(), journal_name(spec)) != 0)
-            refuse_deletion(name, "job " + spec.id);
     }
+    co_return users;
 }
 
 }  // namespace
@@ -204,14 +219,24 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
     return locate_volume(std::move(name), creates);
 }
 
+covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name) {
+    const std::vector<volume_user> users = co_await read_volume_users(for_deployer<record_store>(ctx));
+    std::vector<covey::durable::detail::volume_pin> pins;
+    for (const volume_user& user : users) {
+        for (const volume_mount& each : volume_mounts(user.settings)) {
+            if (each.name == name && each.version) pins.push_back({user.owner, *each.version, each.own_writes_since});
+        }
+    }
+    co_return pins;
+}
+
 covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    record_request request;
-    request.prefixes.emplace_back(active_jobs_prefix);
-    request.prefixes.emplace_back(schedules_prefix);
-    request.prefixes.emplace_back(apps_prefix);
-    const record_result result = co_await for_deployer<record_store>(ctx).execute(request);
-    if (result.status != record_status::done) throw std::runtime_error("the record store did not say who uses the volume; try again");
-    check_recorded_users(result.records, name, mounted_by);
+    const std::vector<volume_user> users = co_await read_volume_users(for_deployer<record_store>(ctx));
+    for (const volume_user& each : users) {
+        if (each.is_current &&
+            (names_volume(each.settings, name) || std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0))
+            refuse_deletion(name, each.description);
+    }
     // Processes may outlast their job's record.
     const std::vector<storage_site> sites = co_await ask_all_sites(name);
     for (const storage_site& each : sites) {
@@ -235,4 +260,5 @@ template struct covey::expose<peerd::describe_storage>;
 template struct covey::expose<peerd::survey_storage>;
 template struct covey::expose<peerd::find_volume>;
 template struct covey::expose<peerd::require_unused_volume>;
+template struct covey::expose<peerd::find_volume_pins>;
 template struct covey::expose<peerd::forget_volume>;

@@ -5,6 +5,7 @@
 #include <peerd/records/records.hpp>
 
 #include <covey/call/context.hpp>
+#include <covey/durable/detail/volume_prune.hpp>
 #include <covey/task/task.hpp>
 
 #include <string>
@@ -38,6 +39,8 @@ covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx);
 covey::task<storage_site> find_volume(covey::context& ctx, std::string name, bool creates);
 /// Throws std::runtime_error if a job, schedule or app uses the volume. `mounted_by`: the jobs that its storage names.
 covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by);
+/// Returns the versions that jobs, schedules and the builds of apps mount.
+covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name);
 /// Removes the record of a volume if it names that daemon; with 0, any daemon. Returns whether it did.
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon);
 

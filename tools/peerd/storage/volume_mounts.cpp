@@ -1,5 +1,8 @@
 #include <peerd/storage/volume_mounts.hpp>
 
+#include <peerd/records/record_store.hpp>
+#include <peerd/storage/journals.hpp>
+
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/manifest.hpp>
 #include <covey/storage/detail/keys.hpp>
@@ -18,13 +21,15 @@ void check_mount(const volume_mount& mount, const std::vector<volume_mount>& oth
     const std::string folder = mount.path + "/";
     if (!covey::durable::detail::is_contained(std::string_view(mount.path).substr(mount.path.starts_with('/') ? 1 : 0)))
         throw std::runtime_error("a volume needs a folder of its own, such as data or /data, without \"..\"");
-    if (mount.path.find(':') != std::string::npos) throw std::runtime_error("the path of a volume has no colon, and takes no options");
+    if (mount.path.find(':') != std::string::npos)
+        throw std::runtime_error("the path of a volume has no colon, and its only option is :ro");
     for (const char* const reserved : {"/proc/", "/sys/", "/dev/", "/covey/"}) {
         if (folder.starts_with(reserved)) throw std::runtime_error(std::string("a volume cannot be in ") + reserved);
     }
     if (others.size() >= max_mounts) throw std::runtime_error("a job has at most 32 volumes");
     for (const volume_mount& other : others) {
-        if (other.name == mount.name) throw std::runtime_error("the volume " + mount.name + " is given twice");
+        if (other.name == mount.name && !other.is_read_only && !mount.is_read_only)
+            throw std::runtime_error("the volume " + mount.name + " is given twice; add :ro to the path of one");
         if (folder.starts_with(other.path + "/") || other.path.starts_with(folder))
             throw std::runtime_error("the volumes at " + other.path + " and " + mount.path + " overlap");
     }
@@ -41,16 +46,41 @@ std::string volume_folder(const std::string& name) {
 void add_volume_mount(job_settings& settings, const std::string& text) {
     const std::size_t sign = text.rfind('=');
     if (sign == text.npos) throw std::runtime_error("write NAME=PATH, such as models=models");
-    volume_mount mount{text.substr(0, sign), std::filesystem::path(text.substr(sign + 1)).lexically_normal()};
+    const bool is_read_only = text.ends_with(":ro");
+    const std::string path = text.substr(sign + 1, text.size() - sign - (is_read_only ? 4 : 1));
+    volume_mount mount{text.substr(0, sign), std::filesystem::path(path).lexically_normal(), is_read_only};
     if (mount.path.ends_with('/')) mount.path.pop_back();
     check_mount(mount, volume_mounts(settings));
     settings.volumes[mount.path] = mount.name;
+    if (is_read_only) settings.read_only_volumes[mount.path] = 1;
+}
+
+void add_output_path(job_settings& settings, const std::string& text) {
+    std::string path = std::filesystem::path(text).lexically_normal();
+    if (path.ends_with('/')) path.pop_back();
+    if (path != "." && !covey::durable::detail::is_contained(path))
+        throw std::runtime_error("write a path within the job's working directory; for another, use --volume");
+    settings.outputs[path] = 1;
+}
+
+std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::member>& members) {
+    for (const covey::member& each : members) {
+        if (each.is_live() && daemon_id_of(each) != 0 && !each.label(volume_format_label)) return each.name();
+    }
+    return std::nullopt;
+}
+
+std::string owner_of_volumes(const job_spec& spec) {
+    return is_replica_id(spec.id) ? owner_for_app(app_of_replica(spec.id)) : journal_name(spec);
 }
 
 std::vector<volume_mount> volume_mounts(const job_settings& settings) {
     std::vector<volume_mount> all;
     for (const auto& [path, name] : settings.volumes) {
-        const volume_mount mount{name, path};
+        volume_mount mount{name, path, settings.read_only_volumes.contains(path)};
+        if (const auto found = settings.volume_versions.find(path); found != settings.volume_versions.end()) mount.version = found->second;
+        if (const auto found = settings.own_writes_since.find(path); found != settings.own_writes_since.end())
+            mount.own_writes_since = found->second;
         check_mount(mount, all);
         all.push_back(mount);
     }

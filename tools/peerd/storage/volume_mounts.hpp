@@ -1,18 +1,36 @@
 // The values of --volume.
 #pragma once
 
-#include <peerd/jobs/job_settings.hpp>
+#include <peerd/jobs/job_record.hpp>
+
+#include <covey/mesh/member.hpp>
 
 namespace peerd {
 
 struct volume_mount {
     std::string name;
     std::string path;  ///< normalized; absolute, or below the working directory
+    bool is_read_only = false;
+    setting version{};                   ///< nothing: the latest
+    std::uint64_t own_writes_since = 0;  ///< with a version: it also has what its app or job has committed after this one
 };
+
+/// In a daemon's labels: it reads volumes with times, links and packs.
+inline constexpr const char* volume_format_label = "volume-format";
+/// Returns the name of a daemon that lacks that label, or nothing.
+std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::member>& members);
+
+/// Returns whose writes a kept version shows: those of a replica's app, or else those of the job.
+std::string owner_of_volumes(const job_spec& spec);
+inline std::string owner_for_app(std::string_view app) { return "app " + std::string(app); }
+/// Returns the volume that gets the files of --output.
+inline std::string output_volume_of(const std::string& job) { return "output-" + job; }
+/// Adds a path of --output. Throws std::runtime_error unless it is within the working directory.
+void add_output_path(job_settings& settings, const std::string& text);
 
 /// Returns "volumes/NAME". Throws covey::error for an invalid name.
 std::string volume_folder(const std::string& name);
-/// Adds "NAME=PATH". Throws std::runtime_error if that is invalid, or overlaps another mount.
+/// Adds "NAME=PATH" or "NAME=PATH:ro". Throws std::runtime_error if that is invalid, or overlaps another mount.
 void add_volume_mount(job_settings& settings, const std::string& text);
 /// Throws likewise.
 std::vector<volume_mount> volume_mounts(const job_settings& settings);

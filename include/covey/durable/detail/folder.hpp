@@ -1,52 +1,55 @@
-// The local folder of a mounted volume. All functions block, and none follows a symbolic link.
+// The local folder of a volume. All functions block, none follows a symbolic link, and failures throw storage::storage_error.
 #pragma once
 
 #include <covey/durable/detail/manifest.hpp>
-#include <covey/storage/backend.hpp>
 #include <covey/util/files.hpp>
 
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
-#include <utility>
+
+struct stat;
 
 namespace covey::durable::detail {
 
-using open_file = util::descriptor;
+/// Size, modification time, change time and inode.
+using file_stamp = std::array<std::int64_t, 4>;
+using file_stamps = std::map<std::string, file_stamp>;
 
-/// A new private directory that is removed on destruction. Paths must be contained. Not thread-safe.
-class folder {
-public:
-    explicit folder(const std::string& parent);
-    folder(const folder&) = delete;
-    folder& operator=(const folder&) = delete;
-    ~folder();
+struct local_file {
+    file_entry entry;  ///< without pieces
+    file_stamp stamp{};
 
-    const std::string& path() const noexcept { return m_path; }
-
-    /// Hashes the regular files. Other files are skipped, or if `is_strict`, throw errc::bad_argument.
-    file_set scan(bool is_strict);
-    storage::bytes read_chunk(const std::string& path, std::size_t index) const;
-    /// Removes a file, and the folders that this leaves empty.
-    void remove(const std::string& path) const;
-
-    /// A file is downloaded beside the folder, and then moved into it. @{
-    open_file begin_download(bool is_executable) const;
-    void append(const open_file& download, bytes_view data) const;
-    void finish_download(const std::string& path) const;
-    /// @}
-
-private:
-    using stamp = std::array<std::int64_t, 4>;
-
-    /// Opens the directory that holds `path`.
-    open_file open_parent(const std::string& path, bool creates) const;
-    open_file open_for_reading(const std::string& path) const;
-    file_entry hash_file(const std::string& path);
-
-    std::string m_outer, m_path;
-    std::map<std::string, std::pair<stamp, file_entry>> m_hashed;
+    std::uint64_t size() const noexcept { return static_cast<std::uint64_t>(stamp[0]); }
 };
+/// Of a file or folder.
+local_file describe_file(const struct stat& status);
+
+struct folder_listing {
+    std::map<std::string, local_file> files;
+    std::map<std::string, std::string> left_out;  ///< why a volume cannot hold these. What is below them is unknown
+    std::set<std::string> simplified;             ///< these lose their setuid, setgid or sticky bit
+    std::set<std::string> skipped;
+    bool is_whole = true;  ///< false: something has vanished meanwhile
+
+    /// Returns true if it says that the path does not exist.
+    bool lacks(const std::string& path) const;
+};
+/// `wants` may be empty. It returns false for a path that is to be skipped, with all below it.
+folder_listing list_folder(int folder, const std::function<bool(const std::string&)>& wants = {});
+
+/// Returns a descriptor that is only good for finding names in that folder.
+util::descriptor open_folder(const std::string& path);
+/// Opens a contained path below a folder. Returns no descriptor on failure, and sets errno.
+util::descriptor open_below(int folder, const std::string& path, int flags);
+/// Returns a path that leads to an open file, also in another mount namespace.
+std::string path_of_descriptor(int file);
+/// Waits until another write would give the file another stamp.
+void wait_for_next_tick(const file_stamp& stamp);
+
+/// Throws for errno.
+[[noreturn]] void throw_file_error(const char* verb, const std::string& path);
 
 }  // namespace covey::durable::detail

@@ -5,6 +5,7 @@
 #include <covey/storage/store.hpp>
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <utility>
 
@@ -17,42 +18,73 @@ inline constexpr std::string_view user_prefix = "users/";
 /// An empty blob that exists while the volume is being deleted.
 inline constexpr std::string_view deleting_key = "deleting";
 
+digest digest_of(bytes_view data);
+std::string chunk_key(const chunk_name& name);
+
+struct versioned_name {
+    std::string name;
+    std::uint64_t version = 0;
+};
+/// Reads "NAME@VERSION". A volume may have such a name itself, and then that counts.
+std::optional<versioned_name> split_version(std::string_view text);
+
 /// Versions are numbered from 1 without gaps. Creating the next one is the commit. A version is a delta until the deltas since the last
 /// whole manifest would cost more than a new one, so all versions together grow with what the commits change.
 ///
-/// Only the operations on chunks may run concurrently.
+/// A prune commits a new epoch, and then removes chunks of earlier ones. A commit may refer to a chunk of an earlier epoch only if the
+/// version before it does, so no commit refers to a removed chunk, however slow either is.
+///
+/// Only the const operations may run concurrently.
 class volume_store {
 public:
-    /// A `token` of 0 is never fenced.
-    explicit volume_store(storage::store store, std::string job = {}, std::uint64_t token = 0)
-        : m_store(std::move(store)), m_job(std::move(job)), m_token(token) {}
+    explicit volume_store(storage::store store, volume_writer writer = {}) : m_store(std::move(store)), m_writer(std::move(writer)) {}
 
+    const storage::store& storage() const noexcept { return m_store; }
     /// The latest version that was read or written; 0: none. @{
     std::uint64_t version() const noexcept { return m_version; }
+    const manifest& latest() const noexcept { return m_latest; }
     const file_set& files() const noexcept { return m_latest.files; }
     /// @}
 
+    /// For a cluster with daemons of earlier releases: a volume that they can read stays so, unless files would be lost.
+    void prefer_first_format(bool prefers) noexcept { m_prefers_first_format = prefers; }
+    bool keeps_first_format() const noexcept { return m_prefers_first_format && m_latest.has_first_format; }
+
     /// Finds the latest version with a number of requests that is logarithmic in the number of new ones.
     task<void> refresh();
-    /// Publishes the changes from `base` to `local`, whose chunks must be stored. Without changes, it does so only if `always`.
-    task<void> commit(const file_set* base, const file_set* local, bool always = false);
+    /// Returns nothing for a version that was pruned. It must not be later than `version()`.
+    task<std::optional<manifest>> read_version(std::uint64_t number) const;
+    /// The same, but throws storage::storage_error with the cause for any version that is not there.
+    task<file_set> files_at(std::uint64_t number) const;
+
+    /// Publishes changes whose chunks are stored. Without changes, it does so only if `always`. Returns false, and publishes nothing, if a
+    /// prune may remove those chunks: store them again.
+    task<bool> commit(const file_changes* changes, bool always = false);
+    /// Commits a new epoch. `edit` may remove own writes.
+    task<void> begin_epoch(const std::function<void(manifest&)>* edit);
     task<void> register_user() const;
 
     /// Returns verified contents. `path` is for messages.
-    task<storage::bytes> read_chunk(std::string hash, std::string path) const;
-    task<bool> write_chunk(const std::string& hash, bytes_view data) const;
+    task<storage::bytes> read_chunk(chunk_name name, std::string path) const;
+    task<void> write_chunk(chunk_name name, bytes_view data) const;
 
 private:
+    struct version_chain;
+
     std::string name_of(std::uint64_t version) const;
-    task<void> advance_to(std::uint64_t version);
-    task<bool> publish(const file_set* base, const file_set* local, bool always);
+    task<version_chain> read_chain(std::uint64_t version, std::uint64_t known) const;
+    void advance(version_chain chain, std::uint64_t version);
+    bool has_safe_chunks(const file_changes& changes) const;
+    task<bool> publish(const file_changes* changes, const std::function<void(manifest&)>* edit);
+    task<void> wait_for_turn(unsigned attempt) const;
 
     storage::store m_store;
-    std::string m_job;
-    std::uint64_t m_token;
+    volume_writer m_writer;
+    bool m_prefers_first_format = false;
     manifest m_latest;
     std::uint64_t m_version = 0;
-    std::uint64_t m_delta_cost = 0;  // since the last whole manifest
+    std::uint64_t m_whole_bytes = 0;  // of the last whole manifest
+    std::uint64_t m_delta_cost = 0;   // since then
 };
 
 }  // namespace covey::durable::detail

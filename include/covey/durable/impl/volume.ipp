@@ -1,116 +1,219 @@
-#include <covey/durable/detail/folder.hpp>
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/support.hpp>
-#include <covey/durable/detail/volume_store.hpp>
+#include <covey/durable/detail/volume_transfer.hpp>
 #include <covey/durable/volume.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/async_mutex.hpp>
 
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdlib>
+#include <ctime>
+#include <filesystem>
 #include <optional>
-#include <set>
 
 namespace covey::durable {
 namespace detail {
 
 class mount_state {
 public:
-    mount_state(storage::store store, std::string job, std::uint64_t token, std::string_view scratch)
-        : m_scratch(scratch), m_store(std::move(store), std::move(job), token) {}
+    mount_state(job_identity job, std::string_view name, std::string_view scratch)
+        : m_job(std::move(job)), m_name(name), m_scratch(scratch), m_store(store_of(name)) {}
+    mount_state(const mount_state&) = delete;
+    mount_state& operator=(const mount_state&) = delete;
+    ~mount_state() {
+        if (!m_outer.empty()) remove_all(m_outer);
+    }
 
     task<void> open() {
+        const std::optional<versioned_name> versioned = split_version(m_name);
+        co_await m_store.refresh();
+        std::optional<file_set> earlier;
+        if (versioned && m_store.version() == 0) {
+            volume_store other = store_of(versioned->name);
+            co_await other.refresh();
+            if (other.version() != 0) earlier = co_await other.files_at(versioned->version);
+            if (earlier) m_store = std::move(other);
+        }
         co_await m_store.register_user();
-        const auto create = [this] { m_folder.emplace(m_scratch); };
+        const std::function<void()> create = [this] { create_folder(); };
         co_await blocking(create);
+        co_await update(earlier ? &*earlier : nullptr);
     }
-    const std::string& path() const noexcept { return m_folder->path(); }
+    const std::string& path() const noexcept { return m_path; }
 
     static task<std::uint64_t> commit(std::shared_ptr<mount_state> self) {
         const async_mutex::guard turn = co_await self->m_busy.lock();
-        file_set local = co_await self->scan(true);
-        co_await self->upload(&local);
-        co_await self->m_store.commit(&self->m_base, &local);
-        self->m_base = std::move(local);
+        folder_listing listed;
+        local_changes changes;
+        const std::function<void()> look = [&] {
+            listed = list_folder(self->m_folder.get());
+            changes = find_changes(listed, self->m_stamps, self->m_path);
+        };
+        co_await blocking(look);
+        if (!listed.left_out.empty())
+            throw error(errc::bad_argument, "cannot commit " + listed.left_out.begin()->first + ": " + listed.left_out.begin()->second);
+        volume_upload upload(
+            self->m_store, std::move(changes), [&self](const std::string& path) { return find_file(self->m_base, path); },
+            self->m_progress);
+        co_await upload.stage();
+        co_await upload.publish();
+        for (const auto& [path, entry] : upload.staged()) apply_change(self->m_base, path, entry);
+        accept_listing(listed, self->m_stamps);
         co_return self->m_store.version();
     }
 
     static task<std::uint64_t> reload(std::shared_ptr<mount_state> self) {
         const async_mutex::guard turn = co_await self->m_busy.lock();
         co_await self->m_store.refresh();
-        const std::vector<std::string> incoming = changed_paths(self->m_base, self->m_store.files());
-        if (incoming.empty()) co_return self->m_store.version();
-        const file_set local = co_await self->scan(false);
-        const std::vector<std::string> edited = changed_paths(self->m_base, local);
-        const std::set<std::string> kept(edited.begin(), edited.end());
-        for (const std::string& path : incoming) {
-            if (!kept.contains(path)) co_await self->update(path);
-        }
+        co_await self->update(nullptr);
         co_return self->m_store.version();
     }
 
 private:
-    task<file_set> scan(bool is_strict) {
-        const auto hash = [&] { return m_folder->scan(is_strict); };
-        co_return co_await blocking(hash);
+    struct update_plan {
+        local_changes edited;
+        file_set written;  ///< with the folders around them
+        std::vector<std::string> removed;
+    };
+
+    volume_store store_of(std::string_view name) const {
+        return volume_store(m_job.cluster.sub(folder_of("volumes", name)), {m_job.unique_name, m_job.token, {}, m_job.id});
     }
 
-    task<void> upload(const file_set* local) {
-        std::set<std::string> stored;
-        for (const auto& [path, entry] : m_base) stored.insert(entry.chunks.begin(), entry.chunks.end());
-        for (const auto& file : *local) {
-            for (std::size_t index = 0; index < file.second.chunks.size(); ++index) {
-                const std::string& hash = file.second.chunks[index];
-                if (!stored.insert(hash).second) continue;
-                const auto read = [&] {
-                    storage::bytes data = m_folder->read_chunk(file.first, index);
-                    if (sha256(data) != hash) throw storage::storage_error("cannot commit " + file.first + ": it is being written");
-                    return data;
-                };
-                const storage::bytes data = co_await blocking(read);
-                co_await m_store.write_chunk(hash, bytes_view(data));
-            }
+    static void remove_all(const std::filesystem::path& path) noexcept {
+        namespace fs = std::filesystem;
+        std::error_code ignored;
+        if (fs::is_directory(fs::symlink_status(path, ignored))) {
+            fs::permissions(path, fs::perms::owner_all, ignored);
+            for (fs::directory_iterator each(path, ignored); each != fs::directory_iterator(); each.increment(ignored))
+                remove_all(each->path());
+        }
+        fs::remove(path, ignored);
+    }
+
+    void create_folder() try {
+        const std::filesystem::path base = m_scratch.empty() ? std::filesystem::temp_directory_path() : std::filesystem::path(m_scratch);
+        std::filesystem::create_directories(base);
+        std::string outer = std::filesystem::canonical(base) / "covey-volume-XXXXXX";
+        if (::mkdtemp(outer.data()) == nullptr) throw_file_error("create", outer);
+        m_outer = outer;
+        std::filesystem::create_directory(m_path = m_outer + "/files");
+        m_folder = open_folder(m_path);
+    } catch (const std::filesystem::filesystem_error& e) {
+        throw storage::storage_error(std::string("cannot create the folder of a volume: ") + e.what());
+    }
+
+    /// A changed folder does not keep new files out.
+    update_plan plan_update(const file_set& wanted) const {
+        update_plan plan{find_changes(list_folder(m_folder.get()), m_stamps, m_path), {}, {}};
+        for (auto each = m_base.rbegin(); each != m_base.rend(); ++each) {
+            const file_entry* const next = find_file(wanted, each->first);
+            const bool is_folder = each->second.kind == entry_kind::folder;
+            const bool stays =
+                next != nullptr ? (next->kind == entry_kind::folder) == is_folder : is_folder && has_files_below(wanted, each->first);
+            if (!stays && !plan.edited.contains(each->first)) plan.removed.push_back(each->first);
+        }
+        for (const auto& [path, entry] : wanted) {
+            const file_entry* const known = find_file(m_base, path);
+            if (plan.edited.contains(path) ||
+                (known != nullptr && (entry.modified ? known->is_same_as(entry) : is_same_file(*known, entry))))
+                continue;
+            plan.written.emplace(path, entry);
+        }
+        return plan;
+    }
+
+    /// `stored` has no time.
+    static bool is_same_file(file_entry known, const file_entry& stored) {
+        known.modified.reset();
+        known.mode = (known.mode & 0100) != 0 ? 0777 : 0666;
+        return known.is_same_as(stored);
+    }
+
+    /// Adds the folders around a path, whose times would change otherwise.
+    void keep_folders_of(const std::string& path, const file_set& wanted, update_plan& plan) const {
+        for (std::size_t end = path.find('/'); end != path.npos; end = path.find('/', end + 1)) {
+            const std::string folder = path.substr(0, end);
+            const auto edit = plan.edited.find(folder);
+            const file_entry* const entry =
+                edit != plan.edited.end() && edit->second.entry ? &*edit->second.entry : find_file(wanted, folder);
+            if (entry != nullptr && entry->kind == entry_kind::folder) plan.written.emplace(folder, *entry);
         }
     }
 
-    task<void> update(std::string path) {
-        const file_entry* const entry = find_file(m_store.files(), path);
-        if (entry == nullptr) {
-            const auto remove = [&] { m_folder->remove(path); };
-            co_await blocking(remove);
-            m_base.erase(path);
-            co_return;
-        }
-        const auto begin = [&] { return m_folder->begin_download(entry->is_executable); };
-        const open_file download = co_await blocking(begin);
-        for (const std::string& hash : entry->chunks) {
-            const storage::bytes data = co_await m_store.read_chunk(hash, path);
-            const auto append = [&] { m_folder->append(download, data); };
-            co_await blocking(append);
-        }
-        const auto finish = [&] { m_folder->finish_download(path); };
-        co_await blocking(finish);
-        m_base.insert_or_assign(path, *entry);
+    void remove_entry(const std::string& path) {
+        const std::size_t slash = path.rfind('/');
+        const util::descriptor parent = open_below(m_folder.get(), slash == path.npos ? "." : path.substr(0, slash), O_PATH | O_DIRECTORY);
+        const int how = m_base.at(path).kind == entry_kind::folder ? AT_REMOVEDIR : 0;
+        if ((!parent || ::unlinkat(parent.get(), path.c_str() + (slash + 1), how) != 0) && errno != ENOENT && errno != ENOTEMPTY)
+            throw_file_error("remove", path);
+        m_base.erase(path);
+        m_stamps.erase(path);
     }
 
-    const std::string m_scratch;
+    /// `version`: null for the latest.
+    task<void> update(const file_set* version) {
+        const file_set& wanted = version != nullptr ? *version : m_store.files();
+        update_plan plan;
+        const std::function<void()> prepare = [&] {
+            plan = plan_update(wanted);
+            std::vector<std::string> touched = plan.removed;
+            for (const auto& each : plan.written) touched.push_back(each.first);
+            for (const std::string& each : touched) keep_folders_of(each, wanted, plan);
+            for (const std::string& each : plan.removed) remove_entry(each);
+            complete_files(plan.written, std::time(nullptr) - 3);
+        };
+        co_await blocking(prepare);
+        std::exception_ptr failure;
+        try {
+            co_await download_files(&m_store, &plan.written, m_folder.get(), {}, &m_progress);
+        } catch (const storage::storage_error&) {
+            failure = std::current_exception();
+        }
+        const std::function<void()> note = [&] { note_written(plan, failure == nullptr); };
+        if (!plan.written.empty()) co_await blocking(note);
+        if (failure) std::rethrow_exception(failure);
+    }
+
+    /// What has arrived must not count as a change of this mount, even if the rest has not.
+    void note_written(const update_plan& plan, bool is_complete) {
+        for (const auto& [path, file] : list_folder(m_folder.get()).files) {
+            const file_entry* const entry = find_file(plan.written, path);
+            const auto before = m_stamps.find(path);
+            if (entry == nullptr || plan.edited.contains(path) ||
+                (!is_complete && before != m_stamps.end() && before->second == file.stamp))
+                continue;
+            m_base.insert_or_assign(path, *entry);
+            m_stamps.insert_or_assign(path, file.stamp);
+            wait_for_next_tick(file.stamp);
+        }
+    }
+
+    const job_identity m_job;
+    const std::string m_name, m_scratch;
+    std::string m_outer, m_path;
+    util::descriptor m_folder;
+    transfer_progress m_progress;
 
     async_mutex m_busy;  // guards the members below
-    std::optional<folder> m_folder;
-    file_set m_base;  // each file as it was last downloaded or committed
+    file_set m_base;     // each file as it was last downloaded or committed
+    file_stamps m_stamps;
     volume_store m_store;
 };
 
 }  // namespace detail
 
 task<volume> volume::mount(std::string_view name, const volume_options& options) {
-    const detail::job_identity job =
+    detail::job_identity job =
         options.location.empty() ? detail::current_job() : detail::job_identity{storage::store::open(options.location), {}, 0, 0, {}};
-    return load(std::make_shared<detail::mount_state>(job.cluster.sub(detail::folder_of("volumes", name)), job.unique_name, job.token,
-                                                      options.scratch));
+    return load(std::make_shared<detail::mount_state>(std::move(job), name, options.scratch));
 }
 
 task<volume> volume::load(std::shared_ptr<detail::mount_state> state) {
     co_await state->open();
-    co_await detail::mount_state::reload(state);
     co_return volume(state);
 }
 

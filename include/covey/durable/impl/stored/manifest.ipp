@@ -1,61 +1,86 @@
 #include <covey/durable/detail/manifest.hpp>
-#include <covey/durable/detail/support.hpp>
-#include <covey/storage/error.hpp>
 
 #include <algorithm>
 
 namespace covey::durable::detail {
-namespace {
 
-constexpr std::string_view manifest_magic = "CVYV";
-constexpr std::size_t hash_bytes = 32, path_bytes_max = 4000, writers_max = 256;
-/// It begins as format 2 of a manifest, so that a reader of format 1 asks for an upgrade.
-constexpr std::string_view delta_header("CVYV\2\0\0\0DIFF", 12);
-
-void write_files(byte_writer& out, const file_set& files) {
-    out.varint(files.size());
-    for (const auto& [path, entry] : files) {
-        out.text(path);
-        out.number(entry.is_executable);
-        out.varint(entry.chunks.size());
-        for (const std::string& hash : entry.chunks) out.raw(as_bytes_view(hash));
+std::optional<std::uint64_t> file_entry::size() const {
+    std::uint64_t sum = 0;
+    for (const file_piece& each : pieces) {
+        if (each.size == file_piece::unknown_size) return std::nullopt;
+        sum += each.size;
     }
+    return sum;
 }
 
-/// The files are the last part of a version.
-void read_files(byte_reader& in, file_set& files) {
-    for (std::uint64_t count = in.varint(); count > 0; --count) {
-        std::string path(in.text(path_bytes_max));
-        if (!is_contained(path)) throw error(errc::bad_message, "a path leaves the folder of the volume");
-        file_entry entry;
-        entry.is_executable = in.number<bool>();
-        for (std::uint64_t chunks = in.varint(); chunks > 0; --chunks) entry.chunks.emplace_back(as_text(in.raw(hash_bytes)));
-        files.insert_or_assign(std::move(path), std::move(entry));
-    }
-    if (!in.empty()) throw error(errc::bad_message, "it has trailing bytes");
+bool file_entry::is_same_as(const file_entry& other) const {
+    return kind == other.kind && mode == other.mode && modified == other.modified && target == other.target &&
+           std::equal(pieces.begin(), pieces.end(), other.pieces.begin(), other.pieces.end(),
+                      [](const file_piece& a, const file_piece& b) { return a.contents == b.contents; });
 }
-
-}  // namespace
 
 const file_entry* find_file(const file_set& files, const std::string& path) {
     const auto found = files.find(path);
     return found == files.end() ? nullptr : &found->second;
 }
 
-std::vector<std::string> changed_paths(const file_set& before, const file_set& after) {
-    std::vector<std::string> paths;
-    for (const auto& [path, entry] : before) {
-        if (!after.contains(path)) paths.push_back(path);
+bool has_files_below(const file_set& files, const std::string& path) {
+    const auto next = files.lower_bound(path + "/");
+    return next != files.end() && next->first.starts_with(path + "/");
+}
+
+std::optional<std::string> resolve_links(const file_set& files, const std::string& path) {
+    constexpr int max_links = 40;
+    std::string done, left = path + "/";
+    for (int links = 0; !left.empty();) {
+        const std::string name = left.substr(0, left.find('/'));
+        left.erase(0, name.size() + 1);
+        if (name == "..") {
+            if (done.empty()) return std::nullopt;
+            done.resize(done.rfind('/'));
+        } else if (!name.empty() && name != ".") {
+            const std::size_t length = done.size();
+            const file_entry* const entry = find_file(files, done.append("/").append(name).substr(1));
+            if (entry == nullptr || entry->kind != entry_kind::link) continue;
+            if (++links > max_links || entry->target.starts_with('/')) return std::nullopt;
+            done.resize(length);
+            left.insert(0, entry->target + "/");
+        }
     }
-    for (const auto& [path, entry] : after) {
-        const file_entry* const old = find_file(before, path);
-        if (old == nullptr || *old != entry) paths.push_back(path);
+    return done.erase(0, 1);
+}
+
+void complete_files(file_set& files, std::int64_t seconds, std::uint32_t mask) {
+    const file_entry folder{entry_kind::folder, 0777 & ~mask, file_time{seconds, 0}};
+    std::string_view known;  // a folder that is there, with those around it
+    for (auto& [path, entry] : files) {
+        if (!entry.modified) {
+            entry.modified = folder.modified;
+            entry.mode &= ~mask;
+        }
+        const std::string_view parent = std::string_view(path).substr(0, path.rfind('/') + 1);
+        if (std::exchange(known, parent) == parent) continue;
+        for (std::size_t end = path.find('/'); end != path.npos; end = path.find('/', end + 1))
+            files.try_emplace(path.substr(0, end), folder);
     }
-    return paths;
+}
+
+void apply_change(file_set& files, const std::string& path, const std::optional<file_entry>& entry) {
+    if (!entry) {
+        files.erase(path);
+        return;
+    }
+    for (std::size_t end = path.find('/'); end != path.npos; end = path.find('/', end + 1)) {
+        const auto above = files.find(path.substr(0, end));
+        if (above != files.end() && above->second.kind != entry_kind::folder) files.erase(above);
+    }
+    if (entry->kind != entry_kind::folder) files.erase(files.lower_bound(path + '/'), files.lower_bound(path + char{'/' + 1}));
+    files.insert_or_assign(path, *entry);
 }
 
 bool is_contained(std::string_view path) {
-    if (path.size() > path_bytes_max || path.find('\0') != path.npos) return false;
+    constexpr std::size_t max_path_bytes = 4000;
+    if (path.size() > max_path_bytes || path.find('\0') != path.npos) return false;
     for (std::size_t begin = 0; begin <= path.size();) {
         const std::string_view name = path.substr(begin, path.find('/', begin) - begin);
         if (name.empty() || name == "." || name == ".." || name.size() > 255) return false;
@@ -64,86 +89,49 @@ bool is_contained(std::string_view path) {
     return true;
 }
 
-void manifest::merge(const file_set& base, const file_set& local) {
-    for (const std::string& path : changed_paths(base, local)) {
-        files.erase(path);
-        const file_entry* const entry = find_file(local, path);
-        if (entry == nullptr) continue;
-        for (std::size_t end = path.find('/'); end != path.npos; end = path.find('/', end + 1)) files.erase(path.substr(0, end));
-        files.erase(files.lower_bound(path + '/'), files.lower_bound(path + char{'/' + 1}));
-        files.emplace(path, *entry);
-    }
+bool manifest::admits(const std::string& job, std::uint64_t token) const {
+    return token == 0 ||
+           std::none_of(writers.begin(), writers.end(), [&](const auto& each) { return each.first == job && each.second > token; });
 }
 
 bool manifest::admit(const std::string& job, std::uint64_t token) {
-    if (token == 0) return true;
-    const auto known = std::find_if(writers.begin(), writers.end(), [&](const auto& writer) { return writer.first == job; });
-    if (known != writers.end() && known->second > token) return false;
-    if (known != writers.end()) writers.erase(known);
-    if (writers.size() >= writers_max) writers.erase(writers.begin());
+    constexpr std::size_t max_writers = 256;
+    if (token == 0 || !admits(job, token)) return token == 0;
+    std::erase_if(writers, [&job](const auto& each) { return each.first == job; });
+    if (writers.size() >= max_writers) writers.erase(writers.begin());
     writers.emplace_back(job, token);
     return true;
 }
 
-byte_buffer manifest::encode() const {
-    byte_buffer stored;
-    byte_writer out(stored);
-    write_header(out, manifest_magic);
-    out.varint(writers.size());
-    for (const auto& [job, token] : writers) {
-        out.text(job);
-        out.number(token);
+void manifest::apply(const file_changes& changes, const volume_writer& writer, version_note next_note, std::uint64_t number) {
+    admit(writer.job, writer.token);
+    note = std::move(next_note);
+    for (const auto& [path, entry] : changes) {
+        apply_change(files, path, entry);
+        if (!writer.owner.empty()) own_writes[writer.owner][path] = {number, entry};
     }
-    write_files(out, files);
-    return stored;
 }
 
-manifest manifest::decode(bytes_view stored, const std::string& name) try {
-    byte_reader in(stored);
-    read_header(in, manifest_magic, name);
-    manifest result;
-    for (std::uint64_t count = in.varint(); count > 0; --count) {
-        std::string job(in.text(in.left()));
-        result.writers.emplace_back(std::move(job), in.number<std::uint64_t>());
+void manifest::add_own_writes(file_set& view, const std::string& owner, std::uint64_t after) const {
+    const auto found = own_writes.find(owner);
+    if (found == own_writes.end()) return;
+    std::multimap<std::uint64_t, const std::pair<const std::string, own_write>*> in_order;
+    for (const auto& each : found->second) {
+        if (each.second.version > after) in_order.emplace(each.second.version, &each);
     }
-    read_files(in, result.files);
-    return result;
-} catch (const error& e) {
-    throw storage::corrupt(name + " is corrupt: " + e.what());
+    for (const auto& each : in_order) apply_change(view, each.second->first, each.second->second.entry);
 }
 
-byte_buffer manifest::encode_delta(const manifest& before, const std::string& job, std::uint64_t token) const {
-    std::vector<std::string> removed;
-    file_set written;
-    for (std::string& path : changed_paths(before.files, files)) {
-        if (const file_entry* const entry = find_file(files, path)) {
-            written.emplace(std::move(path), *entry);
-        } else {
-            removed.push_back(std::move(path));
+void manifest::add_chunks_to(std::set<chunk_name>& used) const {
+    const auto add = [&used](const file_entry& entry) {
+        for (const file_piece& each : entry.pieces) used.insert(each.chunk);
+    };
+    for (const auto& each : files) add(each.second);
+    for (const auto& owner : own_writes) {
+        for (const auto& each : owner.second) {
+            if (const std::optional<file_entry>& entry = each.second.entry) add(*entry);
         }
     }
-    byte_buffer stored;
-    byte_writer out(stored);
-    out.raw(as_bytes_view(delta_header));
-    out.text(job);
-    out.number(token);
-    out.varint(removed.size());
-    for (const std::string& path : removed) out.text(path);
-    write_files(out, written);
-    return stored;
-}
-
-bool manifest::is_delta(bytes_view stored) noexcept { return as_text(stored).starts_with(delta_header); }
-
-void manifest::apply_delta(bytes_view stored, const std::string& name) try {
-    byte_reader in(stored);
-    in.raw(delta_header.size());
-    const std::string job(in.text(in.left()));
-    admit(job, in.number<std::uint64_t>());
-    for (std::uint64_t count = in.varint(); count > 0; --count) files.erase(std::string(in.text(path_bytes_max)));
-    read_files(in, files);
-} catch (const error& e) {
-    throw storage::corrupt(name + " is corrupt: " + e.what());
 }
 
 }  // namespace covey::durable::detail

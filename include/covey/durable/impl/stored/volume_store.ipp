@@ -3,110 +3,229 @@
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
+#include <charconv>
+#include <cstring>
 #include <optional>
 
 namespace covey::durable::detail {
 namespace {
-
-constexpr unsigned commit_attempts = 100;
-
-std::string chunk_key(const std::string& hash) { return std::string(chunk_prefix) + util::to_hex(hash); }
 
 /// A delta counts as at least 1 KiB, which bounds the requests that read a version.
 std::uint64_t cost_of_delta(bytes_view delta) { return std::max<std::uint64_t>(delta.size(), 1024); }
 
 }  // namespace
 
+digest digest_of(bytes_view data) {
+    digest made{};
+    std::memcpy(made.data(), sha256(data).data(), made.size());
+    return made;
+}
+
+std::string chunk_key(const chunk_name& name) {
+    return std::string(chunk_prefix) + util::to_hex(name.hash) + (name.epoch != 0 ? "-" + std::to_string(name.epoch) : "");
+}
+
+std::optional<versioned_name> split_version(std::string_view text) {
+    const std::size_t at = text.rfind('@');
+    if (at == text.npos || at == 0) return std::nullopt;
+    versioned_name found{std::string(text.substr(0, at))};
+    const auto [end, fault] = std::from_chars(text.data() + at + 1, text.data() + text.size(), found.version);
+    if (fault != std::errc() || end != text.data() + text.size()) return std::nullopt;
+    return found;
+}
+
+/// The blobs that lead to a version, the latest first.
+struct volume_store::version_chain {
+    std::vector<storage::bytes> deltas;
+    std::optional<storage::bytes> whole;  ///< nothing: they follow the known version
+    bool is_pruned = false;
+};
+
+std::string volume_store::name_of(std::uint64_t version) const { return m_store.location() + "/" + numbered_key(version_prefix, version); }
+
+/// A prune makes a version whole before it removes those before it, so a second attempt finds that.
+task<volume_store::version_chain> volume_store::read_chain(std::uint64_t version, std::uint64_t known) const {
+    version_chain chain{{}, {}, true};
+    for (int attempt = 0; attempt < 3 && chain.is_pruned; ++attempt) {
+        chain = {};
+        for (std::uint64_t at = version; at > known && !chain.whole && !chain.is_pruned; --at) {
+            std::optional<storage::bytes> stored = co_await m_store.get(numbered_key(version_prefix, at));
+            if (!stored) throw storage::corrupt(name_of(at) + " is missing");
+            const version_kind kind = manifest::kind_of(*stored);
+            chain.is_pruned = kind == version_kind::pruned;
+            if (kind == version_kind::delta) chain.deltas.push_back(std::move(*stored));
+            if (kind == version_kind::whole) chain.whole = std::move(stored);
+        }
+    }
+    co_return chain;
+}
+
+/// After a failure, it knows no version.
+void volume_store::advance(version_chain chain, std::uint64_t version) {
+    manifest next = std::exchange(m_latest, {});
+    std::uint64_t at = version - chain.deltas.size();
+    m_version = 0;
+    if (chain.whole) {
+        next = manifest::decode(*chain.whole, name_of(at));
+        m_whole_bytes = chain.whole->size();
+        m_delta_cost = 0;
+    }
+    for (auto delta = chain.deltas.rbegin(); delta != chain.deltas.rend(); ++delta) {
+        ++at;
+        next.apply_delta(*delta, name_of(at), at);
+        m_delta_cost += cost_of_delta(*delta);
+    }
+    m_latest = std::move(next);
+    m_version = version;
+}
+
 task<void> volume_store::refresh() {
     const bool is_deleting = co_await m_store.exists(deleting_key);
     if (is_deleting)
         throw storage::storage_error(m_store.location() + " is being deleted; if that was interrupted, run `peerd volume remove` again");
-    std::uint64_t present = m_version;
-    for (std::uint64_t stride = 1; stride != 0;) {
-        const bool exists = co_await m_store.exists(numbered_key(version_prefix, present + stride));
-        if (exists) present += stride;
-        stride = exists ? 2 * stride : stride / 2;
+    for (std::uint64_t present = m_version, pruned = 0;; pruned = present) {
+        for (std::uint64_t stride = 1; stride != 0;) {
+            const bool exists = co_await m_store.exists(numbered_key(version_prefix, present + stride));
+            if (exists) present += stride;
+            stride = exists ? 2 * stride : stride / 2;
+        }
+        if (present == m_version) co_return;
+        if (present == pruned) throw storage::corrupt(name_of(present) + " is the latest version, but was pruned");
+        version_chain chain = co_await read_chain(present, m_version);
+        if (chain.is_pruned) continue;  // so there is a later one by now
+        const std::function<void()> decode = [&] { advance(std::move(chain), present); };
+        co_await blocking(decode);
+        co_return;
     }
-    if (present == m_version) co_return;
-    co_await advance_to(present);
 }
 
-std::string volume_store::name_of(std::uint64_t version) const { return m_store.location() + "/" + numbered_key(version_prefix, version); }
+task<std::optional<manifest>> volume_store::read_version(std::uint64_t number) const {
+    COVEY_ASSERT(number <= m_version);
+    if (number == m_version) co_return m_latest;
+    version_chain chain = co_await read_chain(number, 0);
+    if (chain.is_pruned) co_return std::nullopt;
+    volume_store earlier(m_store);
+    const std::function<void()> decode = [&] { earlier.advance(std::move(chain), number); };
+    co_await blocking(decode);
+    co_return std::move(earlier.m_latest);
+}
 
-/// Reads back to a whole manifest or the known version, and applies the deltas from there.
-task<void> volume_store::advance_to(std::uint64_t version) {
-    manifest next = m_latest;
-    std::uint64_t cost = m_delta_cost, at = version;
-    std::vector<storage::bytes> deltas;
-    for (; at > m_version; --at) {
-        std::optional<storage::bytes> stored = co_await m_store.get(numbered_key(version_prefix, at));
-        if (!stored) throw storage::corrupt(name_of(at) + " is missing");
-        if (!manifest::is_delta(*stored)) {
-            next = manifest::decode(*stored, name_of(at));
-            cost = 0;
-            break;
+task<file_set> volume_store::files_at(std::uint64_t number) const {
+    const std::string which = "version " + std::to_string(number) + " of " + m_store.location();
+    if (number > m_version) throw storage::storage_error("there is no " + which + "; the latest is " + std::to_string(m_version));
+    std::optional<manifest> found = co_await read_version(number);
+    if (!found) throw storage::storage_error(which + " was pruned; `peerd volume history` lists the others");
+    co_return std::move(found->files);
+}
+
+bool volume_store::has_safe_chunks(const file_changes& changes) const {
+    std::optional<std::set<chunk_name>> used;
+    for (const auto& [path, entry] : changes) {
+        for (std::size_t i = 0; entry && i < entry->pieces.size(); ++i) {
+            const chunk_name& chunk = entry->pieces[i].chunk;
+            if (chunk.epoch == m_latest.epoch) continue;
+            if (!used) m_latest.add_chunks_to(used.emplace());
+            if (!used->contains(chunk)) return false;
         }
-        deltas.push_back(std::move(*stored));
     }
-    for (auto delta = deltas.rbegin(); delta != deltas.rend(); ++delta) {
-        next.apply_delta(*delta, name_of(++at));
-        cost += cost_of_delta(*delta);
-    }
-    m_latest = std::move(next);
-    m_delta_cost = cost;
-    m_version = version;
+    return true;
 }
 
 /// Returns false if another commit took the version.
-task<bool> volume_store::publish(const file_set* base, const file_set* local, bool always) {
-    co_await refresh();
-    manifest next = m_latest;
-    if (!next.admit(m_job, m_token)) throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
-    if (*base == *local && !always) co_return true;
+task<bool> volume_store::publish(const file_changes* changes, const std::function<void(manifest&)>* edit) {
     if (m_version != 0) {
         const bool exists = co_await m_store.exists(numbered_key(version_prefix, m_version));
         if (!exists) throw storage::storage_error("cannot commit to " + m_store.location() + ": the volume has been deleted");
     }
-    next.merge(*base, *local);
-    const byte_buffer whole = next.encode(), delta = next.encode_delta(m_latest, m_job, m_token);
-    const bool is_whole = m_delta_cost + cost_of_delta(delta) >= whole.size();
-    const byte_buffer& encoded = is_whole ? whole : delta;
+    const auto now = std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch());
+    const version_note note{now.count(), m_writer.by, changes->size()};
+    byte_buffer encoded;
+    std::optional<manifest> whole;
+    const std::function<void()> encode = [&] {
+        encoded = manifest::encode_delta(*changes, m_writer, note);
+        if (edit == nullptr && !m_latest.has_first_format && m_delta_cost + cost_of_delta(encoded) < m_whole_bytes) return;
+        whole.emplace(m_latest).apply(*changes, m_writer, note, m_version + 1);
+        if (edit != nullptr) (*edit)(*whole);
+        std::optional<byte_buffer> plain = keeps_first_format() && edit == nullptr ? whole->convert_to_first_format() : std::nullopt;
+        whole->has_first_format = plain.has_value();
+        encoded = plain ? std::move(*plain) : whole->encode();
+    };
+    co_await blocking(encode);
     const bool is_created = co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view());
     if (!is_created) co_return false;
-    m_latest = std::move(next);
-    m_delta_cost = is_whole ? 0 : m_delta_cost + cost_of_delta(delta);
     ++m_version;
+    m_delta_cost = whole ? 0 : m_delta_cost + cost_of_delta(encoded);
+    if (whole) {
+        m_latest = std::move(*whole);
+        m_whole_bytes = encoded.size();
+    } else {
+        m_latest.apply(*changes, m_writer, note, m_version);
+    }
     co_return true;
 }
 
-task<void> volume_store::commit(const file_set* base, const file_set* local, bool always) {
-    for (unsigned attempt = 1; attempt <= commit_attempts; ++attempt) {
-        const bool is_published = co_await publish(base, local, always);
-        if (is_published) co_return;
-        co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
+task<void> volume_store::wait_for_turn(unsigned attempt) const {
+    constexpr unsigned max_attempts = 100;
+    if (attempt >= max_attempts)
+        throw storage::storage_error("cannot commit to " + m_store.location() + ": too many others commit at the same time");
+    co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
+}
+
+task<bool> volume_store::commit(const file_changes* changes, bool always) {
+    for (unsigned attempt = 1;; ++attempt) {
+        co_await refresh();
+        if (!m_latest.admits(m_writer.job, m_writer.token))
+            throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
+        if (changes->empty() && !always) co_return true;
+        if (!has_safe_chunks(*changes)) co_return false;
+        const bool is_published = co_await publish(changes, nullptr);
+        if (is_published) co_return true;
+        co_await wait_for_turn(attempt);
     }
-    throw storage::storage_error("cannot commit to " + m_store.location() + ": too many others commit at the same time");
+}
+
+task<void> volume_store::begin_epoch(const std::function<void(manifest&)>* edit) {
+    const file_changes none;
+    const std::function<void(manifest&)> begin = [edit](manifest& next) {
+        ++next.epoch;
+        (*edit)(next);
+    };
+    for (unsigned attempt = 1;; ++attempt) {
+        co_await refresh();
+        const bool is_published = co_await publish(&none, &begin);
+        if (is_published) co_return;
+        co_await wait_for_turn(attempt);
+    }
 }
 
 task<void> volume_store::register_user() const {
-    if (m_job.empty()) co_return;
+    if (m_writer.job.empty()) co_return;
     try {
-        co_await m_store.put(std::string(user_prefix) + m_job, bytes_view());
+        co_await m_store.put(std::string(user_prefix) + m_writer.job, bytes_view());
     } catch (const storage::storage_error&) {
         // Storage that is full or read-only can still be mounted.
     }
 }
 
-task<storage::bytes> volume_store::read_chunk(std::string hash, std::string path) const {
-    std::optional<storage::bytes> data = co_await m_store.get(chunk_key(hash));
-    const auto verify = [&] { return data && sha256(*data) == hash; };
-    const bool is_intact = co_await blocking(verify);
-    if (!is_intact) throw storage::corrupt(m_store.location() + "/" + chunk_key(hash) + ", a part of " + path + ", is missing or altered");
+task<storage::bytes> volume_store::read_chunk(chunk_name name, std::string path) const {
+    std::optional<storage::bytes> data = co_await m_store.get(chunk_key(name));
+    const std::function<void()> verify = [&] {
+        if (data && digest_of(*data) != name.hash) data.reset();
+    };
+    co_await blocking(verify);
+    if (!data) throw storage::corrupt(m_store.location() + "/" + chunk_key(name) + ", a part of " + path + ", is missing or altered");
     co_return std::move(*data);
 }
 
-task<bool> volume_store::write_chunk(const std::string& hash, bytes_view data) const { return m_store.create(chunk_key(hash), data); }
+/// Asking first lets an interrupted upload continue.
+task<void> volume_store::write_chunk(chunk_name name, bytes_view data) const {
+    constexpr std::size_t min_bytes_to_ask = 64 << 10;
+    bool is_stored = false;
+    if (data.size() >= min_bytes_to_ask) is_stored = co_await m_store.exists(chunk_key(name));
+    if (!is_stored) co_await m_store.create(chunk_key(name), data);
+}
 
 }  // namespace covey::durable::detail

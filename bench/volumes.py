@@ -1,0 +1,127 @@
+#!/usr/bin/env python3
+"""Measures volumes beside `cp -a` and rclone: a cached start, an upload to S3 on loopback, and the disk that replicas use.
+
+The build links it as bin/bench_volumes, next to peerd. It needs `tools/deps seaweedfs rclone`. Both sides of each row take turns.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import random
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from statistics import median
+
+BIN = Path(sys.argv[0]).absolute().parent
+TOP = Path(__file__).resolve().parents[1]
+TOOLS = TOP / "build/tools"
+os.environ.update(COVEY_TEST_PEERD=str(BIN / "peerd"), COVEY_TEST_JOB="", COVEY_TEST_WEED=str(TOOLS / "seaweedfs/bin/weed"))
+sys.path += [str(TOP / "tests/peerd"), str(TOP / "tests/peerd/observe")]
+
+from harness import PEERD, peerd, run_case, skip, until  # noqa: E402
+from jobs import Row, append_rows  # noqa: E402
+from storage.manage import listing, start, use_s3  # noqa: E402
+
+
+def seconds(*argv: str) -> float:
+    os.sync()
+    begin = time.perf_counter()
+    subprocess.run(argv, check=True, capture_output=True)
+    return time.perf_counter() - begin
+
+
+def row(name: str, unit: str, ours: list[float], rival: str, theirs: list[float], goal: float) -> Row:
+    ratio = median(ours) / median(theirs)
+    print(f"{name}: {median(ours):.3f} {unit}, {rival} {median(theirs):.3f} {unit}, ratio {ratio:.3f}, goal <= {goal}", flush=True)
+    return {
+        "program": "volumes", "benchmark": name, "threads": 1, "unit": unit, "covey": median(ours), "covey_min": min(ours),
+        "peer": median(theirs), "peer_min": min(theirs), "peer_name": rival, "goal": f"<= {goal}x", "met": "yes" if ratio <= goal else "NO",
+        "compiler": json.loads((BIN / "jobs_bench.json").read_text())["compiler"],
+    }  # fmt: skip
+
+
+def make_files(folder: str, count: int, seed: int) -> None:
+    """They have 1 to 4 KiB of random bytes, and a folder has 500."""
+    dice = random.Random(seed)
+    for i in range(count):
+        Path(folder, str(i // 500)).mkdir(parents=True, exist_ok=True)
+        Path(folder, str(i // 500), f"{i}.bin").write_bytes(dice.randbytes(dice.randrange(1024, 4096)))
+
+
+def measure_files(count: int, repeat: int) -> list[Row]:
+    rclone = [str(TOOLS / "rclone/bin/rclone"), "copy", "--config", os.devnull, "--s3-provider", "SeaweedFS", "--s3-env-auth"]
+    rclone += ["--s3-endpoint", os.environ["AWS_ENDPOINT_URL"], "--transfers", "32", "--no-check-dest", "--s3-no-head", "--s3-no-check-bucket"]
+    make_files("many", count, 1)
+    make_files("few", count // 10, 2)
+
+    def job(name: str) -> float:
+        return seconds(PEERD, "submit", "--volume", name + "=data", "test", "-d", "data/0")
+
+    steps: dict[str, Callable[[int], float]] = {
+        "put": lambda turn: seconds(PEERD, "volume", "put", f"many{turn}", "many"),
+        "put few": lambda turn: seconds(PEERD, "volume", "put", f"few{turn}", "few"),
+        "first": lambda turn: job(f"many{turn}"),
+        "first few": lambda turn: job(f"few{turn}"),
+        "start": lambda turn: job(f"many{turn}"),
+        "start few": lambda turn: job(f"few{turn}"),
+        "cp": lambda turn: seconds("cp", "-a", "many", f"copy{turn}"),
+        "rclone": lambda turn: seconds(*rclone, "many", f":s3:bucket/rclone{turn}"),
+    }
+    times: dict[str, list[float]] = {name: [] for name in steps}
+    for turn in range(repeat):
+        for name, step in steps.items():
+            times[name].append(step(turn))
+    tenth = "a tenth of the files"
+    return [
+        row(f"cached job, {count:,} files", "s", times["start"], "cp -a", times["cp"], 0.2),
+        row(f"upload to S3, {count:,} files", "s", times["put"], "rclone copy", times["rclone"], 0.5),
+        *(row(f"growth of the {what}", "s", times[name], tenth, times[name + " few"], 12)
+          for what, name in (("upload", "put"), ("first job", "first"), ("cached job", "start"))),
+    ]  # fmt: skip
+
+
+def measure_replicas(size: int) -> list[Row]:
+    def used_gb() -> float:
+        return int(subprocess.check_output(["du", "-s", "--block-size=1", "a"]).split()[0]) / 1e9
+
+    with Path("model").open("wb") as model:
+        for i in range(size // 10**7):
+            model.write(random.Random(i).randbytes(10**7))
+    peerd("volume", "put", "model", "model")
+    before = used_gb()
+    server = f"cat weights/model > /dev/null; exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT"
+    peerd("deploy", "--name", "web", "--min", "4", "--ready-limit", "4m", "--volume", "model=weights", "sh", "-c", server)
+    until(lambda: len(listing("app", "list")[0]["replicas"]), lambda count: count == 4)
+    used = used_gb() - before
+    peerd("app", "remove", "web")
+    return [row("disk of four replicas", "GB", [used], "the model", [size / 1e9], 1.1)]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--files", type=int, default=50_000)
+    parser.add_argument("--model-bytes", type=int, default=10**9)
+    parser.add_argument("--repeat", type=int, default=3)
+    parser.add_argument("--csv", type=lambda text: Path(text).absolute())
+    options = parser.parse_args()
+
+    if not all((TOOLS / each).exists() for each in ("seaweedfs", "rclone")):
+        skip("it needs `tools/deps seaweedfs rclone`")
+
+    def measure() -> None:
+        daemon = start("a", "--storage", use_s3())
+        with contextlib.ExitStack() as running:
+            running.callback(daemon.stop)
+            rows = measure_replicas(options.model_bytes) + measure_files(options.files, options.repeat)
+        if options.csv:
+            append_rows(options.csv, rows)
+
+    run_case(measure)
+
+
+if __name__ == "__main__":
+    main()

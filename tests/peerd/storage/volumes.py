@@ -1,0 +1,204 @@
+"""Versions, sharing, open files and outputs of volumes, on real daemons: volumes.py CASE"""
+
+import contextlib
+import os
+import random
+import shutil
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+
+from harness import PEERD, need_state_directories, peerd, run_case, skip, until
+from storage.disk import describe, start_unprivileged, stored
+from storage.manage import HERE, fetch, gate, listing, put, shell, start, write_tree
+from views import fetch as http_get
+
+SERVER = """import http.server, os, pathlib
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        verb, _, name = self.path[1:].partition("/")
+        {"add": pathlib.Path("v", name).touch, "remove": pathlib.Path("v", name).unlink}.get(verb, str)()
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(" ".join([open("v/model").read(), *sorted(set(os.listdir("v")) - {"model"})]).encode())
+http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+"""
+
+
+def chunks(name):
+    return {each.name: each.stat().st_ino for each in Path("a/storage/volumes", name, "chunks").iterdir()}
+
+
+def versions():
+    start("a")
+    for i in range(2, 6):
+        put("v", {"big": random.Random(i).randbytes(300_000), "text": b"%d" % i})
+    history = listing("volume", "history", "v")
+    assert [(each["version"], each["changes"]) for each in history] == [(5, 2), (4, 2), (3, 2), (2, 2), (1, 0)] and "@" in history[0]["by"]
+    assert [each["version"] for each in listing("volume", "history", "v@3", "--limit", "2")] == [3, 2]
+    assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == ""
+    assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25\n"
+    for command, cause in ((["volume", "get", "v@9"], "the latest is 5"), (["volume", "put", "v@3", "key"], "cannot be changed"),
+                           (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v", "true"], "the latest is 5"),
+                           (["submit", "--volume", "v@2=a", "--volume", "v=b", "true"], "given twice")):
+        assert cause in peerd(*command, code=1)
+    put("plain@1", {"f": b"a name of its own"})
+    put("plain", {"f": b"other"})
+    assert fetch("plain@1") == {"f": b"a name of its own"}
+
+    # A job that starts from an old version finds its own checkpoint after a restart.
+    assert shell("cat v/text; [ -e v/step ] || { touch v/step; exit 1; }", "--volume", "v@2=v", "--restarts", "1").split() == ["2", "2"]
+    peerd("schedule", "add", "--name", "rare", "--cron", "0 0 29 2 *", "--volume", "v@3=v", "cat", "v/text")
+    assert len(chunks("v")) == 8
+    for _ in range(2):
+        peerd("volume", "prune", "v")
+        assert len(chunks("v")) == 4 and peerd("schedule", "run", "rare") == "3\n" and fetch("v")["text"] == b"5"
+    assert "was pruned" in peerd("volume", "get", "v@4", code=1) and len(listing("volume", "history", "v")) == 3
+
+    # An upload whose commit has failed continues.
+    write_tree("more", {"big": random.Random(1).randbytes(9 << 20), "small": b"1" * 100_000})
+    latest = listing("volume", "history", "v")[0]["version"]
+    obstacle = Path(f"a/storage/volumes/v/versions/{latest + 1:020}/x")
+    obstacle.mkdir(parents=True)
+    peerd("volume", "put", "v", "more", code=1)
+    sent = chunks("v")
+    shutil.rmtree(obstacle.parent)
+    assert "small" not in fetch("v") and len(sent) == 7
+    assert peerd("volume", "put", "v", "more") == peerd("volume", "put", "v", "more") and chunks("v") == sent
+
+
+def builds():
+    start("a")
+    Path("server.py").write_text(SERVER)
+
+    def deploy(volume="v"):
+        peerd("deploy", "--name", "web", "--idle", "1", "--volume", volume + "=v", "--files", "server.py", sys.executable, "server.py")
+
+    def ask(path=""):
+        """Also waits until the replica has ended, so that the next request starts another."""
+        answer = http_get(listing("app", "list")[0]["url"] + "/" + path)
+        until(lambda: listing("app", "list")[0]["state"] != "running" and not os.listdir("a/programs/workspaces"))
+        return answer
+
+    put("v", {"model": b"old", "stale": b""})
+    deploy()
+    ask("add/note")
+    ask("remove/stale")
+    put("v", {"model": b"new", "extra": b""})
+    peerd("volume", "prune", "v")
+    assert ask() == "old note" and fetch("v") == {"model": b"new", "extra": b"", "note": b""}
+    deploy()
+    assert ask("add/later") == "new extra later note"
+    peerd("volume", "prune", "v")
+    peerd("app", "rollback", "web")
+    assert ask() == "old later note"
+    deploy("v@2")
+    assert ask() == "old stale"
+    deploy("v@latest")
+    put("v", {"model": b"newest"})
+    assert ask("other").startswith(("new ", "newest")) and ask().startswith("newest")
+
+
+def check_isolation(*where):
+    """Returns the inodes that two jobs have found for a file."""
+    options = ["--volume", "model=v", "--commit-every", "0", *where]
+    name = "writer" + where[-1].replace("=", "-")
+    shell(f"stat -c %i v/big; echo changed > v/0; chmod 600 v/1; rm v/2; echo 1 > new; mv new v/new; echo ready; {gate(name)}; rm v/new",
+          *options, "-d", "--id", name)
+    until(lambda: "ready" in peerd("logs", name))
+    seen = shell("stat -c %i v/big; cat v/0 v/2; echo; stat -c %a v/1", *options).split()
+    assert seen[1:] == ["02", "644"]
+    Path(name).touch()
+    peerd("wait", name)
+    assert fetch("model")["0"] == b"changed\n" and "2" not in fetch("model")
+    put("model", {"0": b"0", "1": b"1", "2": b"2"})
+    return peerd("logs", name).split()[0], seen[0]
+
+
+def sharing():
+    if subprocess.run("mkdir l u w && unshare -rm mount -t overlay -o lowerdir=l,upperdir=u,workdir=w,userxattr,volatile none l", shell=True,
+                      check=False).returncode != 0:
+        skip("it needs overlays in user namespaces")
+    os.umask(0o022)
+    start("a")
+    start_unprivileged("c")
+    put("model", {"big": random.Random(1).randbytes(17 << 20), "0": b"0", "1": b"1", "2": b"2"})
+    put("tree", {"d/e/f": b"1", "big": random.Random(1).randbytes(17 << 20)})
+    for where in (["--where", "node=a"], ["--where", "node=c"]):
+        assert len(set(check_isolation(*where))) == 1
+        read_only = ["--volume", "tree=t:ro", "--volume", "model=/covey-test/m:ro" if shutil.which("bwrap") else "model=m:ro", *where]
+        assert "Read-only" in shell("cat t/d/e/f; touch t/new", *read_only, code=1)
+        shell(f"exec '/usr/bin/perl' -e 'rename(\"t/d\", \"t/x\") && rename(\"t/x/e\", \"e\") && rename(\"e\", \"t/x/e\") or die'",
+              "--volume", "tree=t", *where)
+        assert sorted(fetch("tree")) == ["big", "x/e/f"]
+        shell("mv t/x t/d", "--volume", "tree=t", *where)
+    assert "no volume" in shell("true", "--volume", "missing=m:ro", code=1)
+    shell("mv t gone; mv m t", "--volume", "tree=t", "--volume", "model=m", "--where", "node=a")
+    assert fetch("tree") == fetch("model")
+
+
+def open_files():
+    daemon = start("a")
+    Path("job.py").write_text("""import os, sqlite3, time
+log, database = open("v/log", "w"), sqlite3.connect("v/data.db", isolation_level=None)
+database.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES (0); PRAGMA wal_checkpoint(TRUNCATE)")
+os.symlink(os.path.abspath("v/log"), "v/latest")
+os.mkfifo("v/pipe")
+for i in range(2400):
+    print(i, file=log, flush=True)
+    database.executescript("UPDATE t SET a = a + 1; PRAGMA wal_checkpoint(PASSIVE)")
+    time.sleep(0.1)
+""")
+    put("v", {"log": b"of an earlier run\n"})
+    peerd("submit", "-d", "--id", "job", "--volume", "v=v", "--commit-every", "1", sys.executable, "job.py")
+    until(lambda: fetch("v")["log"].count(b"\n"), lambda lines: lines > 60)
+    until(lambda: peerd("volume", "list", "v"), lambda _: "v/data.db is open" in subprocess.getoutput(f"'{PEERD}' logs job"))
+    assert "v/pipe is not kept" in subprocess.getoutput(f"'{PEERD}' logs job")
+    daemon.kill()
+    del os.environ["COVEY_ADDRESS"]
+    shutil.copytree("a/storage", "b/storage")
+    os.chmod("b", 0o700)
+    start("b")
+    assert stored("v")["latest"][2] == "log"
+    lines = Path("fetched/log").read_text().split("\n")[:-1]
+    assert lines == [str(i) for i in range(len(lines))]
+    with contextlib.closing(sqlite3.connect("fetched/data.db")) as database:
+        assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+def outputs():
+    start("a")
+    write_tree("project", {"input": b"1", "changed": b"1"})
+    script = "mkdir -p out/deep __pycache__ v2; echo 1 | tee changed out/deep/f out/other model __pycache__/m v/f; exit 3"
+    options = ["--working-dir", "project", "--volume", "v=v"]
+    assert "discarded, with changed, model, out/deep/f, out/other;" in shell(script, *options, code=3)
+    errors = shell(script, *options, "--id", "job", "--output", "out/deep/", "--output", "model", "--output", "missing", code=3)
+    assert "with changed, out/other;" in errors and "--output missing is not" in errors and "peerd volume get output-job" in errors
+    assert fetch("output-job") == {"out/deep/f": b"1\n", "model": b"1\n"}
+    shell("echo 1 > $RANK", "--id", "ranks", "--ranks", "2", "--output", ".")
+    assert sorted(fetch("output-ranks")) == ["0", "1"]
+    for bad in ("/tmp/x", "../x", ""):
+        shell("true", "--output", bad, code=2)
+
+
+def samples():
+    """Frozen volumes open whole, and can be written further."""
+    start("a")
+    frozen = HERE.parents[1] / "durable/samples"
+    for name, source, expected in (("v1", "models", {"weights.bin": b"weights"}),
+                                   ("v2", "files", {str(i or "renamed"): b"same" for i in range(40)}),
+                                   ("v3", "disk", {"folder/file": b"packed", "link": b"packed", "other": b"too"})):
+        shutil.copytree(frozen / name / "volumes" / source, "a/storage/volumes/" + name)
+        assert fetch(name) == expected
+        version = listing("volume", "history", name)[0]["version"]
+        assert shell("find v -type f -o -type l | wc -l", "--volume", name + "=v") == f"{len(expected)}\n"
+        assert listing("volume", "history", name)[0]["version"] == version
+        shell("mkdir v/empty; echo 1 > v/new", "--volume", name + "=v")
+        peerd("volume", "prune", name)
+        assert fetch(name) == expected | {"new": b"1\n"} and "empty" in stored(name)
+    assert describe("fetched")["folder/file"][:2] == ("0o100640", 1_700_000_000_123_456_789)
+
+
+need_state_directories()
+run_case(globals()[sys.argv[1]])

@@ -1,0 +1,78 @@
+#include <peerd/cli/volume_client.hpp>
+
+#include <peerd/common/text.hpp>
+#include <peerd/launch/job_monitor.hpp>
+#include <peerd/storage/volume_mounts.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+
+namespace peerd {
+
+volumes::volume_store read_volume(observer& looking, const storage_site& site, const std::string& name) {
+    volumes::volume_store volume(covey::storage::store(reach_storage(looking, site)).sub(volume_folder(name)), {.by = own_name()});
+    volume.prefer_first_format(find_daemon_of_first_format(looking.view().members).has_value());
+    looking.self().run(volume.refresh());
+    return volume;
+}
+
+named_volume find_named_volume(observer& looking, const std::string& text, const std::function<storage_site(const std::string&)>& locate) {
+    const auto open = [&](const std::string& name, std::optional<std::uint64_t> version) {
+        named_volume found{name, version, locate(name), std::nullopt};
+        if (found.site.daemon != 0) found.store = read_volume(looking, found.site, name);
+        return found;
+    };
+    named_volume whole = open(text, std::nullopt);
+    const std::optional<volumes::versioned_name> versioned = whole.exists() ? std::nullopt : volumes::split_version(text);
+    if (!versioned) return whole;
+    named_volume base = open(versioned->name, versioned->version);
+    return std::move(base.exists() ? base : whole);
+}
+
+named_volume find_named_volume(storage_client& client, const storage_options& options, bool may_be_new) {
+    named_volume found = find_named_volume(client.looking(), options.name, [&](const std::string& name) {
+        return options.daemon.empty() ? client.ask(find_volume, name, false) : client.sites().front();
+    });
+    if (!found.exists() && !may_be_new) throw_no_volume(options.name);
+    return found;
+}
+
+std::string path_in_volume(const std::string& given) {
+    std::string path = std::filesystem::path(given).relative_path().lexically_normal();
+    if (path.ends_with('/')) path.pop_back();
+    if (path.empty() || path == ".") return {};
+    if (!covey::durable::detail::is_contained(path))
+        throw std::runtime_error("a path in a volume has no \"..\", at most 4000 bytes, and names of at most 255");
+    return path;
+}
+
+volumes::file_set select_files(const volumes::file_set& files, const std::string& path, const std::string& volume) {
+    if (path.empty()) return files;
+    volumes::file_set chosen(files.lower_bound(path + '/'), files.lower_bound(path + char{'/' + 1}));
+    if (const auto own = files.find(path); own != files.end()) chosen.insert(*own);
+    if (chosen.empty()) throw std::runtime_error("the volume " + printable(volume) + " has no " + printable(path));
+    return chosen;
+}
+
+std::size_t count_files(const volumes::file_set& files) {
+    return static_cast<std::size_t>(
+        std::ranges::count_if(files, [](const auto& each) { return each.second.kind != volumes::entry_kind::folder; }));
+}
+
+void print_file_count(const char* verb, std::size_t count, const std::string& name, std::uint64_t version) {
+    std::printf("%s %zu file%s; volume %s is at version %s\n", verb, count, count == 1 ? "" : "s", printable(name).c_str(),
+                std::to_string(version).c_str());
+}
+
+void throw_no_volume(const std::string& name) {
+    throw std::runtime_error("there is no volume " + printable(name) + "; `peerd volume list` lists them");
+}
+
+void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name) {
+    if (!site.location.empty() || state_daemons(looking).size() < 2) return;
+    std::fprintf(stderr, "peerd: warning: the volume %s is only on the disk of daemon %s; give all daemons the same --storage\n",
+                 printable(name).c_str(), printable(site.name).c_str());
+}
+
+}  // namespace peerd

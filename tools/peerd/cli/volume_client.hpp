@@ -1,0 +1,43 @@
+// How commands find and read a volume.
+#pragma once
+
+#include <peerd/cli/storage_client.hpp>
+
+#include <covey/durable/detail/volume_transfer.hpp>
+
+namespace peerd {
+
+namespace volumes = covey::durable::detail;
+
+struct named_volume {
+    std::string name;                      ///< without the version
+    std::optional<std::uint64_t> version;  ///< if the text names one
+    storage_site site;                     ///< its daemon is 0 if there is no such volume
+    std::optional<volumes::volume_store> store;
+
+    bool exists() const noexcept { return store && store->version() != 0; }
+};
+
+/// Returns a refreshed store, whose commits name this user.
+volumes::volume_store read_volume(observer& looking, const storage_site& site, const std::string& name);
+/// Takes "NAME@VERSION" for a version if there is a volume NAME, and none with the whole name. `locate` creates nothing.
+named_volume find_named_volume(observer& looking, const std::string& text, const std::function<storage_site(const std::string&)>& locate);
+/// The same for a command's NAME. Throws std::runtime_error if it does not exist, unless `may_be_new`.
+named_volume find_named_volume(storage_client& client, const storage_options& options, bool may_be_new = false);
+
+/// Returns an empty text for the whole volume. Throws std::runtime_error.
+std::string path_in_volume(const std::string& given);
+inline std::string path_below(const std::string& folder, const std::string& name) { return folder.empty() ? name : folder + "/" + name; }
+/// Returns the entry at that path, and those below it. Throws if there is no such thing.
+volumes::file_set select_files(const volumes::file_set& files, const std::string& path, const std::string& volume);
+/// Folders do not count.
+std::size_t count_files(const volumes::file_set& files);
+
+void print_file_count(const char* verb, std::size_t count, const std::string& name, std::uint64_t version);
+[[noreturn]] void throw_no_volume(const std::string& name);
+void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name);
+
+void run_volume_put(storage_client& client, const storage_options& options);
+void run_volume_get(storage_client& client, const storage_options& options);
+
+}  // namespace peerd

@@ -1,0 +1,184 @@
+// `peerd volume put` and `peerd volume get`.
+#include <peerd/cli/volume_client.hpp>
+#include <peerd/common/text.hpp>
+
+#include <cstdio>
+#include <ctime>
+#include <filesystem>
+
+#include <sys/stat.h>
+
+namespace peerd {
+
+namespace {
+
+using volumes::entry_kind;
+
+std::function<void(const std::string&)> progress_printer(const char* verb) {
+    return [verb](const std::string& text) { std::fprintf(stderr, "peerd: %s %s\n", verb, text.c_str()); };
+}
+
+/// Follows a link.
+volumes::local_change change_for(const std::string& source) {
+    struct stat status{};
+    if (stat(source.c_str(), &status) != 0) volumes::throw_file_error("read", source);
+    if (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
+        throw std::runtime_error("cannot store " + printable(source) + ": it is not a file, a folder or a link");
+    const volumes::local_file file = volumes::describe_file(status);
+    return {file.entry, source, file.size()};
+}
+
+bool leaves_its_tree(const std::string& path, const volumes::file_entry& link) {
+    const std::string target = (std::filesystem::path(path).parent_path() / link.target).lexically_normal();
+    return target.starts_with('/') || (target + "/").starts_with("../");
+}
+
+/// A link to a file outside the folder, as in a model cache, is stored as that file.
+volumes::local_changes collect_folder(const std::string& source, const std::string& path) {
+    const volumes::folder_listing listed = volumes::list_folder(volumes::open_folder(source).get());
+    if (!listed.is_whole) throw std::runtime_error("cannot store " + printable(source) + ": it is being written");
+    for (const auto& [name, why] : listed.left_out)
+        throw std::runtime_error(printable("cannot store " + path_below(source, name) + ": " + why));
+    for (const std::string& name : listed.simplified)
+        std::fprintf(stderr, "peerd: warning: %s loses its setuid, setgid or sticky bit\n", printable(name).c_str());
+    volumes::local_changes changes;
+    if (!path.empty()) changes[path] = change_for(source);
+    for (const auto& [name, file] : listed.files) {
+        const std::string local = path_below(source, name), stored = path.empty() ? name : path_in_volume(path_below(path, name));
+        std::error_code leads_nowhere;
+        const bool leaves = file.entry.kind == entry_kind::link && leaves_its_tree(name, file.entry);
+        if (leaves && std::filesystem::is_directory(local, leads_nowhere))
+            std::fprintf(stderr, "peerd: warning: %s is stored as a link, without the folder that it leads to\n", printable(name).c_str());
+        const bool is_followed = leaves && std::filesystem::is_regular_file(local, leads_nowhere);
+        changes.emplace_hint(changes.end(), stored,
+                             is_followed ? change_for(local) : volumes::local_change{file.entry, local, file.size()});
+    }
+    return changes;
+}
+
+bool is_folder_in(const volumes::file_set& files, const std::string& path) {
+    const volumes::file_entry* const entry = volumes::find_file(files, path);
+    return entry != nullptr ? entry->kind == entry_kind::folder : volumes::has_files_below(files, path);
+}
+
+void check_nothing_in_the_way(const volumes::file_set& files, const std::string& path, entry_kind kind) {
+    std::string obstacle = kind != entry_kind::folder && volumes::has_files_below(files, path) ? "folder " + path : "";
+    const std::string folders = kind == entry_kind::folder ? path + "/" : path;
+    for (std::size_t end = folders.find('/'); end != folders.npos; end = folders.find('/', end + 1)) {
+        const volumes::file_entry* const entry = volumes::find_file(files, path.substr(0, end));
+        if (entry != nullptr && entry->kind != entry_kind::folder)
+            obstacle = (entry->kind == entry_kind::link ? "link " : "file ") + path.substr(0, end);
+    }
+    if (!obstacle.empty())
+        throw std::runtime_error(printable("cannot store " + path + ": the " + obstacle + " is in its way; delete that first"));
+}
+
+/// An interrupted upload then leaves a volume that can be listed and deleted.
+void create_volume(storage_client& client, const storage_options& options, named_volume& volume) {
+    if (options.daemon.empty()) {
+        volume.store = read_volume(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
+    } else if (client.ask(find_volume, volume.name, false).daemon != 0) {
+        throw std::runtime_error("another daemon has the volume " + printable(volume.name) + "; leave out --daemon");
+    }
+    const volumes::file_changes none;
+    if (!volume.exists()) client.self().run(volume.store.value().commit(&none, true));
+    warn_of_default_storage(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
+}
+
+void print_volume_file(storage_client& client, const volumes::volume_store& volume, const std::string& path,
+                       const volumes::file_entry* entry) {
+    if (entry == nullptr || entry->kind != entry_kind::file)
+        throw std::runtime_error("only a single file can be written to standard output");
+    for (const volumes::file_piece& each : entry->pieces) {
+        const covey::storage::bytes chunk = client.self().run(volume.read_chunk(each.chunk, path));
+        const covey::bytes_view piece = volumes::piece_in(chunk, each);
+        if (std::fwrite(piece.data(), 1, piece.size(), stdout) != piece.size()) return;  // main reports it
+    }
+}
+
+/// Returns what is below a folder, by relative paths. A link to a file elsewhere in the volume becomes that file.
+volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
+    volumes::file_set contents;
+    for (const auto& [name, entry] : select_files(files, path, volume)) {
+        if (name == path) continue;
+        const std::string relative = name.substr(path.empty() ? 0 : path.size() + 1);
+        const bool leaves = entry.kind == entry_kind::link && leaves_its_tree(relative, entry);
+        const volumes::file_entry* const target =
+            leaves ? volumes::find_file(files, volumes::resolve_links(files, name).value_or("")) : nullptr;
+        contents.emplace_hint(contents.end(), relative, target != nullptr && target->kind == entry_kind::file ? *target : entry);
+    }
+    return contents;
+}
+
+void fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
+                bool overwrites) {
+    const mode_t mask = umask(077);
+    umask(mask);
+    volumes::complete_files(files, std::time(nullptr) - 3, mask);
+    for (const auto& [path, entry] : files) {
+        const std::string file = folder == "." ? path : path_below(folder, path);
+        const std::filesystem::file_status status = std::filesystem::symlink_status(file);
+        if (!exists(status) || (entry.kind == entry_kind::folder && is_directory(status))) continue;
+        if (entry.kind == entry_kind::folder) throw std::runtime_error(printable(file) + " exists, and is not a folder");
+        if (!is_regular_file(status) && !(is_symlink(status) && entry.kind == entry_kind::link))
+            throw std::runtime_error(printable(file) + " exists, and is not a regular file");
+        if (!overwrites) throw std::runtime_error(printable(file) + " exists; add --force to replace it");
+    }
+    std::filesystem::create_directories(folder);
+    volumes::transfer_progress progress(progress_printer("fetched"));
+    client.self().run(volumes::download_files(&volume, &files, volumes::open_folder(folder).get(), {}, &progress));
+}
+
+}  // namespace
+
+void run_volume_put(storage_client& client, const storage_options& options) {
+    const std::string source = std::filesystem::canonical(options.local);
+    std::string path = path_in_volume(options.item);
+    const bool is_folder = std::filesystem::is_directory(source);
+    volumes::local_changes changes = is_folder ? collect_folder(source, path) : volumes::local_changes();
+    const volumes::local_change single = change_for(source);
+    named_volume found = find_named_volume(client, options, true);
+    if (found.version) throw std::runtime_error("a version cannot be changed; write " + printable(found.name) + " to add a new one");
+    if (!found.exists()) create_volume(client, options, found);
+    volumes::volume_store& volume = found.store.value();
+    if (!is_folder && (path.empty() || options.item.ends_with('/') || is_folder_in(volume.files(), path)))
+        path = path_in_volume(path_below(path, std::filesystem::path(options.local).filename()));
+    if (!is_folder) changes[path] = single;
+    std::size_t count = 0;
+    for (const auto& [name, change] : changes) {
+        check_nothing_in_the_way(volume.files(), name, change.entry.value().kind);
+        count += change.entry.value().kind != entry_kind::folder ? 1U : 0U;
+    }
+    volumes::transfer_progress progress(progress_printer("stored"));
+    const auto stored = [&volume](const std::string& name) { return volumes::find_file(volume.files(), name); };
+    volumes::volume_upload upload(volume, std::move(changes), stored, progress);
+    client.self().run(upload.stage());
+    client.self().run(upload.publish());
+    print_file_count("stored", count, found.name, volume.version());
+}
+
+void run_volume_get(storage_client& client, const storage_options& options) {
+    const named_volume found = find_named_volume(client, options);
+    const volumes::volume_store& volume = found.store.value();
+    const volumes::file_set files = client.self().run(volume.files_at(found.version.value_or(volume.version())));
+    const std::string given = path_in_volume(options.item);
+    std::string path = volumes::resolve_links(files, given).value_or(given);
+    if (!path.empty() && !files.contains(path) && !volumes::has_files_below(files, path)) path = given;
+    const volumes::file_entry* const entry = volumes::find_file(files, path);
+    const bool is_single = entry != nullptr && entry->kind != entry_kind::folder;
+    const volumes::file_set contents = is_single ? volumes::file_set() : contents_of_folder(files, path, options.name);
+    if (options.local == "-") return print_volume_file(client, volume, path, entry);
+    const std::string name = given.empty() ? found.name : given.substr(given.rfind('/') + 1);
+    std::filesystem::path target = options.local.empty() ? name : options.local;
+    if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
+    const bool is_new = !exists(target) && target.has_filename();
+    if (!is_single) fetch_into(client, volume, contents, target, options.overwrites);
+    if (is_single || (entry != nullptr && is_new))
+        fetch_into(client, volume, {{target.filename(), *entry}}, target.has_parent_path() ? target.parent_path() : ".",
+                   options.overwrites);
+    const std::size_t count = is_single ? 1 : count_files(contents);
+    if (!found.version) return print_file_count("fetched", count, found.name, volume.version());
+    std::printf("fetched %zu file%s of %s\n", count, count == 1 ? "" : "s", printable(options.name).c_str());
+}
+
+}  // namespace peerd

@@ -1,0 +1,108 @@
+#include <peerd/storage/shared_mounts.hpp>
+
+#include <covey/util/cgroup.hpp>
+
+#include <cerrno>
+
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/statvfs.h>
+#include <sys/wait.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+struct mount_call {
+    std::string source, target;
+    const char* type;
+    unsigned long flags;
+    std::string options;
+};
+
+std::string escaped_for_overlay(const std::string& path) {
+    std::string text;
+    for (const char each : path) text.append(each == ',' || each == ':' || each == '\\' ? "\\" : "").push_back(each);
+    return text;
+}
+
+/// A user namespace must keep these.
+unsigned long locked_flags_of(const std::string& path) {
+    struct statvfs disk{};
+    statvfs(path.c_str(), &disk);
+    return disk.f_flag & (MS_NOSUID | MS_NODEV | MS_NOEXEC);
+}
+
+/// Returns no calls if an overlay would not work there.
+std::vector<mount_call> plan_mounts(const std::string& top, const shared_mounts& mounts, bool is_root) {
+    constexpr std::size_t max_option_bytes = 4000;
+    std::vector<mount_call> calls{{"", "/", nullptr, MS_REC | MS_SLAVE, ""}};
+    for (const auto& [folder, layers] : mounts.overlays) {
+        const std::string work = top + (is_root ? "/overlay-" : "/user-overlay-") + std::to_string(calls.size());
+        covey::detail::images::make_directories(work);
+        // Without its attributes, an overlay mounts all the same, and then fails on some renames and removals.
+        if (setxattr(work.c_str(), is_root ? "trusted.covey" : "user.covey", "", 0, 0) != 0) return {};
+        std::string options = "lowerdir=";
+        for (const std::string& each : layers) options += (&each == layers.data() ? "" : ":") + escaped_for_overlay(each);
+        // The files do not outlast the job, so nothing needs to wait for the disk.
+        options += ",upperdir=" + escaped_for_overlay(folder) + ",workdir=" + escaped_for_overlay(work) + ",volatile,index=off," +
+                   (is_root ? "redirect_dir=on" : "userxattr");
+        if (options.size() > max_option_bytes) return {};
+        calls.push_back({"volume", folder, "overlay", 0, std::move(options)});
+    }
+    for (const auto& [folder, source] : mounts.read_only) {
+        calls.push_back({source, folder, nullptr, MS_BIND, ""});
+        calls.push_back({"", folder, nullptr, MS_BIND | MS_REMOUNT | MS_RDONLY | locked_flags_of(source), ""});
+    }
+    return calls;
+}
+
+/// Runs after fork, so it allocates nothing. The maps are empty for root.
+bool enter_new_namespace(const std::vector<mount_call>& calls, const std::string& users, const std::string& groups) {
+    using covey::util::write_kernel_file;
+    if (unshare(CLONE_NEWNS | (users.empty() ? 0 : CLONE_NEWUSER)) != 0) return false;
+    if (!users.empty() && !(write_kernel_file("/proc/self/setgroups", "deny") && write_kernel_file("/proc/self/uid_map", users) &&
+                            write_kernel_file("/proc/self/gid_map", groups)))
+        return false;
+    for (const mount_call& each : calls) {
+        if (mount(each.source.c_str(), each.target.c_str(), each.type, each.flags, each.options.c_str()) != 0) return false;
+    }
+    return true;
+}
+
+}  // namespace
+
+/// A child makes the namespaces. They outlive it through their descriptors.
+std::shared_ptr<const mount_namespace> make_mount_namespace(const std::string& top, const shared_mounts& mounts, mount_privilege how) {
+    const bool is_root = how == mount_privilege::root;
+    const std::vector<mount_call> calls = plan_mounts(top, mounts, is_root);
+    if (calls.empty()) return nullptr;
+    const auto same_id = [is_root](unsigned id) { return is_root ? "" : std::to_string(id) + " " + std::to_string(id) + " 1"; };
+    const std::string users = same_id(geteuid()), groups = same_id(getegid());
+    pipe_ends ready = make_pipe();
+    const pid_t child = fork();
+    if (child < 0) return nullptr;
+    char is_made = 0;
+    if (child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        is_made = enter_new_namespace(calls, users, groups) ? 1 : 0;
+        if (write(ready.write.get(), &is_made, 1) == 1) sleep(60);
+        _exit(0);
+    }
+    ready.write.reset();
+    while (read(ready.read.get(), &is_made, 1) < 0 && errno == EINTR) {}
+    const auto open_of_child = [child](const std::string& path) {
+        return descriptor(open(("/proc/" + std::to_string(child) + path).c_str(), O_RDONLY | O_CLOEXEC));
+    };
+    auto made = std::make_shared<mount_namespace>();
+    if (is_made != 0) *made = {is_root ? descriptor() : open_of_child("/ns/user"), open_of_child("/ns/mnt"), open_of_child("/root" + top)};
+    kill(child, SIGKILL);
+    while (waitpid(child, nullptr, 0) < 0 && errno == EINTR) {}
+    return made->mounts && made->top && (is_root || made->user) ? made : nullptr;
+}
+
+}  // namespace peerd

@@ -1,0 +1,86 @@
+#include <peerd/storage/volume_sharing.hpp>
+
+#include <peerd/storage/shared_mounts.hpp>
+
+#include <covey/sched/blocking.hpp>
+
+#include <algorithm>
+#include <filesystem>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+bool is_large_tree(const cached_tree& tree) { return tree.bytes >= (16 << 20) || tree.files.size() >= 1000; }
+
+/// A user namespace hides other users and ignores setuid programs, so a small volume is not worth one.
+bool may_share(const mounted_volume& volume, mount_privilege how) {
+    const cached_tree* const tree = volume.tree();
+    if (volume.how().is_read_only) return true;
+    if (tree == nullptr || how == mount_privilege::root) return tree != nullptr;
+    const auto is_folder = [](const auto& each) { return each.second.kind == volumes::entry_kind::folder; };
+    return is_large_tree(*tree) && std::ranges::none_of(tree->files, is_folder);
+}
+
+/// All relative volumes are one overlay on the working directory, so that files can be renamed between them and that.
+shared_mounts plan_sharing(const std::list<mounted_volume>& all, const std::vector<std::string>& folders, const std::string& top,
+                           mount_privilege how) {
+    shared_mounts mounts;
+    auto folder = folders.begin();
+    for (const mounted_volume& each : all) {
+        const std::string& own = *folder++;
+        if (!may_share(each, how)) continue;
+        if (each.how().is_read_only) {
+            mounts.read_only[own] = each.tree() != nullptr ? each.tree()->folder : own;
+        } else {
+            mounts.overlays[each.how().path.starts_with('/') ? own : top + "/work"].push_back(each.tree()->layer);
+        }
+    }
+    return mounts;
+}
+
+}  // namespace
+
+covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
+                                          mounted_volume::logger log) {
+    const std::string& top = in->path();
+    placed_volumes placed;
+    mount_privilege how = mount_privilege::root;
+    bool is_refused = false;
+    const std::function<void()> mount = [&] {
+        placed.top = volumes::open_folder(top);
+        for (const mount_privilege each : {mount_privilege::root, mount_privilege::user}) {
+            const shared_mounts mounts = plan_sharing(*all, folders, top, how = each);
+            if (mounts.overlays.empty() && mounts.read_only.empty()) return;
+            placed.mounts = make_mount_namespace(top, mounts, how);
+            if (placed.mounts) return;
+        }
+        is_refused = true;
+    };
+    co_await covey::blocking(mount);
+    auto next = folders.begin();
+    for (mounted_volume& each : *all) {
+        const std::string& folder = *next++;
+        const bool is_shared = placed.mounts && may_share(each, how);
+        if (!is_shared && each.tree() != nullptr) co_await each.copy_to(folder);
+        const std::function<void()> track = [&] {
+            if (!is_shared && each.how().is_read_only) {
+                log("warning: this host allows no mounts, so the volume " + each.how().name + " is a copy, whose changes are discarded");
+            } else if (!is_shared && each.tree() != nullptr && is_large_tree(*each.tree())) {
+                log("the volume " + each.how().name + " was copied, because " +
+                    (is_refused ? "this host allows no overlay" : "it has folders and the daemon is not root") +
+                    "; with :ro after its path, a job that only reads it may need no copy");
+            }
+            const bool is_temporary = !each.how().path.starts_with('/') && !in->has_base();
+            if (each.how().is_read_only) return;
+            each.track({placed.top_as_seen(), folder.substr(top.size() + 1), is_shared ? top : ""},
+                       is_temporary ? std::filesystem::canonical(folder).string() : "");
+        };
+        co_await covey::blocking(track);
+    }
+    co_return placed;
+}
+
+}  // namespace peerd
