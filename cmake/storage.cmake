@@ -14,7 +14,7 @@ if(COVEY_S3)
 endif()
 
 set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_storage_impl_aws.cpp ${CMAKE_CURRENT_BINARY_DIR}/covey_storage_impl_s3.cpp
-  PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
+  PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:$<IF:$<CXX_COMPILER_ID:Clang>,-Oz,-Os>>)
 if(NOT COVEY_HAVE_S3)
   covey_add_library(storage storage/impl storage/impl/aws)
   return()

@@ -59,10 +59,10 @@ struct scene {
         sync_wait(upload->stage());
         return upload;
     }
-    void prune() const {
+    void prune(const std::vector<volume_pin>& pins = {}) const {
         volume_store pruner(store);
-        const std::function<std::vector<volume_pin>()> no_pins = [] { return std::vector<volume_pin>(); };
-        sync_wait(prune_volume(&pruner, 1, &no_pins));
+        const std::function<std::vector<volume_pin>()> find_pins = [&pins] { return pins; };
+        sync_wait(prune_volume(&pruner, 1, &find_pins));
     }
 
     covey_test::temporary_directory folder;
@@ -151,7 +151,7 @@ TEST_CASE_METHOD(scene, "write a sample of the third format of volumes to COVEY_
     volume_store writer(store, {"job", 1, "app web", "sample"});
     sync_wait(stage(writer, "other", "old")->publish());
     write_sample_files(mount());
-    prune();
+    prune({{"app web", 0, 0}});
     const file_changes removal{{"hollow", std::nullopt}};
     sync_wait(writer.commit(&removal));
 }

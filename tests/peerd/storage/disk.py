@@ -60,6 +60,7 @@ class Trial:
         start("a", "--storage", storage, "--no-jobs")
         self.starters = {"b": lambda: start("b", "--storage", storage, "--worker"), "c": lambda: start_unprivileged("c")}
         self.daemons = {name: each() for name, each in self.starters.items()}
+        until(lambda: listing("state"), lambda daemons: len(daemons) == 3)
         self.seen = collections.Counter()
         self.name, self.dice = "", random.Random()
 
@@ -158,6 +159,7 @@ class Trial:
 
 
 def compare():
+    os.environ.pop("PYTHONPATH", None)
     trial = Trial(use_s3() if sys.argv[1] == "s3" else os.path.abspath("shared"))
     first = int(os.environ.get("COVEY_TEST_FIRST_SEED", "0"))
     for seed in range(first, first + int(os.environ.get("COVEY_TEST_SEEDS", "12"))):

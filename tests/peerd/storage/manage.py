@@ -151,7 +151,7 @@ def jobs():
     shell("printf new > 'some/data/same size'; printf 1 > some/data/f; exit 7", *volume, code=7)
     assert fetch("v") == {"same size": b"new", "f": b"1"}
     shell("rm -r some/data; mkdir -p some/data/f; printf 2 > some/data/f/g", *volume)
-    assert "removed or replaced" in shell("rm -r some; exit 3", *volume, code=3)
+    assert "removed or replaced" in shell("rm -r some; exit 4", *volume, code=4)
     shell(f"rm -r some; mkdir some; ln -s '{os.getcwd()}' some/data", *volume)
     for target in (os.path.abspath("key"), "f", "missing", "latest"):
         shell(f"cd some/data; printf 3 > h; ln -sfn '{target}' latest", *volume)

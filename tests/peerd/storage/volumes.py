@@ -170,10 +170,10 @@ for i in range(2400):
 def outputs():
     start("a")
     write_tree("project", {"input": b"1", "changed": b"1"})
-    script = "mkdir -p out/deep __pycache__ v2; echo 1 | tee changed out/deep/f out/other model __pycache__/m v/f; exit 3"
+    script = "mkdir -p out/deep __pycache__ v2; echo 1 | tee changed out/deep/f out/other model __pycache__/m v/f; exit 4"
     options = ["--working-dir", "project", "--volume", "v=v"]
-    assert "discarded, with changed, model, out/deep/f, out/other;" in shell(script, *options, code=3)
-    errors = shell(script, *options, "--id", "job", "--output", "out/deep/", "--output", "model", "--output", "missing", code=3)
+    assert "discarded, with changed, model, out/deep/f, out/other;" in shell(script, *options, code=4)
+    errors = shell(script, *options, "--id", "job", "--output", "out/deep/", "--output", "model", "--output", "missing", code=4)
     assert "with changed, out/other;" in errors and "--output missing is not" in errors and "peerd volume get output-job" in errors
     assert fetch("output-job") == {"out/deep/f": b"1\n", "model": b"1\n"}
     shell("echo 1 > $RANK", "--id", "ranks", "--ranks", "2", "--output", ".")
@@ -190,6 +190,7 @@ def samples():
                                    ("v2", "files", {str(i or "renamed"): b"same" for i in range(40)}),
                                    ("v3", "disk", {"folder/file": b"packed", "link": b"packed", "other": b"too"})):
         shutil.copytree(frozen / name / "volumes" / source, "a/storage/volumes/" + name)
+        shutil.rmtree("fetched", ignore_errors=True)
         assert fetch(name) == expected
         version = listing("volume", "history", name)[0]["version"]
         assert shell("find v -type f -o -type l | wc -l", "--volume", name + "=v") == f"{len(expected)}\n"

@@ -3,7 +3,6 @@
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/storage/journals.hpp>
-#include <peerd/storage/transfer.hpp>
 
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/operations.hpp>
@@ -69,7 +68,7 @@ std::list<job_folder> folders_of_job(storage_client& client, const std::string& 
 /// In the order of the keys, a journal loses its first claim first, so an interrupted deletion leaves one that does not open.
 void delete_folder(storage_client& client, const covey::storage::store& store) {
     const std::vector<std::string> keys = client.self().run(store.list());
-    client.self().run(remove_keys(store, keys));
+    client.remove_keys(store, keys);
 }
 
 /// Returns the text if the bytes are an encoded string of UTF-8, and otherwise null.

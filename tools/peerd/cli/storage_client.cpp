@@ -2,6 +2,8 @@
 
 #include <peerd/common/text.hpp>
 
+#include <covey/durable/detail/volume_transfer.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <cctype>
@@ -49,6 +51,11 @@ std::shared_ptr<remote_storage> reach_storage(observer& looking, const storage_s
 
 covey::storage::store storage_client::open(const storage_site& site, const std::string& folder) {
     return covey::storage::store(backend(site)).sub(folder);
+}
+
+void storage_client::remove_keys(const covey::storage::store& store, const std::vector<std::string>& keys) {
+    const std::function<covey::task<void>(std::size_t)> remove = [&](std::size_t i) { return store.remove(keys[i]); };
+    self().run(covey::durable::detail::run_in_parallel(keys.size(), &remove));
 }
 
 command_line::command<storage_options> add_storage_command(command_line& line, CLI::App& group, const char* name, const char* help,

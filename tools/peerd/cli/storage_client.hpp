@@ -39,6 +39,7 @@ public:
     std::vector<storage_site> sites();
     std::shared_ptr<remote_storage> backend(const storage_site& site) { return reach_storage(m_looking, site); }
     covey::storage::store open(const storage_site& site, const std::string& folder);
+    void remove_keys(const covey::storage::store& store, const std::vector<std::string>& keys);
 
 private:
     const std::string m_chosen;

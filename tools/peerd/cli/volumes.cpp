@@ -114,8 +114,7 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
     }
     std::vector<std::string> keys = client.self().run(store.list());
     std::erase(keys, deleting_key);
-    const std::function<covey::task<void>(std::size_t)> remove = [&](std::size_t i) { return store.remove(keys[i]); };
-    client.self().run(volumes::run_in_parallel(keys.size(), &remove));
+    client.remove_keys(store, keys);
     client.self().run(store.remove(deleting_key));
     if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
 }

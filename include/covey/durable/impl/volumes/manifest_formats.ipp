@@ -57,7 +57,8 @@ public:
 
 private:
     void add_piece(const file_piece& piece) {
-        const bool is_same = std::exchange(m_chunk, piece.chunk) == piece.chunk, is_part = piece.contents != piece.chunk.hash;
+        const bool is_same = std::exchange(m_chunk, piece.chunk) == piece.chunk,
+                   is_part = piece.contents != piece.chunk.hash || piece.offset != 0;
         out.number(static_cast<std::uint8_t>((is_same ? same_chunk_flag : 0) | (is_part ? is_part_flag : 0)));
         if (!is_same) {
             out.raw(piece.chunk.hash);
