@@ -89,8 +89,7 @@ def measure_replicas(size: int) -> list[Row]:
         return int(subprocess.check_output(["du", "-s", "--block-size=1", "a"]).split()[0]) / 1e9
 
     with Path("model").open("wb") as model:
-        for i in range(size // 10**7):
-            model.write(random.Random(i).randbytes(10**7))
+        model.writelines(random.Random(i).randbytes(10**7) for i in range(size // 10**7))
     peerd("volume", "put", "model", "model")
     before = used_gb()
     server = f"cat weights/model > /dev/null; exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT"

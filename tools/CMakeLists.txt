@@ -50,7 +50,8 @@ foreach(folder launch common bundles hosting remote records jobs relay apps auto
   target_compile_options(peerd_${folder} PRIVATE $<IF:$<STREQUAL:${COVEY_SANITIZE},none>,$<$<CONFIG:Release>:-Os>,-O0>)
   # Clang's -Os is a sixth larger than GCC's. Merged functions keep distinct addresses. The relay handles every request of an app.
   if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND COVEY_SANITIZE STREQUAL "none" AND NOT folder STREQUAL "relay")
-    target_compile_options(peerd_${folder} PRIVATE "$<$<CONFIG:Release>:-Oz;-ffunction-sections;SHELL:-Xclang -fmerge-functions>")
+    target_compile_options(peerd_${folder} PRIVATE
+      "$<$<CONFIG:Release>:-Oz;-ffunction-sections;-fno-asynchronous-unwind-tables;SHELL:-Xclang -fmerge-functions>")
   endif()
   if(COVEY_UNITY)
     set_target_properties(peerd_${folder} PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)

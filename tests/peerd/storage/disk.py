@@ -61,7 +61,7 @@ class Trial:
         self.starters = {"b": lambda: start("b", "--storage", storage, "--worker"), "c": lambda: start_unprivileged("c")}
         self.daemons = {name: each() for name, each in self.starters.items()}
         until(lambda: listing("state"), lambda daemons: len(daemons) == 3)
-        self.seen = collections.Counter()
+        self.seen: collections.Counter[str] = collections.Counter()
         self.name, self.dice = "", random.Random()
 
     def check(self, *states):

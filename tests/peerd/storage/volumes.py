@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -129,7 +130,7 @@ def sharing():
         assert len(set(check_isolation(*where))) == 1
         read_only = ["--volume", "tree=t:ro", "--volume", "model=/covey-test/m:ro" if shutil.which("bwrap") else "model=m:ro", *where]
         assert "Read-only" in shell("cat t/d/e/f; touch t/new", *read_only, code=1)
-        shell(f"exec '/usr/bin/perl' -e 'rename(\"t/d\", \"t/x\") && rename(\"t/x/e\", \"e\") && rename(\"e\", \"t/x/e\") or die'",
+        shell("exec '/usr/bin/perl' -e 'rename(\"t/d\", \"t/x\") && rename(\"t/x/e\", \"e\") && rename(\"e\", \"t/x/e\") or die'",
               "--volume", "tree=t", *where)
         assert sorted(fetch("tree")) == ["big", "x/e/f"]
         shell("mv t/x t/d", "--volume", "tree=t", *where)
@@ -154,7 +155,7 @@ for i in range(2400):
     peerd("submit", "-d", "--id", "job", "--volume", "v=v", "--commit-every", "1", sys.executable, "job.py")
     until(lambda: fetch("v")["log"].count(b"\n"), lambda lines: lines > 60)
     until(lambda: peerd("volume", "list", "v"), lambda _: "v/data.db is open" in subprocess.getoutput(f"'{PEERD}' logs job"))
-    assert "v/pipe is not kept" in subprocess.getoutput(f"'{PEERD}' logs job")
+    assert "v/pipe is not committed" in subprocess.getoutput(f"'{PEERD}' logs job")
     daemon.kill()
     del os.environ["COVEY_ADDRESS"]
     shutil.copytree("a/storage", "b/storage")
@@ -165,6 +166,55 @@ for i in range(2400):
     assert lines == [str(i) for i in range(len(lines))]
     with contextlib.closing(sqlite3.connect("fetched/data.db")) as database:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+def busy_folders():
+    """Each version of a folder that never rests is one from which its programs can go on."""
+    if not shutil.which("git"):
+        skip("it needs git")
+    start("a")
+    Path("log.py").write_text("""import logging.handlers, os, sys, time
+log = logging.handlers.RotatingFileHandler("v/log", maxBytes=200, backupCount=99)
+for i in range(4800):
+    log.emit(logging.makeLogRecord({"msg": i}))
+    time.sleep(0.05)
+    if os.path.exists(sys.argv[1]):
+        break
+""")
+    end = os.path.abspath("end")
+    options = ["-d", "--commit-every", "1"]
+    shell(f"cd v; git init -q; i=0; until [ -e '{end}' ]; do i=$((i + 1)); echo $i > f; git add f; "
+          "git -c user.name=test -c user.email=test -c gc.auto=0 commit -qm $i; done", *options, "--id", "git", "--volume", "git=v")
+    peerd("submit", *options, "--id", "log", "--volume", "log=v", sys.executable, "log.py", end)
+    until(lambda: [each["version"] >= 8 for each in listing("volume", "list")], lambda found: found == [True, True])
+    Path(end).touch()
+    for name in ("git", "log"):
+        peerd("wait", name)
+    for version in range(3, 9):
+        stored(f"git@{version}")
+        subprocess.run(["git", "-C", "fetched", "fsck", "--no-dangling"], check=True, capture_output=True)
+        stored(f"log@{version}")
+        lines = [line for each in Path("fetched").iterdir() for line in each.read_text().split()]
+        assert len(lines) == len(set(lines)), version
+
+
+def writers():
+    """A new build begins with the writes of the old one, and a lost update is named."""
+    start("a")
+    Path("server.py").write_text(SERVER)
+    put("v", {"model": b"model"})
+    for name in ("one", "two"):
+        peerd("deploy", "--name", "web", "--min", "1", "--commit-every", "1h", "--volume", "v=v", "--files", "server.py", sys.executable, "server.py", name)
+        answer = http_get(listing("app", "list")[0]["url"] + "/add/" + name)
+    assert answer == "model one two"
+    shell(f"echo mine > v/model; touch v/pyvenv.cfg; echo ready; {gate('go')}", "-d", "--id", "job", "--volume", "v=v", "--commit-every", "0")
+    until(lambda: "ready" in peerd("logs", "job"))
+    put("v", {"model": b"theirs"})
+    Path("go").touch()
+    peerd("wait", "job")
+    log = subprocess.getoutput(f"'{PEERD}' logs job")
+    version = re.search(r"v/model replaces what another has committed meanwhile, which remains in (v@\d+)", log)
+    assert version and fetch(version[1])["model"] == b"theirs" and fetch("v@latest")["model"] == b"mine\n" and "virtual environment" in log
 
 
 def outputs():
@@ -178,6 +228,7 @@ def outputs():
     assert fetch("output-job") == {"out/deep/f": b"1\n", "model": b"1\n"}
     shell("echo 1 > $RANK", "--id", "ranks", "--ranks", "2", "--output", ".")
     assert sorted(fetch("output-ranks")) == ["0", "1"]
+    assert "link to a file that is not kept" in shell("touch real; ln -s real link; exit 4", "--output", "link", code=4)
     for bad in ("/tmp/x", "../x", ""):
         shell("true", "--output", bad, code=2)
 

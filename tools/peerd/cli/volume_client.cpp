@@ -24,6 +24,8 @@ named_volume find_named_volume(observer& looking, const std::string& text, const
         return found;
     };
     named_volume whole = open(text, std::nullopt);
+    if (constexpr std::string_view latest = "@latest"; !whole.exists() && text.ends_with(latest) && text != latest)
+        return open(text.substr(0, text.size() - latest.size()), std::nullopt);
     const std::optional<volumes::versioned_name> versioned = whole.exists() ? std::nullopt : volumes::split_version(text);
     if (!versioned) return whole;
     named_volume base = open(versioned->name, versioned->version);

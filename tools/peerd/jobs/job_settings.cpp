@@ -9,7 +9,7 @@ namespace {
 
 /// The keys are a stored format. That of a map is the prefix of one key for each entry.
 template <class Settings, class Visitor>
-void for_each_setting(Settings& all, Visitor&& visit) {
+void for_each_setting(Settings& all, const Visitor& visit) {
     visit("ranks", all.ranks);
     visit("ranks/per-host", all.ranks_per_host);
     visit("max_peers", all.max_peers);

@@ -58,17 +58,17 @@ covey::util::descriptor open_listed(int root, const std::string& path) {
 
 /// Returns true if the path or a folder around it satisfies the condition.
 bool holds_for_any_level(const std::string& path, const std::function<bool(const std::string&)>& holds) {
-    for (std::size_t end = 0; end != std::string::npos;) {
-        if (holds(path.substr(0, end = path.find('/', end + 1)))) return true;
+    for (std::size_t end = path.find('/'); end != std::string::npos; end = path.find('/', end + 1)) {
+        if (holds(path.substr(0, end))) return true;
     }
-    return false;
+    return holds(path);
 }
 
 /// Such a folder of an overlay shows files that the layer has elsewhere.
 bool is_renamed_folder(const std::string& path) { return lgetxattr(path.c_str(), "trusted.overlay.redirect", nullptr, 0) >= 0; }
 
 void add_notes(const volumes::folder_listing& listed, folder_tracker::changes& to) {
-    for (const auto& [path, why] : listed.left_out) to.notes[path] = "is not kept: " + why;
+    for (const auto& [path, why] : listed.left_out) to.notes[path] = "is not committed: " + why;
     for (const std::string& each : listed.simplified) to.notes[each] = "is kept without its setuid, setgid or sticky bit";
 }
 
@@ -79,6 +79,7 @@ struct folder_tracker::capture {
     changes result{};
     std::set<std::string> open{};
     std::size_t copies = 0;
+    std::int64_t until_ns = INT64_MAX;  // later changes are not taken
 };
 
 covey::util::descriptor folder_tracker::open_root() const { return volumes::open_below(m_place.top, m_place.path, O_PATH | O_DIRECTORY); }
@@ -148,9 +149,11 @@ bool folder_tracker::capture_changed(int root, const volumes::folder_listing& li
             if (!file) continue;
             now = volumes::describe_file(status);
             volumes::wait_for_next_tick(now.stamp);
-            if (!copy_unchanged(file.get(), now, copy = taken.staging + "/" + std::to_string(++taken.copies))) continue;
+            copy = taken.staging + "/" + std::to_string(++taken.copies);
+            if (now.stamp[2] > taken.until_ns || !copy_unchanged(file.get(), now, copy)) continue;
         } else {
             is_at_rest = is_at_rest && seen.entry.kind == volumes::entry_kind::folder;
+            if (seen.entry.kind == volumes::entry_kind::link && seen.stamp[2] > taken.until_ns) continue;
         }
         const volumes::local_change older = std::exchange(taken.result.local[path], {now.entry, copy, now.size(), source_state::copied});
         if (!older.source.empty()) unlink(older.source.c_str());
@@ -189,8 +192,34 @@ void folder_tracker::capture_open(int root, capture& taken) {
         if (found == verdict::rewritten || found == verdict::undecided) behind.insert(path);
         if (found != verdict::appended) continue;
         taken.result.local[path] = {now.entry, volumes::path_of_descriptor(file.get()), now.size(), source_state::growing};
-        taken.result.stamps[path] = {};
+        taken.result.stamps[path] = {0, 0, 0, now.stamp[3]};  // it is read again
         taken.result.files.push_back(std::move(file));
+    }
+}
+
+void folder_tracker::note_removal(const std::string& path, changes& to) const {
+    to.stamps.erase(path);
+    to.local.erase(path);
+    if (m_known.contains(path)) to.local[path] = {};
+}
+
+/// A file that this commit has under a new name must not stay under its old one, as a rotated log would while its successor is open.
+void folder_tracker::forget_renamed(const volumes::folder_listing& listed, capture& taken) const {
+    std::set<std::int64_t> inodes;
+    std::set<std::pair<std::int64_t, std::uint32_t>> times;
+    for (const auto& [path, change] : taken.result.local) {
+        if (!change.entry || change.entry->kind != volumes::entry_kind::file || listed.lacks(path)) continue;
+        inodes.insert(taken.result.stamps.at(path)[3]);
+        times.emplace(change.entry->modified.value().seconds, change.entry->modified.value().nanoseconds);
+    }
+    for (const std::string& path : taken.open) {
+        const auto known = m_known.find(path);
+        if (known == m_known.end() || taken.result.local.contains(path)) continue;
+        const volumes::file_entry* const base = known->second == stamp_of_layer ? m_base_of(path) : nullptr;
+        const bool is_moved = base != nullptr ? times.contains({base->modified.value().seconds, base->modified.value().nanoseconds}) &&
+                                                    listed.files.at(path).entry.modified != base->modified
+                                              : inodes.contains(known->second[3]) && listed.files.at(path).stamp[3] != known->second[3];
+        if (is_moved) note_removal(path, taken.result);
     }
 }
 
@@ -208,6 +237,16 @@ folder_tracker::changes folder_tracker::snapshot(const std::string& staging) {
         gone = find_gone(listed, taken.result);
         if (quiet_passes != 0 && gone.empty()) break;
     }
+    if (quiet_passes == 0) {
+        // What was copied last may refer to files that no listing has shown yet. So this takes all that is older, and nothing newer.
+        timespec now{};
+        clock_gettime(CLOCK_REALTIME_COARSE, &now);
+        taken.until_ns = now.tv_sec * 1'000'000'000 + now.tv_nsec;
+        volumes::wait_for_next_tick({0, 0, taken.until_ns | 1, 0});
+        listed = list(root.get());
+        capture_changed(root.get(), listed, taken);
+        gone = find_gone(listed, taken.result);
+    }
     // A file that has just been opened may be the successor of a removed one.
     const bool may_remove =
         quiet_passes == 2 && std::ranges::all_of(taken.open, [this](const auto& each) { return m_open.contains(each); });
@@ -215,12 +254,12 @@ folder_tracker::changes folder_tracker::snapshot(const std::string& staging) {
         const auto found = listed.files.find(path);
         return found != listed.files.end() && found->second.entry.kind != volumes::entry_kind::folder;
     };
+    const std::set<std::string> gone_before = std::exchange(m_gone, {gone.begin(), gone.end()});
     for (const std::string& each : gone) {
-        if (!may_remove && !holds_for_any_level(each, is_no_folder)) continue;
-        taken.result.stamps.erase(each);
-        m_known.contains(each) ? static_cast<void>(taken.result.local[each] = {}) : static_cast<void>(taken.result.local.erase(each));
+        if (may_remove || gone_before.contains(each) || holds_for_any_level(each, is_no_folder)) note_removal(each, taken.result);
     }
     capture_open(root.get(), taken);
+    forget_renamed(listed, taken);
     add_notes(listed, taken.result);
     return std::move(taken.result);
 }

@@ -36,7 +36,8 @@ public:
     /// For a folder that nobody writes any more.
     changes final_changes() const;
     /// Copies the changed files into `staging` until the copies match the folder at one moment. A file that is open for writing counts as
-    /// unchanged, unless it is only appended to. If the folder never rests, each file is still whole, and none counts as removed.
+    /// unchanged, unless it is only appended to. If the folder never rests, each file is still whole and comes with all that is older, and a
+    /// removal waits for the next snapshot.
     changes snapshot(const std::string& staging);
     /// Call it once they are committed.
     void accept(const changes& committed);
@@ -48,11 +49,14 @@ private:
     bool capture_changed(int root, const volumes::folder_listing& listed, capture& taken) const;
     std::vector<std::string> find_gone(const volumes::folder_listing& listed, const changes& taken) const;
     void capture_open(int root, capture& taken);
+    void note_removal(const std::string& path, changes& to) const;
+    void forget_renamed(const volumes::folder_listing& listed, capture& taken) const;
 
     const place m_place;
     const base_finder m_base_of;
     volumes::file_stamps m_known;
-    std::map<std::string, open_file_watch> m_open;  // at the last snapshot
+    std::map<std::string, open_file_watch> m_open;  // at the last snapshot, as is the next
+    std::set<std::string> m_gone;
 };
 
 }  // namespace peerd

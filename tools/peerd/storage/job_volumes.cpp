@@ -75,6 +75,7 @@ public:
             for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         };
         co_await covey::blocking(make);
+        if (is_replica_id(spec.id)) co_await commit_other_replicas(spec.id);
         for (const volume_mount& each : mounts) {
             co_await add_volume(m_volumes, each, spec);
             co_await m_volumes.back().fetch(&m_owner.m_cache, owner_of_volumes(spec), m_leads && !spec.settings.history.daemons.empty());
@@ -124,6 +125,20 @@ public:
     }
 
 private:
+    /// A replica that takes over from another, as in a rolling update, begins with what that has written.
+    covey::task<void> commit_other_replicas(std::string id) {
+        const auto all = m_owner.results();
+        for (const auto& each : all) {
+            const std::shared_ptr<share> other = each->source.lock();
+            if (!other || !is_replica_id(each->job) || app_of_replica(each->job) != app_of_replica(id)) continue;
+            if (other->m_has_ended.is_set()) {
+                co_await each->is_done.wait();
+            } else if (other->m_interval != 0s) {
+                co_await other->commit_all(mounted_volume::steps::both, false);
+            }
+        }
+    }
+
     covey::task<void> add_volume(std::list<mounted_volume>& to, const volume_mount& how, const job_spec& spec) {
         const storage_site site = co_await locate_patiently(how.name);
         const record_store& records = m_owner.m_jobs.records();
@@ -161,6 +176,11 @@ private:
         for (const auto& each : m_output_paths) {
             if (m_leads && each.first != "." && !outputs.committed().contains(each.first))
                 log("warning: --output " + each.first + " is not in the working directory, outside its volumes");
+        }
+        for (const auto& [path, entry] : outputs.committed()) {
+            if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
+            if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
+                log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
         }
         if (!outputs.committed().empty()) log("the output is kept; fetch it with: peerd volume get " + outputs.how().name);
         co_return std::string();

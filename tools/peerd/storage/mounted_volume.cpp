@@ -7,6 +7,7 @@
 #include <covey/task/schedule.hpp>
 #include <covey/util/backoff.hpp>
 
+#include <algorithm>
 #include <filesystem>
 
 namespace peerd {
@@ -88,7 +89,6 @@ covey::task<std::string> mounted_volume::commit(const std::string* scratch, step
 }
 
 void mounted_volume::look(staged_changes& next, const std::string* scratch) {
-    constexpr std::size_t max_notes = 20;
     if (m_layer != nullptr) m_tracker->begin_with_layer(*std::exchange(m_layer, nullptr));
     next.found = scratch != nullptr ? m_tracker->snapshot(next.copies.emplace(*scratch).path()) : m_tracker->final_changes();
     for (auto& [path, change] : next.found.local) {
@@ -96,11 +96,30 @@ void mounted_volume::look(staged_changes& next, const std::string* scratch) {
         const std::filesystem::path folder = std::filesystem::path(m_temporary_path + "/" + path).parent_path();
         change.entry->target = std::filesystem::path(change.entry->target).lexically_relative(folder);
     }
-    for (const auto& [path, why] : next.found.notes) {
-        if (m_noted.size() > max_notes || !m_noted.insert(path).second) continue;
-        const std::string name = (std::filesystem::path(m_how.path) / (path == "." ? "" : path)).lexically_normal();
-        m_log(m_noted.size() <= max_notes ? "warning: " + name + " " + why
-                                          : "warning: the same holds for more files of the volume " + m_how.name);
+    for (const auto& [path, change] : next.found.local) {
+        if (change.entry && !m_temporary_path.empty() && ("/" + path).ends_with("/pyvenv.cfg") && m_how.path != ".")
+            note(path, "belongs to a virtual environment, which works only at one path; give the volume an absolute one");
+    }
+    for (const auto& [path, why] : next.found.notes) note(path, why);
+}
+
+void mounted_volume::note(const std::string& path, const std::string& what) {
+    constexpr std::size_t max_notes = 20;
+    if (m_noted.size() > max_notes || !m_noted.insert(path).second) return;
+    const std::string name = (std::filesystem::path(m_how.path) / (path == "." ? "" : path)).lexically_normal();
+    m_log("warning: " + (m_noted.size() <= max_notes ? name + " " + what : "further files of the volume " + m_how.name + " are not named"));
+}
+
+void mounted_volume::note_conflicts(const volumes::file_changes& staged) {
+    const auto have_same_contents = [](const volumes::file_entry* a, const volumes::file_entry* b) {
+        return a != nullptr && std::ranges::equal(a->pieces, b->pieces, {}, &volumes::file_piece::contents, &volumes::file_piece::contents);
+    };
+    for (const auto& [path, entry] : staged) {
+        const volumes::file_entry* const other = volumes::find_file(m_store.files(), path);
+        if (other == nullptr || other->kind != volumes::entry_kind::file || m_how.path == ".") continue;
+        if (have_same_contents(base_of(path), other) || have_same_contents(entry ? &*entry : nullptr, other)) continue;
+        note(path,
+             "replaces what another has committed meanwhile, which remains in " + m_how.name + "@" + std::to_string(m_store.version()));
     }
 }
 
@@ -119,6 +138,8 @@ covey::task<void> mounted_volume::stage(const std::string* scratch) {
 covey::task<void> mounted_volume::publish() {
     std::unique_ptr<staged_changes> next = std::move(m_staged);
     if (!next) co_return;
+    const std::function<void()> compare = [&] { note_conflicts(next->upload->staged()); };
+    co_await covey::blocking(compare);
     if (!next->upload->staged().empty()) co_await next->upload->publish();
     const std::function<void()> accept = [&] {
         for (const auto& [path, entry] : next->upload->staged()) m_committed.insert_or_assign(path, entry);

@@ -49,6 +49,9 @@ private:
     covey::task<void> stage(const std::string* scratch);
     void look(staged_changes& next, const std::string* scratch);
     covey::task<void> publish();
+    /// Names each path once in the log.
+    void note(const std::string& path, const std::string& what);
+    void note_conflicts(const volumes::file_changes& staged);
 
     const volume_mount m_how;
     const logger m_log;

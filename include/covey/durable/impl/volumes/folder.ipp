@@ -98,7 +98,8 @@ local_file describe_file(const struct stat& status) {
 bool folder_listing::lacks(const std::string& path) const {
     if (files.contains(path)) return false;
     for (std::size_t end = 0; (!left_out.empty() || !skipped.empty()) && end != std::string::npos;) {
-        const std::string level = path.substr(0, end = path.find('/', end + 1));
+        end = path.find('/', end + 1);
+        const std::string level = path.substr(0, end);
         if (left_out.contains(level) || skipped.contains(level)) return false;
     }
     return true;

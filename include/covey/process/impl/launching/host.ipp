@@ -41,7 +41,7 @@ void link_home(const std::string& root, const std::string& earlier, const std::s
     std::size_t room = 2000;
     for (std::deque<std::string> left{""}; !left.empty(); left.pop_front()) {
         const std::string inside = left.front();
-        const std::string source = root + earlier + inside;
+        const std::string source = (root + earlier).append(inside);
         const words names = access(source.c_str(), R_OK | X_OK) == 0 ? images::names_in(source) : words();
         if (!inside.empty() && names.size() > room) {
             static_cast<void>(!symlink((earlier + inside).c_str(), (home + inside).c_str()));
