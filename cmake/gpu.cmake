@@ -16,4 +16,3 @@ endif()
 covey_add_library(gpu gpu/impl)
 target_include_directories(covey_gpu SYSTEM PUBLIC ${CUDAToolkit_INCLUDE_DIRS})
 target_link_libraries(covey_gpu PUBLIC ${CUDA_CUDART})
-target_compile_options(covey_gpu PRIVATE $<$<CONFIG:Release>:-ffunction-sections>)  # peerd uses a part of it

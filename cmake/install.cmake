@@ -28,6 +28,9 @@ if(COVEY_BUILD_TOOLS)
   add_dependencies(peerd peerd-run)  # so that a build of the target peerd can be installed
   install(TARGETS peerd peerd-run RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd)
   install(TARGETS peerd-sandbox RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd OPTIONAL)
+  if(TARGET peerd-gpudirect)
+    install(TARGETS peerd-gpudirect RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT peerd)
+  endif()
   install(FILES tools/deploy/bwrap.apparmor DESTINATION ${CMAKE_INSTALL_DATADIR}/covey COMPONENT peerd)
   install(FILES tools/deploy/peerd.service DESTINATION lib/systemd/system COMPONENT peerd)
   # Where shells look for what the Tab key completes.

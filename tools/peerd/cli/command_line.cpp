@@ -3,6 +3,8 @@
 #include <peerd/observe/job_sources.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
+#include <covey/process/detail/image_files.hpp>
+#include <covey/util/tool.hpp>
 
 #include <algorithm>
 
@@ -42,6 +44,15 @@ CLI::Validator as_mib() {
         return {};
     };
     return {convert, ""};
+}
+
+std::string find_own_program(const std::string& name) {
+    namespace images = covey::detail::images;
+    std::string file = images::parent_of(images::link_target("/proc/self/exe")) + "/" + name;
+    if (images::type_of_target(file) == 0) file = covey::util::find_in_path(name);
+    if (file.empty())
+        throw std::runtime_error("this needs the program " + name + " beside peerd or in PATH; build the target of that name");
+    return file;
 }
 
 void add_json_option(CLI::App& command, bool& json, const char* what) {

@@ -61,6 +61,9 @@ struct result_table {
     nlohmann::json objects = nlohmann::json::array();
 };
 
+/// Returns the path of a program that comes with peerd. Throws std::runtime_error if it is neither beside it nor in PATH.
+std::string find_own_program(const std::string& name);
+
 /// --json. `what`: "a JSON array".
 void add_json_option(CLI::App& command, bool& json, const char* what);
 /// Certificates and the cluster's name.

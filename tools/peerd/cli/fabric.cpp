@@ -10,8 +10,7 @@
 #include <covey/sched/machine.hpp>
 #endif
 #ifdef COVEY_HAVE_GPUDIRECT
-#include <covey/gpu/direct.hpp>
-#include <covey/sched/default_pool.hpp>
+#include <covey/util/tool.hpp>
 #endif
 
 #include <nlohmann/json.hpp>
@@ -32,14 +31,11 @@ std::string why_not_gpudirect() {
         const auto port = std::make_shared<const covey::fabric::port>();
         if (!port->why_no_gpus().empty()) return port->why_no_gpus();
 #ifdef COVEY_HAVE_GPUDIRECT
-        covey::fabric::carry_objects(port);
-        const std::string why = covey::sync_wait(covey::gpu::why_not_direct());
-        covey::fabric::carry_objects(nullptr);
-        return why;
+        return covey::util::tool({find_own_program("peerd-gpudirect")}).finish("the test has failed");
 #else
         return "not tried, for this peerd was built without the CUDA Toolkit; " + port->description() + ", says that it reaches GPUs";
 #endif
-    } catch (const covey::error& e) {
+    } catch (const std::exception& e) {
         return e.what();
     }
 }

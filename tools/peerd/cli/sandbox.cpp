@@ -3,8 +3,6 @@
 #include <peerd/cli/submit.hpp>
 #include <peerd/launch/ranks.hpp>
 
-#include <covey/process/detail/image_files.hpp>
-
 #include <unistd.h>
 
 namespace peerd {
@@ -23,12 +21,9 @@ int run_sandbox(const CLI::App& command) {
     }
     words.emplace_back("--");
     words.insert(words.end(), argv->begin(), argv->end());
-    namespace images = covey::detail::images;
-    const std::string file = images::parent_of(images::link_target("/proc/self/exe")) + "/" + words[0];
-    const std::vector<char*> pointers = covey::detail::pointers_to(words);
-    execv(file.c_str(), pointers.data());
-    execvp(pointers[0], pointers.data());
-    throw start_failure{"peerd sandbox needs the program peerd-sandbox beside peerd or in PATH; build the target of that name", failed};
+    const std::string file = find_own_program(words[0]);
+    execv(file.c_str(), covey::detail::pointers_to(words).data());
+    throw_errno(file.c_str());
 }
 
 }  // namespace
