@@ -43,6 +43,16 @@ TEST_CASE("the endpoint comes from the most specific setting", "[storage]") {
     CHECK(settings_of({{"AWS_ENDPOINT_URL", "http://variable"}}, profile).endpoint == "http://variable");
 }
 
+TEST_CASE("configured endpoints can be ignored, and FIPS selects Amazon's endpoint for it", "[storage]") {
+    const properties variables{{"AWS_ENDPOINT_URL", "http://variable"}, {"AWS_REGION", "us-west-2"}};
+    properties profile{{"use_fips_endpoint", "true"}};
+    CHECK(settings_of(variables, profile).bucket_url("b") == "http://variable/b");
+    profile["ignore_configured_endpoint_urls"] = "true";
+    CHECK(settings_of(variables, profile).bucket_url("b") == "https://b.s3-fips.us-west-2.amazonaws.com");
+    profile.erase("use_fips_endpoint");
+    CHECK(settings_of(variables, profile).endpoint.empty());
+}
+
 TEST_CASE("credentials outlast an outage of their source, and are never used after they expire", "[storage]") {
     const auto outage = GENERATE(25min, 45min);
     const auto start = wall_clock::from_time_t(1'800'000'000);

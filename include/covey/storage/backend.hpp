@@ -44,4 +44,10 @@ public:
 /// Returns the built-in backend for a location, as store::open() does.
 std::shared_ptr<backend> open_backend(std::string_view location);
 
+class s3_session;
+
+/// Returns the backend for the objects below a prefix of a bucket. The prefix is empty or has no final slash, and is not validated.
+/// Throws errc::bad_argument in a build without S3.
+std::shared_ptr<backend> open_s3_backend(std::string_view bucket, std::string_view prefix, const s3_session& session);
+
 }  // namespace covey::storage

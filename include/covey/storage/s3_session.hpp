@@ -65,6 +65,8 @@ class s3_session {
 public:
     /// Captures the variables, and does no I/O.
     s3_session();
+    /// A session with these settings and keys, which reads no variable and never renews the keys.
+    s3_session(s3_settings fixed, s3_credentials keys);
 
     /// Returns the settings. The first call reads the profile.
     const s3_settings& settings() const;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/storage/backend.hpp>
+#include <covey/storage/s3_session.hpp>
 
 #include <memory>
 #include <string>
@@ -11,7 +12,7 @@ namespace covey::storage::detail {
 
 std::shared_ptr<backend> open_directory(std::string_view path);
 
-/// Defined only in builds with S3. `prefix` is empty or a valid key.
-std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix);
+/// Defined only in builds with S3.
+std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix, const s3_session& session);
 
 }  // namespace covey::storage::detail

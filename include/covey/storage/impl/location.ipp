@@ -18,14 +18,19 @@ std::shared_ptr<backend> open_bucket(std::string_view path) {
         prefix.remove_prefix(1);
         detail::check_key(prefix, "prefix");
     }
+    return open_s3_backend(bucket, prefix, s3_session());
+}
+
+}  // namespace
+
+std::shared_ptr<backend> open_s3_backend([[maybe_unused]] std::string_view bucket, [[maybe_unused]] std::string_view prefix,
+                                         [[maybe_unused]] const s3_session& session) {
 #ifdef COVEY_STORAGE_S3
-    return detail::open_s3(std::string(bucket), std::string(prefix));
+    return detail::open_s3(std::string(bucket), std::string(prefix), session);
 #else
     throw error(errc::bad_argument, "this build of covey::storage has no S3: install the headers of libcurl and expat, and rebuild it");
 #endif
 }
-
-}  // namespace
 
 std::shared_ptr<backend> open_backend(std::string_view location) {
     if (location.starts_with("s3://")) return open_bucket(location.substr(5));

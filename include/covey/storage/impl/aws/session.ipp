@@ -56,6 +56,7 @@ struct s3_session::state {
     std::mutex mutex;
     std::condition_variable renewed;
     std::optional<s3_settings> settings;
+    std::optional<s3_credentials> fixed_keys;
     detail::aws::renewal renewal;
     std::string failure;
     bool is_renewing = false;
@@ -76,6 +77,11 @@ s3_session::s3_session() {
     m_state = latest->value;
 }
 
+s3_session::s3_session(s3_settings fixed, s3_credentials keys) : m_state(std::make_shared<state>()) {
+    m_state->settings = std::move(fixed);
+    m_state->fixed_keys = std::move(keys);
+}
+
 const s3_settings& s3_session::settings() const {
     const std::lock_guard lock(m_state->mutex);
     if (!m_state->settings) m_state->settings = detail::aws::settings_of(m_state->variables, detail::aws::read_profile(m_state->variables));
@@ -83,6 +89,7 @@ const s3_settings& s3_session::settings() const {
 }
 
 s3_credentials s3_session::credentials() const {
+    if (m_state->fixed_keys) return *m_state->fixed_keys;
     const s3_credential_source source = settings().source;
     state& shared = *m_state;
     std::unique_lock lock(shared.mutex);

@@ -52,6 +52,12 @@ s3_settings settings_of(const properties& variables, const properties& profile) 
                        .https_proxy = first_of(variables, {"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"}),
                        .no_proxy = first_of(variables, {"no_proxy", "NO_PROXY"}),
                        .source = source_of(all)};
+    if (is_true(first_of(all, {"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls"}))) result.endpoint.clear();
+    if (is_true(first_of(all, {"AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint"})) && result.endpoint.empty()) {
+        if (result.region.starts_with("cn-")) throw storage_error("this region has no FIPS endpoint; turn off use_fips_endpoint");
+        result.endpoint = "https://s3-fips." + result.signing_region() + ".amazonaws.com";
+        if (result.addressing == s3_addressing::automatic) result.addressing = s3_addressing::virtual_host;
+    }
     if (const std::string text = first_of(all, {"AWS_MAX_ATTEMPTS", "max_attempts"}); !text.empty())
         result.max_attempts = count_of(text, "AWS_MAX_ATTEMPTS or the profile's max_attempts", 100);
     if (const std::string text = first_of(all, {"COVEY_S3_TIMEOUT_SECONDS"}); !text.empty())

@@ -34,8 +34,8 @@ private:
 
 class bucket_backend final : public backend {
 public:
-    bucket_backend(std::string bucket, std::string prefix)
-        : m_client(bucket), m_bucket(std::move(bucket)), m_prefix(prefix.empty() ? "" : std::move(prefix) + "/") {}
+    bucket_backend(std::string bucket, std::string prefix, const s3_session& session)
+        : m_client(bucket, session), m_bucket(std::move(bucket)), m_prefix(prefix.empty() ? "" : std::move(prefix) + "/") {}
 
     bool write(const std::string& key, bytes_view head, bytes_view body, write_mode mode) override {
         const std::string action = "write " + uri_of(key);
@@ -167,8 +167,8 @@ private:
 
 namespace covey::storage::detail {
 
-std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix) {
-    return std::make_shared<s3::bucket_backend>(std::move(bucket), std::move(prefix));
+std::shared_ptr<backend> open_s3(std::string bucket, std::string prefix, const s3_session& session) {
+    return std::make_shared<s3::bucket_backend>(std::move(bucket), std::move(prefix), session);
 }
 
 }  // namespace covey::storage::detail

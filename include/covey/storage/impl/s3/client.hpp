@@ -22,7 +22,7 @@ inline std::string error_code_of(const response& reply) { return xml_document(re
 /// Thread-safe. In its methods, `action` completes "cannot ..." in error messages.
 class client {
 public:
-    explicit client(std::string bucket) : m_bucket(std::move(bucket)) {}
+    client(std::string bucket, s3_session session) : m_bucket(std::move(bucket)), m_session(std::move(session)) {}
 
     std::string bucket_url(const std::string& action) const try {
         return m_session.settings().bucket_url(m_bucket);
