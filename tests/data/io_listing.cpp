@@ -23,8 +23,8 @@ TEST_CASE("folders are listed recursively, without hidden names", "[data][io]") 
     const temporary_directory folder;
     for (const char* name : {"b", "a/c", "a/_d", "a/.e/f", "_g/h", "x[1]"}) folder.write(name, "");
     std::filesystem::create_directory_symlink(folder.path(), folder.file("a/cycle"));
-    CHECK(listed(folder, "") == strings{"a/c", "b", "x[1]"});
-    CHECK(listed(folder, "**") == strings{"a/c", "b", "x[1]"});
+    CHECK(listed(folder, "") == strings{"_g/h", "a/_d", "a/c", "b", "x[1]"});
+    CHECK(listed(folder, "**") == strings{"_g/h", "a/_d", "a/c", "b", "x[1]"});
     CHECK(listed(folder, "_g") == strings{"_g/h"});
     CHECK(listed(folder, "*/_*") == strings{"a/_d"});
     CHECK(listed(folder, "x[1]") == strings{"x[1]"});

@@ -20,7 +20,9 @@ public:
         selector.allow_not_found = true;
         std::set<std::string> found;
         for (const auto& entry : value_of(m_system->GetFileInfo(selector))) {
-            if (entry.IsFile()) found.insert(entry.path().substr(selector.base_dir.size() + 1));
+            const std::string key = entry.path().substr(selector.base_dir.size() + 1);
+            // The pieces of one generation of the manifest count as one key.
+            if (entry.IsFile()) found.insert(key.starts_with("_covey_manifest/") ? key.substr(0, key.find('.')) : key);
         }
         return {found.begin(), found.end()};
     }
@@ -68,7 +70,7 @@ void check_commits(const bucket& objects) {
     write_partition(*first, 1, ids({2}));
     CHECK_THROWS_WITH(rows_at(uri("out")), Contains("not committed"));
     first->commit();
-    CHECK(objects.keys("out") == strings{"_covey_manifest.json", "part-00000.parquet", "part-00001.parquet"});
+    CHECK(objects.keys("out") == strings{"_covey_manifest/1", "part-00000.parquet", "part-00001.parquet"});
     write_file(late, ids({99}));
     write_file(uri("out/part-00007.parquet"), ids({98}));
     CHECK(rows_at(uri("out")) == strings{"1", "2"});

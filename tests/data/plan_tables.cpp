@@ -121,7 +121,7 @@ TEST_CASE("an interrupted partitioned append is invisible, and adds its rows onc
         const auto resumed = io::begin_output(request);
         CHECK(resumed->finished() == std::map<std::size_t, std::int64_t>{{0, 5}});
         add(*resumed, 1, rows->Slice(5));
-        const std::string staging = folder.file("." + fs::path(out).filename().string() + "_covey_staging");
+        const std::string staging = folder.file(io::names_in(folder.path()).at(0));
         fs::copy(staging, folder.file("before"));
         resumed->commit();
         fs::rename(folder.file("before"), staging);  // as if killed before the cleanup
@@ -136,7 +136,7 @@ TEST_CASE("the stored folders of both format versions are read and appended to",
     fs::copy(covey_test::in_bin_dir("../corpus/samples/writes_engine1/plain_done"), folder.file("v1"));
     peers[0].run(data::range(9).filter(col("value") == 8).write_json_lines(folder.file("v1"), {.append = true}));
     CHECK(peers[0].run(data::read<std::int64_t>(folder.file("v1")).collect()) == first_numbers(9));
-    CHECK_THAT(covey_test::read_file(folder.file("v1/_covey_manifest.json")), Contains("\"version\": 1"));
+    CHECK(!fs::exists(folder.file("v1/_covey_manifest.json")));
 
     fs::copy(covey_test::in_bin_dir("../corpus/samples/committed_v2"), folder.file("v2"), fs::copy_options::recursive);
     peers[0].run(more_sales().write_json_lines(folder.file("v2"), {.append = true}));

@@ -34,6 +34,7 @@ struct run_statistics {
     std::int64_t max_queued_bytes = 0;             ///< the most that waited for the consumer at one time
     duration elapsed{};                            ///< from the start of the run to its end
     std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
+    std::vector<bad_record> ignored{};             ///< files and folders below the input's paths that were not read, such as hidden ones
 
     /// Returns a table with a line for each operator.
     std::string text() const;

@@ -97,6 +97,8 @@ public:
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
     void record(environment& env, const partition_result& result);
+    /// Warns of what a listing has left out.
+    void record(environment& env, const listing& found);
     void update(function_ref<void(run_statistics&)> change);
     /// Gives the statistics to the caller, once.
     void report();

@@ -26,6 +26,10 @@ struct source {
     /// The saved schema of the row type, or empty. The source then has exactly these columns and types, and a null in a column that is
     /// not nullable is bad input.
     std::string row_schema{};
+    /// The names of the columns that later steps treat as text; see text_uses. @{
+    std::vector<std::string> text_operands{};
+    std::vector<std::string> text_fields{};
+    /// @}
 };
 
 /// Where the positions of a file's deleted rows are, in a Delta table.
@@ -55,6 +59,8 @@ struct listing {
     std::vector<input_file> files{};              ///< in a stable order
     std::string schema{};                         ///< saved; set if the table declares it, with its column mapping
     std::string partition_schema{};               ///< saved; keep it in a listing that has only some of the files
+    std::vector<bad_record> ignored{};            ///< files and folders below the paths that are not input
+    std::vector<bad_record> skipped{};            ///< bad input
 };
 
 /// A part of one file that can be read independently.

@@ -59,7 +59,7 @@ struct stage_plan {
 
 /// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
 /// that an earlier engine began is then still recognized, and starts over.
-constexpr int engine_version = 6;
+constexpr int engine_version = 7;
 
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result

@@ -65,6 +65,16 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
     }
 }
 
+COVEY_INLINE void execution::record(environment& env, const listing& found) {
+    constexpr std::size_t warnings_max = 100;
+    record(env, partition_result{.skipped = found.skipped});
+    const std::lock_guard lock(m_mutex);
+    for (const bad_record& each : found.ignored) {
+        m_statistics.ignored.push_back(each);
+        if (m_report_to == nullptr || m_statistics.ignored.size() <= warnings_max) env.log(log_level::warning, "ignored " + each.text());
+    }
+}
+
 COVEY_INLINE void execution::update(function_ref<void(run_statistics&)> change) {
     const std::lock_guard lock(m_mutex);
     change(m_statistics);

@@ -57,9 +57,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
             hashes[i] = fnv1a(run->what.explanations[i]);
-            // The sixth engine differs from the fifth only in the partitions before a pool.
-            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], i == 5 ? i : i + 1);
-            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], i + 1);
+            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys.
+            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
+            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -70,6 +70,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                     const listing& found = run->listings[scan] = list_files(scan->from);
                     add(hash_options(scan->from));
                     for (const input_file& file : found.files) add(hash_file(file));
+                    if (found.schema.empty() && load_schema(found.partition_schema)->num_fields() != 0) {
+                        for (std::size_t i = 6; i < hashes.size(); ++i) hashes[i] = hash_combine(hashes[i], fnv1a(found.partition_schema));
+                    }
                     if (const schema_ptr table = load_schema(found.schema);
                         table != nullptr && table->num_fields() != 0 && table->field(0)->HasMetadata()) {
                         add(fnv1a(found.schema));  // a mapped column is renamed without a change to any file
@@ -85,6 +88,8 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         }
     };
     co_await blocking(list);
+    environment& env = service_host::of(co_await get_context()).calls().env();
+    for (const auto& each : run->listings) run->record(env, each.second);
 }
 
 inline std::int64_t divide_up(std::int64_t a, std::int64_t b) noexcept { return a / b + (a % b != 0 ? 1 : 0); }

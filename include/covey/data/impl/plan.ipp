@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/data/detail/stages.hpp>
+#include <covey/data/detail/text_uses.hpp>
 
 #include <arrow/util/string.h>
 
@@ -154,7 +155,14 @@ private:
 
     branches lower(const plan& what, column_demand columns, filters pruning, std::vector<early_filter> early = {}) {
         const request asked{what.get(), std::move(columns), std::move(pruning), std::move(early)};
-        return std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
+        const std::size_t operands = m_texts.operands.size();
+        const std::size_t fields = m_texts.fields.size();
+        if (const auto* const each = std::get_if<step::operation>(&what->what)) m_texts.add(*each);
+        if (const auto* const pool = std::get_if<pool_node>(&what->what)) m_texts.add(pool->input);
+        branches all = std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
+        m_texts.operands.resize(operands);
+        m_texts.fields.resize(fields);
+        return all;
     }
     branches lower(const step::operation& what, const request& asked) {
         return std::visit([&](const auto& each) { return lower(each, asked); }, what);
@@ -210,6 +218,8 @@ private:
     branches lower(const source& from, const request& asked) {
         constexpr std::size_t paths_shown = 3;
         scan_plan scan{from, asked.columns};
+        scan.from.text_operands = m_texts.operands;
+        scan.from.text_fields = m_texts.fields;
         for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;
         std::vector<std::string> shown;
         for (std::size_t i = 0; i < std::min(from.paths.size(), paths_shown); ++i) {
@@ -405,6 +415,7 @@ private:
 
     int m_engine;
     physical_plan m_plan;
+    text_uses m_texts;  // of the nodes above the current one
 };
 
 COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {

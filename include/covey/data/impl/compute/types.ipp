@@ -368,7 +368,13 @@ inline bool has_own_conversion(const arrow::DataType& type) {
            std::ranges::any_of(type.fields(), [](const auto& each) { return has_own_conversion(*each->type()); });
 }
 
-/// Converts the members of lists and structs that are or become decimals or UUIDs, and leaves the rest to Arrow.
+inline bool has_member(const arrow::DataType& type, bool (*is_wanted)(arrow::Type::type)) {
+    return is_wanted(type.id()) ||
+           std::ranges::any_of(type.fields(), [&](const auto& each) { return has_member(*each->type(), is_wanted); });
+}
+
+/// Converts the members of lists and structs that are or become decimals or UUIDs, or that are parsed as integers, and leaves the rest to
+/// Arrow.
 inline array_ptr convert_members(const array_ptr& values, const arrow::DataType& type, lost_digits policy) {
     const arrow::Type::type id = values->type_id();
     const bool are_structs = id == arrow::Type::STRUCT && type.id() == id;
@@ -377,7 +383,9 @@ inline array_ptr convert_members(const array_ptr& values, const arrow::DataType&
     arrow::FieldVector fields = values->type()->fields();
     for (std::size_t i = 0; i < fields.size(); ++i) {
         const auto wanted = are_structs ? static_cast<const arrow::StructType&>(type).GetFieldByName(fields[i]->name()) : type.field(0);
-        if (wanted == nullptr || (!has_own_conversion(*fields[i]->type()) && !has_own_conversion(*wanted->type()))) continue;
+        if (wanted == nullptr) continue;
+        const bool may_wrap = has_member(*fields[i]->type(), arrow::is_string) && has_member(*wanted->type(), arrow::is_signed_integer);
+        if (!may_wrap && !has_own_conversion(*fields[i]->type()) && !has_own_conversion(*wanted->type())) continue;
         copy->child_data[i] = convert(arrow::MakeArray(copy->child_data[i]), wanted->type(), policy)->data();
         fields[i] = fields[i]->WithType(wanted->type());
     }

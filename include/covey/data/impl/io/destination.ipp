@@ -2,9 +2,9 @@
 #pragma once
 
 #include <covey/data/impl/io/column_types.ipp>
+#include <covey/data/impl/io/manifest.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
-#include <covey/data/impl/io/records.ipp>
-#include <covey/data/impl/io/storage.ipp>
+#include <covey/data/impl/io/permissions.ipp>
 
 #include <map>
 #include <set>
@@ -79,9 +79,7 @@ public:
     const output_format& format() const { return m_how; }
 
     /// Returns the last write that was committed.
-    virtual std::optional<manifest> committed() const {
-        return m_single_file ? std::nullopt : find_record<manifest>(m_target / manifest_name);
-    }
+    virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
 
     /// Throws if the output exists and may not be changed.
     virtual void check_writable() { existing_files(); }
@@ -118,6 +116,8 @@ public:
         if (!result.files.empty()) std::erase_if(staged, is_empty);
         std::set<std::string> kept;
         for (const partition_file& file : result.files) kept.insert(file.name);
+        const auto usual = std::ranges::find_if(replaced, [](const std::string& name) { return !is_hidden(name); });
+        const std::string usual_file = usual == replaced.end() ? "" : (m_target / *usual).path;
         std::erase_if(replaced, [&kept](const std::string& name) { return kept.contains(name); });
 
         // S3 has no rename, so the files of the old manifest must stay intact until the new one is written.
@@ -144,8 +144,10 @@ public:
         file_placer placer;
         for (const auto& [origin, index] : origins) placer.add(origin, folder / result.files[index].name, result.files[index].bytes);
         placer.sync();
-        store(folder / manifest_name, record_text(result));
-        if (!m_target.is_remote()) publish_folder(folder);
+        manifest_store(folder).write(result);
+        if (m_target.is_remote()) return;
+        if (m_target.exists()) copy_all_permissions(m_target, folder, usual_file, m_target);
+        publish_folder(folder);
     }
 
     /// Completes a commit that has taken effect and returns true, or undoes what one that has not may have left behind.
@@ -153,10 +155,21 @@ public:
         const std::optional<manifest> current = committed();
         const bool published = current && current->write.id == record.write.id;
         for (const std::string& name : published ? record.replaced : record.publishing) remove_path(m_target / name);
+        if (m_target.is_remote() && !m_single_file && m_how.format != file_format::delta) manifest_store(m_target).remove_others();
         record.publishing.clear();
         record.replaced.clear();
         if (!m_target.is_remote() && !m_target.exists() && set_aside().exists()) rename_path(set_aside(), m_target);
         return published;
+    }
+
+    /// Staged rows are no more visible than the output, and inherit its group and its default access control list.
+    void create_staging() const {
+        create_folder(m_staging);
+        if (m_target.is_remote() || !m_target.exists()) return;
+        if (!m_single_file) return copy_permissions(m_target, m_staging, S_IRWXU);
+        std::error_code ignored;  // some file systems have no modes
+        using std::filesystem::perms;
+        std::filesystem::permissions(m_staging.path, perms::group_all | perms::others_all, std::filesystem::perm_options::remove, ignored);
     }
 
     /// Removes the record first, because a staging folder without one is never resumed.
@@ -166,12 +179,13 @@ public:
     }
 
 protected:
-    /// Returns the files and folders of the output by their paths below it, without the staging folder.
+    /// Returns the files and folders of the output by their paths below it, without the staging folders and the manifest's.
     std::map<std::string, arrow::fs::FileInfo> entries(bool recursive) const {
         std::map<std::string, arrow::fs::FileInfo> found;
         for (arrow::fs::FileInfo& entry : m_target.entries(recursive)) {
             std::string name = entry.path().substr(m_target.native().size() + 1);
-            if (name.substr(0, name.find('/')) != staging_name) found.emplace(std::move(name), std::move(entry));
+            const bool is_own = name.starts_with(staging_name) || name.substr(0, name.find('/')) == manifest_folder_name;
+            if (!is_own) found.emplace(std::move(name), std::move(entry));
         }
         return found;
     }
@@ -252,6 +266,7 @@ private:
     void publish_file(const partition_file& staged) const {
         const location file = m_staging / staged.name;
         if (m_target.is_remote()) return duplicate(file, m_target, staged.bytes);
+        copy_permissions(m_target, file);
         if (m_overwrite || !rename_with(file, m_target, RENAME_NOREPLACE)) rename_path(file, m_target);
         sync_path(m_target.parent());
     }

@@ -114,12 +114,36 @@ private:
         return {};
     }
 
-    std::string explain(std::span<const text_line> record, const arrow::Status& status) const {
+    static std::string message_of(const arrow::Status& status) {
         std::string message = status.message();
         if (message.starts_with("JSON parse error: ")) message.erase(0, message.find(':') + 2);
         if (const std::size_t row = message.rfind(" in row "); row != std::string::npos) message.resize(row);
+        return message;
+    }
+
+    /// Rewrites a message such as "Column(/a/[]/b) changed from string to array". Returns an empty string for any other.
+    static std::string explain_conflict(const std::string& message) {
+        constexpr std::string_view start = "Column(/";
+        const std::size_t end = message.rfind(") ");
+        if (!message.starts_with(start) || end == std::string::npos) return {};
+        const std::string path = message.substr(start.size(), end - start.size());
+        std::string field;
+        for (const std::string_view name : arrow::internal::SplitString(path, '/'))
+            field.append(field.empty() || name == "[]" ? "" : ".").append(name);
+        if (message.ends_with("twice")) return "the field " + in_quotes(field) + " occurs twice in one object; remove or rename one";
+        return "the type of the field " + in_quotes(field) + message.substr(end + 1) + "; give it one type, or declare " +
+               in_quotes(path.substr(0, path.find('/')) + "=string") + " in column_types to read it as JSON text";
+    }
+
+    std::string explain(std::span<const text_line> record, const arrow::Status& status) const {
+        const std::string message = message_of(status);
         const schema_ptr found = json_columns(record);
-        if (found == nullptr) return "the line is not valid JSON (" + message + "); correct or remove it";
+        if (found == nullptr) {
+            const std::string alone = message_of(arrow::json::ParseOne(arrow::json::ParseOptions::Defaults(), json_text(record)).status());
+            if (std::string conflict = explain_conflict(message); !conflict.empty()) return conflict;
+            if (std::string conflict = explain_conflict(alone); !conflict.empty()) return conflict;
+            return "the line is not valid JSON (" + alone + "); correct or remove it";
+        }
         if (message.find("unexpected field") != std::string::npos) {
             const std::string name =
                 unknown_field(arrow::StructType(found->fields()), arrow::StructType(m_options.explicit_schema->fields()));

@@ -1,59 +1,107 @@
 // Resolving the paths of a source.
 #pragma once
 
-#include <covey/data/impl/io/delta.ipp>
-#include <covey/data/impl/io/folders.ipp>
-#include <covey/data/impl/io/partitions.ipp>
+#include <covey/data/impl/io/enclosing_tables.ipp>
+#include <covey/data/impl/io/inspection.ipp>
+#include <covey/data/impl/io/key_types.ipp>
 
 namespace covey::data::detail::io {
 
-/// Returns where the user's own text starts in a resolved path. The working directory and the bucket hold no globs and no partitions.
-inline std::size_t written_part(const std::string& text, const location& where) {
-    if (where.is_remote()) return std::min(where.path.find('/', s3_scheme.size()), where.path.size());
-    if (text.starts_with('/') || text.starts_with("file://")) return 0;
-    location start = locate(".");
-    while (start.path != "/" && !(where.path + "/").starts_with(start.path + "/")) start = start.parent();
-    return start.path == "/" ? 0 : start.path.size();
+/// Returns the first wildcard of a path. The bucket has none, and neither has a local folder that exists under its very name.
+inline std::size_t first_wildcard(const location& where) {
+    const auto find = [&where](std::size_t from) { return where.path.find_first_of("*?[", from); };
+    if (where.is_remote()) return find(where.path.find('/', s3_scheme.size()));
+    for (std::size_t found = find(0);;) {
+        const std::size_t end = where.path.find('/', found);
+        if (end == std::string::npos || !location{where.path.substr(0, end)}.info().IsDirectory()) return found;
+        found = find(end);
+    }
 }
 
-/// `recorded` gets the type that each partition column was written with, or null unless all files agree.
-inline void add_files(const source& from, const std::string& text, std::vector<input_file>& files,
-                      std::map<std::string, type_ptr>& recorded) {
+/// The files of one path.
+struct found_files {
+    location named;  ///< the file or folder of the path, or the folder in which its glob starts
+    bool is_file = false;
+    std::map<std::string, input_file> files{};
+};
+
+inline found_files find_files(file_finder& finder, const std::string& text, const listing& result) {
     const location where = locate(text);
-    const std::size_t written = written_part(text, where);
-    const std::size_t wildcard = where.path.find_first_of("*?[", written);
     const arrow::fs::FileInfo info = where.info();
-    file_finder finder(from.format == file_format::automatic || from.format == file_format::parquet, from.format == file_format::documents);
+    const std::size_t ignored = result.ignored.size();
+    const std::size_t skipped = result.skipped.size();
+    found_files found{where, info.IsFile()};
+    std::string nothing = "the folder has no files to read";
     if (info.IsFile() || info.IsDirectory()) {
+        finder.look_above(info.IsFile() ? where.parent() : where);
         finder.add(where, info);
-        if (finder.files().empty()) fail(where.path, "the folder has no files, apart from names that start with . or _; check the path");
-    } else if (wildcard != std::string::npos) {
+    } else if (const std::size_t wildcard = first_wildcard(where); wildcard != std::string::npos) {
         const std::size_t slash = where.path.rfind('/', wildcard);
         std::vector<std::string> glob;
         for (const std::string_view name : arrow::internal::SplitString(std::string_view(where.path).substr(slash + 1), '/')) {
             if (!name.empty()) glob.emplace_back(name);
         }
-        finder.add_matches(where.with_path(where.path.substr(0, std::max<std::size_t>(slash, 1))), glob);
-        if (finder.files().empty()) fail(where.path, "no file matches the pattern; check the path");
+        found.named = where.with_path(where.path.substr(0, std::max<std::size_t>(slash, 1)));
+        finder.look_above(found.named);
+        finder.add_matches(found.named, glob);
+        nothing = "no file matches the pattern";
     } else if (info.type() == arrow::fs::FileType::NotFound) {
         fail(where.path, "there is no such file or folder; check the path");
     } else {
         fail(where.path, "a pipe or device cannot be read in parallel; save its contents in a file");
     }
-    for (auto& [path, file] : finder.files()) {
-        if (from.hive_partitions) file.partition_values = parse_hive_path(std::string_view(path).substr(written));
+    found.files = finder.take_files();
+    if (!found.files.empty()) return found;
+    if (result.skipped.size() > skipped) fail(where.path, nothing + ", apart from " + result.skipped.back().text());
+    if (result.ignored.size() > ignored) fail(where.path, nothing + ", apart from " + result.ignored.back().text());
+    fail(where.path, nothing + "; check the path");
+}
+
+/// Gives the files the keys of all folders above them, also of those that a symbolic link to the named folder hides.
+inline void add_keys(found_files& found, file_finder& finder, std::map<std::string, type_ptr>& recorded) {
+    const location folder = found.is_file ? found.named.parent() : found.named;
+    const location real = real_location(folder);
+    finder.look_above(real);
+    for (auto& [path, file] : found.files) {
+        const std::size_t bucket_end = folder.is_remote() ? path.find('/', s3_scheme.size()) : 0;
+        file.partition_values = parse_hive_path(real.path == folder.path ? path.substr(bucket_end) : real.path + path);
         for (const auto& entry : file.partition_values) {
-            const type_ptr own = finder.recorded_type(path, entry.first);
+            if (!is_utf8(entry.first)) fail(path, "the name of a `key=value` folder is not valid UTF-8; rename it");
+            type_ptr own = finder.recorded_type(path, entry.first);
+            if (own == nullptr) own = finder.recorded_type(real.path + path.substr(folder.path.size()), entry.first);
             type_ptr& known = recorded.try_emplace(entry.first, own).first->second;
             if (known != nullptr && (own == nullptr || !own->Equals(*known))) known = nullptr;
         }
-        files.push_back(std::move(file));
     }
 }
 
-inline file_format detect_format(const std::vector<input_file>& files) {
-    const file_format format = format_of(files.front().path);
-    for (const input_file& file : files) {
+/// A folder above the named one, such as a working directory `lr=0.1`, must not replace a column that a file has.
+inline void drop_outer_keys(const source& from, file_format format, found_files& found) {
+    const std::string named = found.is_file ? "" : found.named.path.substr(found.named.path.rfind('/'));
+    const source plain{.format = format, .csv = from.csv};
+    const listing none{.format = format};
+    const file_inspector inspector(plain, none, std::numeric_limits<std::int64_t>::max() / 2, nullptr, {});
+    for (auto& [path, file] : found.files) {
+        const partition_list inner = parse_hive_path(named + path.substr(found.named.path.size()));
+        if (inner.size() == file.partition_values.size()) continue;
+        schema_ptr own;
+        try {
+            own = inspector.inspect(file).schema;
+        } catch (const std::exception&) {
+            continue;  // inspection reports it
+        }
+        const auto is_stored = [&](const auto& entry) {
+            const bool is_inner = std::ranges::count(inner, entry.first, &partition_list::value_type::first) != 0;
+            return !is_inner && find_column(*own, entry.first) >= 0;
+        };
+        if (own != nullptr && std::erase_if(file.partition_values, is_stored) == 0) return;  // the usual case costs one file
+    }
+}
+
+inline file_format detect_format(const std::vector<found_files>& all) {
+    const std::string& first = all.front().files.begin()->first;
+    const file_format format = format_of(first);
+    const auto check_format = [&](const input_file& file) {
         const file_format own = format_of(file.path);
         if (own == file_format::automatic) {
             fail(file.path,
@@ -61,8 +109,11 @@ inline file_format detect_format(const std::vector<input_file>& files) {
                  ".csv, .tsv, .jsonl, .json, .arrow or .txt with a glob");
         }
         if (own != format) {
-            fail(file.path, "the file has a different format than " + files.front().path + "; select one format with a glob");
+            fail(file.path, "the file has a different format than " + first + "; select one format with a glob");
         }
+    };
+    for (const found_files& found : all) {
+        for (const auto& entry : found.files) check_format(entry.second);
     }
     return format;
 }
@@ -74,6 +125,42 @@ inline bool is_delta_table(const source& from) {
     return !where.info().IsFile() && (where / delta_log_name).info().IsDirectory();  // reading a file needs no right to list a bucket
 }
 
+inline listing list_paths(const source& from) {
+    listing result{.format = from.format};
+    file_finder finder(from, result);
+    std::vector<found_files> all;
+    all.reserve(from.paths.size());
+    for (const std::string& path : from.paths) all.push_back(find_files(finder, path, result));
+    if (result.format == file_format::automatic) result.format = detect_format(all);
+
+    enclosing_tables tables(finder);
+    std::map<std::string, type_ptr> recorded;  // the type that each key was written with, or null unless all files agree
+    std::set<std::string> read;
+    for (found_files& found : all) {
+        if (from.hive_partitions) {
+            add_keys(found, finder, recorded);
+            drop_outer_keys(from, result.format, found);
+        }
+        for (auto& [path, file] : found.files) {
+            if (result.format == file_format::parquet) tables.check(file);
+            if (!result.ignored.empty()) read.insert({path, found.named.path});
+            result.files.push_back(std::move(file));
+        }
+    }
+    std::erase_if(result.ignored, [&read](const bad_record& each) { return read.contains(each.file); });
+
+    const schema_ptr declared = declared_types(from);
+    arrow::FieldVector keys = partition_schema(from, result)->fields();
+    key_typer typer(from, result);
+    for (auto& key : keys) {
+        if (find_column(*declared, key->name()) >= 0) continue;
+        const type_ptr& written = recorded[key->name()];
+        key = key->WithType(written != nullptr ? written : typer.type_of(key->name(), key->type()));
+    }
+    result.partition_schema = save_schema(arrow::schema(std::move(keys)));
+    return result;
+}
+
 }  // namespace covey::data::detail::io
 
 namespace covey::data::detail {
@@ -81,20 +168,10 @@ namespace covey::data::detail {
 COVEY_INLINE listing list_files(const source& from) {
     if (from.paths.empty()) throw data_error("there is nothing to read; give at least one path");
     initialize_arrow();
-    listing result{.format = from.format};
-    std::map<std::string, type_ptr> recorded;
-    if (io::is_delta_table(from)) {
-        if (from.paths.size() > 1) throw data_error("a Delta table has one path; read each table by itself");
-        result = io::list_delta(io::locate(from.paths.front()));
-    } else {
-        for (const std::string& path : from.paths) io::add_files(from, path, result.files, recorded);
-        if (result.format == file_format::automatic) result.format = io::detect_format(result.files);
-    }
-    arrow::FieldVector fields;
-    for (const auto& [name, type] : recorded) {
-        if (type != nullptr) fields.push_back(arrow::field(name, type));
-    }
-    result.partition_schema = save_schema(io::partition_schema(from, result, arrow::schema(std::move(fields))));
+    if (!io::is_delta_table(from)) return io::list_paths(from);
+    if (from.paths.size() > 1) throw data_error("a Delta table has one path; read each table by itself");
+    listing result = io::list_delta(io::locate(from.paths.front()));
+    result.partition_schema = save_schema(io::partition_schema(from, result));
     return result;
 }
 

@@ -50,8 +50,8 @@ inline bool is_canonical_integer(const std::string& text) {
     return std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc() && std::to_string(value) == text;
 }
 
-/// Returns the partition columns with their final types. `recorded` has those that the columns were written with.
-inline schema_ptr partition_schema(const source& from, const listing& files, const schema_ptr& recorded = nullptr) {
+/// Returns the partition columns with their types. A key that the listing and the source leave open is int64 or text.
+inline schema_ptr partition_schema(const source& from, const listing& files) {
     if (!files.partition_schema.empty()) return load_schema(files.partition_schema);
     arrow::FieldVector fields;
     for (const input_file& file : files.files) {
@@ -63,7 +63,7 @@ inline schema_ptr partition_schema(const source& from, const listing& files, con
             }
         }
     }
-    for (const schema_ptr& fixed : {recorded, load_schema(files.schema), declared_types(from)}) {
+    for (const schema_ptr& fixed : {load_schema(files.schema), declared_types(from)}) {
         for (auto& field : fields) {
             const int index = fixed == nullptr ? -1 : find_column(*fixed, field->name());
             if (index >= 0) field = field->WithType(fixed->field(index)->type());

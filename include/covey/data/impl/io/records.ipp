@@ -154,10 +154,9 @@ std::string record_text(const Record& record) {
     return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 
-/// Throws if the file is damaged or has a newer version.
+/// Throws if the text is damaged or has a newer version.
 template <class Record>
-Record read_record(const location& file) {
-    const std::string text = file.read();
+Record parse_record(const std::string& path, const std::string& text) {
     Record record;
     std::int64_t version = 0;
     try {
@@ -165,13 +164,18 @@ Record read_record(const location& file) {
         version = wire::from_json<std::int64_t>(json.at("version"));
         if (version <= record_version) decode(json, record);
     } catch (const std::exception& error) {
-        fail(file.path, std::string("the file is damaged (") + error.what() + "); remove its folder and write the output again");
+        fail(path, std::string("the file is damaged (") + error.what() + "); remove its folder and write the output again");
     }
     if (version > record_version) {
-        fail(file.path, "the file has format version " + std::to_string(version) + ", and this build reads up to version " +
-                            std::to_string(record_version) + "; use a newer version of covey");
+        fail(path, "the file has format version " + std::to_string(version) + ", and this build reads up to version " +
+                       std::to_string(record_version) + "; use a newer version of covey");
     }
     return record;
+}
+
+template <class Record>
+Record read_record(const location& file) {
+    return parse_record<Record>(file.path, file.read());
 }
 
 template <class Record>

@@ -128,7 +128,7 @@ private:
                 plan.constant = partition_scalar(m_file, m_file.partition_values[static_cast<std::size_t>(key)], field->type());
                 if (plan.is_required && !plan.constant->is_valid) fail_null(field->name());
             } else {
-                plan.constant = partition_scalar(m_file, {field->name(), m_file.path}, field->type());
+                plan.constant = partition_scalar(m_file, {field->name(), path_text(m_file.path)}, field->type());
             }
             if (plan.constant != nullptr) {
                 const bool is_text = plan.constant->is_valid && arrow::is_base_binary_like(field->type()->id());

@@ -66,7 +66,7 @@ public:
             m_wants_bytes ? value_of(open_file(m_file)->ReadAt(0, m_file.size), "cannot read the file") : arrow::Buffer::FromString("");
         return arrow::RecordBatch::Make(
             binary_schema(), 1,
-            {one_value<arrow::StringArray>(arrow::Buffer::FromString(m_file.path)), one_value<arrow::BinaryArray>(contents)});
+            {one_value<arrow::StringArray>(arrow::Buffer::FromString(path_text(m_file.path))), one_value<arrow::BinaryArray>(contents)});
     }
 
     std::string position(std::int64_t) const override { return {}; }
@@ -90,9 +90,8 @@ public:
         if (text.find('\0') != std::string::npos)
             fail(m_file.path, "the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
         if (!arrow::util::ValidateUTF8(text)) fail(m_file.path, "the file is not valid UTF-8; save it as UTF-8");
-        if (!arrow::util::ValidateUTF8(m_file.path)) fail(m_file.path, "the file's name is not valid UTF-8; rename it");
         return arrow::RecordBatch::Make(document_schema(), 1,
-                                        {one_value<arrow::StringArray>(arrow::Buffer::FromString(m_file.path)),
+                                        {one_value<arrow::StringArray>(arrow::Buffer::FromString(path_text(m_file.path))),
                                          one_value<arrow::StringArray>(arrow::Buffer::FromString(std::move(text)))});
     }
 

@@ -51,7 +51,7 @@ public:
             load_accepted();
         } else {
             if (earlier) m_destination->clear_staging();
-            create_folder(staging());
+            m_destination->create_staging();
         }
         try {
             store(m_destination->record_file(), record_text(m_record));
@@ -288,7 +288,7 @@ COVEY_INLINE void adopt_format(output_request& request) {
     if (!target.info().IsDirectory()) return;
     std::vector<std::string> keys;
     if (request.how.format != file_format::delta) {
-        keys = io::find_record<io::manifest>(target / io::manifest_name).value_or(io::manifest{}).write.partition_by;
+        keys = io::find_manifest(target).value_or(io::manifest{}).write.partition_by;
     } else if (const io::writable_table table(target); table.snapshot) {
         keys = table.snapshot->partition_columns();
         request.how.table_schema = save_schema(table.snapshot->columns(true));
