@@ -16,7 +16,7 @@ constexpr const char* usage = R"(usage: dataset count PATH [OPTION...]      prin
                                            If OUT ends in .csv or .jsonl, it is a file of that format
        dataset to-delta IN OUT [OPTION...] writes a Delta Lake table
 options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta, --column-types a=string,b=double
-to write: --append, --partition-by a,b
+to write: --append, --add-columns, --partition-by a,b
 for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252
 )";
 
@@ -66,6 +66,8 @@ request parse(std::span<const std::string> args) {
             asked.writing.resume = true;
         } else if (arg == "--append") {
             asked.writing.append = true;
+        } else if (arg == "--add-columns") {
+            asked.writing.add_columns = true;
         } else if (arg == "--partition-by") {
             asked.writing.partition_by = value();
         } else if (arg == "--skip-bad") {

@@ -205,6 +205,11 @@ public:
     task<void> write_delta(std::string_view table, write_options options = {}) const {
         return detail::write_rows(m_plan, file_format::delta, table, options);
     }
+    /// Replaces the partitions of a Delta Lake table that meet a condition on its partition columns, in one version. All rows must meet
+    /// the condition. Otherwise it is an `append`.
+    task<void> replace_delta_partitions(std::string_view table, const expression& condition, write_options options = {}) const {
+        return detail::write_rows(m_plan, file_format::delta, table, options, &condition);
+    }
 
 private:
     template <row_or_batch>

@@ -51,13 +51,15 @@ static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
-    bool overwrite = false;      ///< replaces an existing dataset when the new one is complete
-    bool resume = false;         ///< keeps finished partitions after a failure, and skips them in the next run
-    option_text compression{};   ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
-    csv_write_options csv{};     ///< for `write_csv`
-    run_options run{};           ///< budget, progress and statistics
-    bool append = false;         ///< adds the rows to a folder or table with the same columns, or creates it
-    option_text partition_by{};  ///< columns such as "year,month", whose values become folders named `key=value`
+    bool overwrite = false;         ///< replaces an existing dataset when the new one is complete
+    bool resume = false;            ///< keeps finished partitions after a failure, and skips them in the next run
+    option_text compression{};      ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};        ///< for `write_csv`
+    run_options run{};              ///< budget, progress and statistics
+    bool append = false;            ///< adds the rows to a folder or table with the same columns, or creates it
+    option_text partition_by{};     ///< columns such as "year,month", whose values become folders named `key=value`
+    bool add_columns = false;       ///< an append to a Delta table adds the columns that the table lacks
+    bool keep_partitioning = true;  ///< without `partition_by`, an overwrite of a Delta table keeps the table's partition columns
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

@@ -3,6 +3,7 @@
 
 #include <covey/actor/pool.hpp>
 #include <covey/core/function.hpp>
+#include <covey/data/detail/input_parts.hpp>
 #include <covey/data/detail/partitioning.hpp>
 #include <covey/data/detail/stages.hpp>
 #include <covey/task/async_mutex.hpp>
@@ -93,6 +94,7 @@ public:
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
     fingerprint_list fingerprints{};  ///< of the plan and all its input, if the result is written or stored
+    std::optional<input_parts> parts;
     pool_set pools;
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.

@@ -3,6 +3,7 @@
 
 #include <covey/data/detail/arrow_fwd.hpp>
 #include <covey/data/detail/source.hpp>
+#include <covey/data/expression.hpp>
 #include <covey/data/file_options.hpp>
 
 #include <cstdint>
@@ -13,13 +14,17 @@
 
 namespace covey::data::detail {
 
+/// What a write does to the columns of a Delta table that exists.
+enum class column_change : std::uint8_t { none, add, replace };
+
 /// How to encode a file. Serializable.
 struct output_format {
     file_format format = file_format::parquet;
     std::string compression{};  ///< an Arrow codec name; empty: snappy for Parquet, and none otherwise
     csv_write_options csv{};
     std::vector<std::string> partition_by{};  ///< the rows are sorted by these columns
-    std::string table_schema{};               ///< saved; of the Delta table that the rows are appended to
+    std::string table_schema{};               ///< saved; of the Delta table that the rows are written to
+    column_change change = column_change::none;
 };
 
 struct written_file {
@@ -55,6 +60,8 @@ struct output_request {
     std::string layout{};                             ///< a short text that the first run stores for those that resume it
     std::vector<std::string> earlier_fingerprints{};  ///< of the same plan in earlier releases
     bool append = false;
+    bool keeps_partitioning = true;        ///< of a Delta table that is overwritten
+    std::optional<expression> replaces{};  ///< an append to a Delta table removes the partitions that meet this condition
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -74,6 +81,11 @@ public:
     virtual void start_over() = 0;
     /// Records the fingerprint of the input files. Throws if an earlier run had another.
     virtual void set_inputs(const std::string& fingerprint) = 0;
+    /// Returns what each finished partition has read, or nothing if the write is not resumable or one of them does not tell.
+    virtual std::optional<std::vector<std::string>> finished_parts() const = 0;
+    /// Replaces the fingerprint of the input files, and records what each partition reads. A finished partition gets the number of the
+    /// one that reads the same, and is discarded if there is none.
+    virtual void set_parts(const std::string& fingerprint, std::vector<std::string> parts) = 0;
     /// Returns the row count of each partition that an earlier run has finished.
     virtual std::map<std::size_t, std::int64_t> finished() const = 0;
     /// Returns a new absolute path for one attempt to write a partition.
@@ -92,7 +104,7 @@ public:
     virtual void abort() noexcept = 0;
 };
 
-/// Fills in what an append takes from the existing output: the partition columns, and the columns of a Delta table.
+/// Fills in what a write takes from the existing output: the partition columns, and the columns of a Delta table.
 void adopt_format(output_request& request);
 
 /// Begins or resumes a write. Throws if the output exists and may not be replaced, or the options are invalid.

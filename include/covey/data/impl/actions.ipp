@@ -187,14 +187,40 @@ inline std::map<std::size_t, std::int64_t> continue_write(execution& run, output
     return to.finished();
 }
 
+/// Returns true if each partition depends only on its own part of one scan.
+inline bool has_independent_parts(const physical_plan& what) {
+    return what.stages.size() == 1 && what.stages[0].branches.size() == 1 &&
+           std::holds_alternative<scan_plan>(what.stages[0].branches[0].input);
+}
+
+/// Returns true if the finished partitions are recognized by their input, and not by their number.
+inline bool continue_by_parts(execution& run, const output_transaction& to) {
+    if (to.is_committed() || !has_independent_parts(run.what)) return false;
+    const std::optional<std::vector<std::string>> finished = to.finished_parts();
+    run_layout first_layout;
+    if (!finished || parse_layout(to.layout(), first_layout) != engine_version) return false;
+    run.layout = first_layout;
+    run.parts.emplace();
+    for (const std::string& text : *finished) run.parts->earlier.push_back(input_part::parse(text));
+    return true;
+}
+
 inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await list_inputs(run.get());
-    auto look_back = [&] { return continue_write(*run, *to); };
-    const std::map<std::size_t, std::int64_t> finished = co_await blocking(look_back);
+    std::map<std::size_t, std::int64_t> finished;
+    auto look_back = [&] {
+        if (!continue_by_parts(*run, *to)) finished = continue_write(*run, *to);
+    };
+    co_await blocking(look_back);
     if (to->is_committed()) co_return;
 
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
+    auto match = [&] {
+        to->set_parts(std::to_string(run->fingerprints.back()), run->parts->current);
+        finished = to->finished();
+    };
+    if (run->parts) co_await blocking(match);
     staged_paths paths(to);
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto write = [&](std::size_t index) -> task<void> {
@@ -215,11 +241,13 @@ inline std::string output_name(const output_request& request) {
     std::string name = request.append ? "append" : "write";
     name += request.how.format == file_format::delta ? " to a Delta table" : " files";
     for (const std::string& key : request.how.partition_by) name.append(", by ").append(key);
+    if (request.replaces) name += ", replacing " + request.replaces->text();
     return name;
 }
 
 inline task<void> write_output(plan what, output_request request, run_options options) {
     const task_context& here = co_await get_context();
+    const bool has_own_keys = !request.how.partition_by.empty();
     auto adopt = [&request] { adopt_format(request); };
     co_await blocking(adopt);
     const std::vector<std::string>& keys = request.how.partition_by;
@@ -237,15 +265,31 @@ inline task<void> write_output(plan what, output_request request, run_options op
         co_await std::move(writing);
         auto commit = [&to] { to->commit(); };
         if (!to->is_committed()) co_await blocking(commit);
+    } catch (const data_error& error) {
+        to->abort();
+        const auto is_missing = [&error](const std::string& key) {
+            return error.where().cause.starts_with("there is no column \"" + key + '"');
+        };
+        if (has_own_keys || !request.overwrite || std::ranges::none_of(keys, is_missing)) throw;
+        throw data_error(error.where().cause +
+                         "; the Delta table is partitioned by it, so set `partition_by`, or clear `keep_partitioning`");
     } catch (...) {
         to->abort();  // here, because a cancelled coroutine cannot await the blocking pool
         throw;
     }
 }
 
-COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options) {
+COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options,
+                                   const expression* replaces) {
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
     request.append = options.append;
+    request.keeps_partitioning = options.keep_partitioning;
+    if (options.add_columns) request.how.change = column_change::add;
+    if (replaces != nullptr) {
+        request.replaces = *replaces;
+        request.append = true;
+        request.overwrite = false;
+    }
     for (const std::string_view key : arrow::internal::SplitString(options.partition_by, ',')) {
         std::string name = arrow::internal::TrimString(std::string(key));
         if (!name.empty()) request.how.partition_by.push_back(std::move(name));

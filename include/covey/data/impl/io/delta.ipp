@@ -60,7 +60,7 @@ public:
 
     void apply_parquet(const input_file& file) {
         // Removals in a checkpoint are tombstones, and statistics are large, so neither is read.
-        static constexpr std::array<std::string_view, 14> wanted{"add.path.",
+        static constexpr std::array<std::string_view, 15> wanted{"add.path.",
                                                                  "sidecar.path.",
                                                                  "add.size.",
                                                                  "add.modificationTime.",
@@ -73,7 +73,8 @@ public:
                                                                  "metaData.schemaString.",
                                                                  "metaData.partitionColumns.",
                                                                  "metaData.configuration.",
-                                                                 "metaData.format.provider."};
+                                                                 "metaData.createdTime.",
+                                                                 "metaData.format."};
         const location where = location_of(file);
         const auto reader = open_parquet_file(file, 1 << 20);
         const std::shared_ptr<parquet::FileMetaData> footer = reader->parquet_reader()->metadata();
@@ -286,6 +287,11 @@ struct delta_log {
     }
 };
 
+inline std::string commit_name(std::int64_t version) {
+    const std::string number = std::to_string(version);
+    return std::string(20 - number.size(), '0') + number + ".json";
+}
+
 inline delta_snapshot read_snapshot(const location& table, const delta_log& log) {
     if (log.latest < 0) fail(table.path, "this is not a Delta table, because it has no commits in _delta_log; check the path");
     delta_snapshot snapshot(table);
@@ -296,12 +302,19 @@ inline delta_snapshot read_snapshot(const location& table, const delta_log& log)
     }
     while (version < log.latest) {
         const auto commit = log.commits.find(++version);
-        if (commit == log.commits.end()) {
+        if (commit != log.commits.end()) {
+            snapshot.apply_commit(commit->second);
+            continue;
+        }
+        // A listing can miss a commit that is made meanwhile, and yet have the next one.
+        const location late = table / delta_log_name / commit_name(version);
+        const arrow::fs::FileInfo info = late.info();
+        if (!info.IsFile()) {
             fail(table.path, "version " + std::to_string(version) +
                                  " is missing from the Delta log, and no complete checkpoint covers it; "
                                  "restore the log");
         }
-        snapshot.apply_commit(commit->second);
+        snapshot.apply_commit(file_at(late, info));
     }
     return snapshot;
 }

@@ -2,10 +2,13 @@
 #pragma once
 
 #include <covey/data/impl/io/delta.ipp>
+#include <covey/data/impl/io/delta_partitions.ipp>
 #include <covey/data/impl/io/delta_rows.ipp>
 #include <covey/data/impl/io/destination.ipp>
+#include <covey/storage/backend.hpp>
 
 #include <random>
+#include <thread>
 
 namespace covey::data::detail::io {
 
@@ -63,10 +66,91 @@ private:
 
 class delta_destination final : public destination {
 public:
-    delta_destination(location target, const output_request& request) : destination(std::move(target), false, request) {}
+    /// Each write has a staging folder of its own, so that any number can run at once. That of a resumable one is named after its plan.
+    delta_destination(location table, const output_request& request)
+        : destination(std::move(table), false, request), m_replaces(request.replaces) {
+        remove_abandoned_staging();
+        if (!request.resume) {
+            add_to_staging_name(std::string(run_suffix) + random_id());
+            return;
+        }
+        const std::optional<write_record> shared = find_record<write_record>(record_file());  // of an earlier release
+        if (!shared || std::ranges::count(request.earlier_fingerprints, shared->write.fingerprint) == 0) {
+            add_to_staging_name("-plan-" + util::to_hex(fnv1a(request.fingerprint)));
+        }
+    }
 
     /// Finds covey's last commit. Those of other writers may follow it.
-    std::optional<manifest> committed() const override {
+    std::optional<manifest> committed() const override { return find_commit({}); }
+    std::optional<manifest> published(const std::string& id) const override { return find_commit(id); }
+
+    void check_writable() override {
+        if (target().info().IsFile()) fail(target().path, "a Delta table is a folder, but this is a file; choose another path");
+        const writable_table table(target());
+        m_first_version = table.version;
+        check_table(table);
+        if (table.snapshot) {
+            m_first_replaced = replaced_files(table);
+            return;
+        }
+        for (const auto& [name, entry] : entries(true)) {
+            if (!entry.IsFile() || name.ends_with(file_ending)) continue;  // a first commit that failed may have left those
+            if (name.starts_with(delta_log_name) || base_name(name).starts_with(".covey-tmp-")) continue;  // another writer's first
+            if (appends() && writable_table(target()).snapshot) return;
+            fail(target().path, "the folder has " + in_quotes(name) + ", but is not a Delta table; move that away, or choose another path");
+        }
+    }
+
+    std::string columns_with(const std::string& schema) const override {
+        return save_schema(delta_converter(*load_schema(schema), format()).schema());
+    }
+
+    /// An append follows the commits that other writers have made meanwhile. It loses a version only to a writer that succeeds.
+    void publish(write_record& record, std::vector<partition_file> staged) const override {
+        constexpr std::uint64_t attempts_max = 500;
+        constexpr util::backoff pauses{std::chrono::milliseconds(2), std::chrono::milliseconds(1000)};
+        const schema_ptr written = load_schema(record.write.schema);
+        check_new_partitions(written, staged);
+        std::random_device random;
+        std::string additions;
+        for (std::uint64_t attempt = 0; attempt < attempts_max; ++attempt) {
+            const writable_table table(target());
+            const std::int64_t now =
+                std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
+            check_table(table);
+            check_columns(table, written);
+            const std::string actions = begin_commit(table, record.write, now);
+            if (attempt == 0) {
+                create_folder(target() / delta_log_name);
+                additions = add_files(record.write.id, staged, now);
+            }
+            if (create(commit_name(table.version + 1), actions + additions)) return;
+            std::this_thread::sleep_for(pauses.at(attempt, random()));
+        }
+        fail(target().path, "cannot commit, because other writers keep changing the Delta table; write again");
+    }
+
+private:
+    static constexpr std::string_view file_ending = "-covey.parquet";
+    static constexpr std::string_view run_suffix = "-run-";
+
+    /// Removes what killed writes have left, unless they can be resumed.
+    void remove_abandoned_staging() const try {
+        const auto limit = std::chrono::system_clock::now() - std::chrono::weeks(1);
+        const std::string prefix = base_name(staging().path) + std::string(run_suffix);
+        for (const arrow::fs::FileInfo& entry : staging().parent().entries()) {
+            if (!entry.IsDirectory() || !entry.base_name().starts_with(prefix)) continue;
+            const location folder = staging().parent() / entry.base_name();
+            const std::vector<arrow::fs::FileInfo> files = folder.entries();
+            if (!files.empty() && std::ranges::all_of(files, [&limit](const auto& file) { return file.mtime() < limit; }))
+                remove_path(folder);
+        }
+    } catch (const data_error&) {
+        return;  // they may be another user's
+    }
+
+    /// Searches the latest commits for the write with this id, or for any write of covey's if it is empty.
+    std::optional<manifest> find_commit(const std::string& id) const {
         constexpr int commits_max = 1000;
         const delta_log log(target() / delta_log_name);
         int read = 0;
@@ -78,53 +162,13 @@ public:
             try {
                 manifest found;
                 decode(write, found.write);
-                return found;
+                if (id.empty() || found.write.id == id) return found;
             } catch (const std::exception& error) {
                 fail(commit->second.path, std::string("the Delta log is damaged (") + error.what() + "); restore the file");
             }
         }
         return std::nullopt;
     }
-
-    void check_writable() override {
-        if (target().info().IsFile()) fail(target().path, "a Delta table is a folder, but this is a file; choose another path");
-        const writable_table table(target());
-        m_first_version = table.version;
-        check_table(table);
-        if (table.snapshot) return;
-        for (const auto& [name, entry] : entries(true)) {
-            if (!entry.IsFile() || name.ends_with(file_ending)) continue;  // a first commit that failed may have left those
-            fail(target().path, "the folder has " + in_quotes(name) + ", but is not a Delta table; move that away, or choose another path");
-        }
-    }
-
-    std::string columns_with(const std::string& schema) const override {
-        return save_schema(delta_converter(*load_schema(schema), load_schema(format().table_schema)).schema());
-    }
-
-    /// An append follows the commits that other writers have made meanwhile.
-    void publish(write_record& record, std::vector<partition_file> staged) const override {
-        constexpr int attempts_max = 16;
-        const location folder = target() / delta_log_name;
-        const std::int64_t now =
-            std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
-        std::string additions;
-        for (int attempt = 0; attempt < attempts_max; ++attempt) {
-            const writable_table table(target());
-            check_table(table);
-            const std::string actions = begin_commit(table, record.write, now);
-            if (attempt == 0) {
-                create_folder(folder);
-                additions = add_files(record.write.id, staged, now);
-            }
-            const std::string number = std::to_string(table.version + 1);
-            if (create(folder / (std::string(20 - number.size(), '0') + number + ".json"), actions + additions)) return;
-        }
-        fail(target().path, "cannot commit, because other writers keep changing the Delta table; write again");
-    }
-
-private:
-    static constexpr std::string_view file_ending = "-covey.parquet";
 
     static std::string line(const char* kind, const nlohmann::json& action) {
         try {
@@ -134,37 +178,86 @@ private:
         }
     }
 
+    [[noreturn]] void fail_changed() const {
+        fail(target().path, "another writer has changed the Delta table during this write; write again");
+    }
+
     void check_table(const writable_table& table) const {
         if (!table.snapshot && format().table_schema.empty()) return;
         if (!appends() && !overwrites()) fail_exists();
-        const bool is_unchanged = appends() ? table.snapshot && save_schema(table.snapshot->columns(true)) == format().table_schema
-                                            : table.version == m_first_version;
-        if (!is_unchanged || !table.snapshot)
-            fail(target().path, "another writer has changed the Delta table during this write; write again");
+        if (!table.snapshot || (overwrites() && table.version != m_first_version)) fail_changed();
         const std::vector<std::string> keys = table.snapshot->partition_columns();
         if (appends() && !is_same_partitioning(keys, format().partition_by)) fail_partitioning(target(), keys);
         const std::string is_append_only =
             delta_entry(json_member(table.snapshot->metadata(), "configuration"), "delta.appendOnly").value_or("");
-        if (overwrites() && arrow::internal::AsciiEqualsCaseInsensitive(is_append_only, "true")) {
+        if ((overwrites() || m_replaces) && arrow::internal::AsciiEqualsCaseInsensitive(is_append_only, "true")) {
             fail(target().path, "cannot overwrite the Delta table, because it has delta.appendOnly; append to it, or choose another path");
         }
+    }
+
+    /// Throws unless the written files fit the table as it is now. Another writer may have created it, or added columns.
+    void check_columns(const writable_table& table, const schema_ptr& written) const {
+        if (!table.snapshot || written == nullptr) return;
+        const schema_ptr current = table.snapshot->columns(true);
+        const schema_ptr first = format().table_schema.empty() ? arrow::schema(arrow::FieldVector{}) : load_schema(format().table_schema);
+        if (current->Equals(*first)) return;
+        if (overwrites()) fail_changed();
+        for (const auto& field : current->fields()) {
+            const int index = find_column(*written, field->name());
+            const auto own = index < 0 ? nullptr : written->field(index);
+            const auto checked = first->GetFieldByName(field->name());
+            const bool fits = own == nullptr ? field->nullable() : field->Equals(own) || (checked != nullptr && field->Equals(checked));
+            if (!fits || (own != nullptr && !own->type()->Equals(*without_requirements(field->type())))) fail_changed();
+        }
+        for (const auto& field : written->fields()) {
+            const bool is_added = format().change == column_change::add && find_column(*first, field->name()) < 0;
+            if (!is_added && find_column(*current, field->name()) < 0) fail_changed();
+        }
+    }
+
+    void check_new_partitions(const schema_ptr& written, const std::vector<partition_file>& staged) const {
+        if (!m_replaces || written == nullptr) return;
+        partition_condition condition(target(), *m_replaces, *written, format().partition_by);
+        for (const partition_file& file : staged) {
+            if (condition.matches({.path = target().path, .partition_values = file.values})) continue;
+            fail(target().path, "cannot replace the partitions where " + m_replaces->text() + ", because there are new rows for " +
+                                    hive_folders(file.values) + "; filter them out, or widen the condition");
+        }
+    }
+
+    /// Returns the paths of the files that the write removes, each with the number of its deleted rows.
+    std::map<std::string, nlohmann::json> replaced_files(const writable_table& table) const {
+        std::map<std::string, nlohmann::json> found;
+        if (!overwrites() && !m_replaces) return found;
+        std::optional<partition_condition> condition;
+        if (m_replaces) condition.emplace(target(), *m_replaces, *table.snapshot->columns(false), table.snapshot->partition_columns());
+        const listing all = table.snapshot->files();
+        for (const input_file& file : all.files) {
+            if (condition && !condition->matches(file)) continue;
+            found[file.path] = json_member(table.snapshot->live_files().at(file.path).deletions, "cardinality");
+        }
+        return found;
     }
 
     /// Returns the actions before those that add files.
     std::string begin_commit(const writable_table& table, write_identity write, std::int64_t now) const {
         const schema_ptr schema = load_schema(std::exchange(write.schema, {}));
-        const nlohmann::json parameters{{"mode", appends() ? "Append" : overwrites() ? "Overwrite" : "ErrorIfExists"}};
+        const nlohmann::json parameters{{"mode", overwrites() || m_replaces ? "Overwrite" : appends() ? "Append" : "ErrorIfExists"}};
         std::string actions = line("commitInfo", {{"timestamp", now},
                                                   {"operation", "WRITE"},
                                                   {"operationParameters", parameters},
                                                   {"engineInfo", "covey"},
                                                   {"coveyWrite", encode(write)}});
-        if (table.snapshot && appends()) return actions;
-        if (schema == nullptr)
+        if (schema != nullptr) {
+            actions += define_table(table, *schema, now);
+        } else if (!table.snapshot || !appends()) {
             fail(target().path, "cannot create a Delta table, because the empty input has no columns; give it a row type");
-        actions += define_table(table, *schema, now);
+        }
         if (!table.snapshot) return actions;
-        for (const auto& [path, file] : table.snapshot->live_files()) {
+        const std::map<std::string, nlohmann::json> replaced = replaced_files(table);
+        if (replaced != m_first_replaced) fail_changed();
+        for (const auto& entry_of_file : replaced) {
+            const delta_snapshot::live_file& file = table.snapshot->live_files().at(entry_of_file.first);
             nlohmann::json remove{{"path", file.uri},
                                   {"deletionTimestamp", now},
                                   {"dataChange", true},
@@ -186,16 +279,46 @@ private:
         });
     }
 
-    /// Returns the protocol if the table needs a new one, and the metadata. An existing table keeps its id and its settings.
+    /// Returns the columns after this write. Those that the table has keep their comments and other metadata.
+    nlohmann::json columns_after(const writable_table& table, const arrow::Schema& schema) const {
+        nlohmann::json own = delta_type_json(arrow::StructType(schema.fields()));
+        if (!table.snapshot) return own;
+        nlohmann::json all = nlohmann::json::parse(table.snapshot->metadata().at("schemaString").get<std::string>());
+        const nlohmann::json old = all.at("fields");
+        const schema_ptr current = table.snapshot->columns(false);
+        if (overwrites()) all["fields"] = nlohmann::json::array();
+        for (int i = 0; i < schema.num_fields(); ++i) {
+            nlohmann::json& field = own["fields"][static_cast<std::size_t>(i)];
+            const int index = current->GetFieldIndex(schema.field(i)->name());
+            if (index >= 0 && appends()) continue;
+            if (index >= 0 && current->field(index)->type()->Equals(*schema.field(i)->type())) {
+                field = old[static_cast<std::size_t>(index)];
+            } else if (index >= 0) {
+                for (const auto& entry : json_member(old[static_cast<std::size_t>(index)], "metadata").items()) {
+                    const bool is_about_type = entry.key().starts_with("delta.") || entry.key().starts_with("ARROW:");
+                    if (!is_about_type) field["metadata"][entry.key()] = entry.value();
+                }
+            }
+            all["fields"].push_back(std::move(field));
+        }
+        return all;
+    }
+
+    /// Returns the protocol and the metadata, where they change. An existing table keeps all but its columns and its partitioning.
     std::string define_table(const writable_table& table, const arrow::Schema& schema, std::int64_t now) const {
+        const nlohmann::json columns = columns_after(table, schema);
+        std::vector<std::string> keys;
+        keys.reserve(format().partition_by.size());
+        for (const std::string& name : format().partition_by) keys.push_back(schema.field(column_index(schema, name))->name());
         nlohmann::json metadata = table.snapshot ? table.snapshot->metadata() : nlohmann::json{{"id", random_uuid()}, {"createdTime", now}};
-        metadata["format"] = {{"provider", "parquet"}, {"options", nlohmann::json::object()}};
+        if (table.snapshot && columns == nlohmann::json::parse(metadata.at("schemaString").get<std::string>()) &&
+            is_same_partitioning(keys, table.snapshot->partition_columns())) {
+            return {};  // new metadata would make other writers fail
+        }
+        metadata["format"] = {{"provider", "parquet"}, {"options", delta_map(json_member(json_member(metadata, "format"), "options"))}};
         metadata["configuration"] = delta_map(json_member(metadata, "configuration"));
-        metadata["schemaString"] =
-            delta_type_json(arrow::StructType(schema.fields())).dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
-        metadata["partitionColumns"] = nlohmann::json::array();
-        for (const std::string& name : format().partition_by)
-            metadata["partitionColumns"].push_back(schema.field(column_index(schema, name))->name());
+        metadata["schemaString"] = columns.dump(-1, ' ', false, nlohmann::json::error_handler_t::replace);
+        metadata["partitionColumns"] = keys;
 
         const nlohmann::json first{{"minReaderVersion", 1}, {"minWriterVersion", 2}};
         const nlohmann::json& protocol = table.snapshot ? table.snapshot->protocol() : first;
@@ -247,13 +370,21 @@ private:
         return actions;
     }
 
-    /// Returns false if the file exists. Arrow's S3 client has no conditional write, so there the check and the write are two steps.
-    bool create(const location& file, const std::string& text) const {
-        if (file.is_remote()) {
-            if (file.exists()) return false;
-            store(file, text);
-            return true;
-        }
+    /// Arrow's S3 client has no conditional write.
+    bool create_object(const std::string& name, const std::string& text) const try {
+        const std::string table = target().native();
+        const std::size_t slash = std::min(table.find('/'), table.size());
+        const auto objects = storage::open_s3_backend(table.substr(0, slash), table.substr(std::min(slash + 1, table.size())),
+                                                      session_like(*target().system()));
+        return objects->write(std::string(delta_log_name) + "/" + name, {}, std::as_bytes(std::span(text)), storage::write_mode::if_absent);
+    } catch (const any_error& failure) {
+        fail(target().path, std::string("cannot commit: ") + failure.what());
+    }
+
+    /// Adds a commit to the log. Returns false if it exists.
+    bool create(const std::string& name, const std::string& text) const {
+        if (target().is_remote()) return create_object(name, text);
+        const location file = target() / delta_log_name / name;
         const location complete = staging() / "_commit.json";
         store(complete, text);
         if (::link(complete.path.c_str(), file.path.c_str()) != 0) {
@@ -265,7 +396,9 @@ private:
         return true;
     }
 
+    std::optional<expression> m_replaces;
     std::int64_t m_first_version = -1;  // when the write began
+    std::map<std::string, nlohmann::json> m_first_replaced;
 };
 
 }  // namespace covey::data::detail::io

@@ -12,18 +12,23 @@ inline schema_ptr nearest_delta_schema(const arrow::Schema& schema) {
     return arrow::schema(nearest_delta_type(arrow::struct_(schema.fields()), {})->fields());
 }
 
+/// Returns a table's type with nullable members, or the type itself if covey cannot write it.
+inline type_ptr without_requirements(const type_ptr& type) try { return nearest_delta_type(type, {}); } catch (const data_error&) {
+    return type;
+}
+
 class delta_converter {
 public:
-    /// `table` is null for a table that gets the columns of the rows. Throws if the rows do not fit its columns.
-    delta_converter(const arrow::Schema& given, schema_ptr table) : m_table(std::move(table)) {
-        if (m_table == nullptr) m_table = nearest_delta_schema(given);
+    /// Throws if the rows do not fit the table's columns.
+    delta_converter(const arrow::Schema& given, const output_format& how) : m_table(columns_after(given, how)) {
         m_schema = nearest_delta_schema(*m_table);
         m_sources.assign(m_table->fields().size(), -1);
         for (int i = 0; i < given.num_fields(); ++i) {
             const int index = find_column(*m_table, given.field(i)->name());
             if (index < 0 || m_sources[static_cast<std::size_t>(index)] >= 0 || !fits(*given.field(i), m_schema->field(index)->type())) {
                 throw data_error("cannot append the column " + given.field(i)->ToString() + " to a Delta table with the columns " +
-                                 describe(*m_schema) + "; cast it, drop it, or overwrite the table");
+                                 describe(*m_schema) + (index < 0 ? "; set `add_columns`" : "; cast it") +
+                                 ", drop it, or overwrite the table");
             }
             m_sources[static_cast<std::size_t>(index)] = i;
         }
@@ -44,6 +49,27 @@ public:
     }
 
 private:
+    /// An overwrite keeps what the table requires of the columns whose names and types stay.
+    static schema_ptr columns_after(const arrow::Schema& given, const output_format& how) {
+        schema_ptr table = load_schema(how.table_schema);
+        if (table == nullptr) return nearest_delta_schema(given);
+        if (how.change == column_change::none) return table;
+        if (how.change == column_change::add) {
+            arrow::FieldVector fields = table->fields();
+            for (const auto& field : given.fields()) {
+                if (find_column(*table, field->name()) < 0)
+                    fields.push_back(arrow::field(field->name(), nearest_delta_type(field->type(), field->name())));
+            }
+            return arrow::schema(std::move(fields));
+        }
+        arrow::FieldVector fields = nearest_delta_schema(given)->fields();
+        for (auto& field : fields) {
+            const auto old = table->GetFieldByName(field->name());
+            if (old != nullptr && without_requirements(old->type())->Equals(*field->type())) field = old;
+        }
+        return arrow::schema(std::move(fields));
+    }
+
     /// Returns true if the values are of the same kind, and no member would be lost.
     static bool fits(const arrow::Field& given, const type_ptr& type) {
         const arrow::DataType& own = *given.type();

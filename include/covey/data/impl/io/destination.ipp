@@ -7,11 +7,17 @@
 #include <covey/data/impl/io/permissions.ipp>
 
 #include <map>
+#include <random>
 #include <set>
 
 #include <sys/stat.h>
 
 namespace covey::data::detail::io {
+
+inline std::string random_id() {
+    std::random_device random;
+    return util::to_hex(std::uint64_t{random()} << 32 | random());
+}
 
 /// Returns "part-00007" for the eighth of `count` files.
 inline std::string part_name(std::size_t index, std::size_t count) {
@@ -80,6 +86,12 @@ public:
 
     /// Returns the last write that was committed.
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
+
+    /// Returns the write with this id, if it was committed.
+    virtual std::optional<manifest> published(const std::string& id) const {
+        std::optional<manifest> current = committed();
+        return current && current->write.id == id ? std::move(current) : std::nullopt;
+    }
 
     /// Throws if the output exists and may not be changed.
     virtual void check_writable() { existing_files(); }
@@ -150,16 +162,15 @@ public:
         publish_folder(folder);
     }
 
-    /// Completes a commit that has taken effect and returns true, or undoes what one that has not may have left behind.
-    bool settle(write_record& record) const {
-        const std::optional<manifest> current = committed();
-        const bool published = current && current->write.id == record.write.id;
-        for (const std::string& name : published ? record.replaced : record.publishing) remove_path(m_target / name);
+    /// Completes a commit that has taken effect and returns it, or undoes what one that has not may have left behind.
+    std::optional<manifest> settle(write_record& record) const {
+        std::optional<manifest> done = published(record.write.id);
+        for (const std::string& name : done ? record.replaced : record.publishing) remove_path(m_target / name);
         if (m_target.is_remote() && !m_single_file && m_how.format != file_format::delta) manifest_store(m_target).remove_others();
         record.publishing.clear();
         record.replaced.clear();
         if (!m_target.is_remote() && !m_target.exists() && set_aside().exists()) rename_path(set_aside(), m_target);
-        return published;
+        return done;
     }
 
     /// Staged rows are no more visible than the output, and inherit its group and its default access control list.
@@ -179,6 +190,9 @@ public:
     }
 
 protected:
+    /// Selects a staging folder that other writers do not use.
+    void add_to_staging_name(const std::string& suffix) { m_staging.path += suffix; }
+
     /// Returns the files and folders of the output by their paths below it, without the staging folders and the manifest's.
     std::map<std::string, arrow::fs::FileInfo> entries(bool recursive) const {
         std::map<std::string, arrow::fs::FileInfo> found;

@@ -14,7 +14,7 @@ class partitioned_writer final : public batch_writer {
 public:
     partitioned_writer(const output_format& how, location where, const schema_ptr& given, std::int64_t buffer_bytes)
         : m_how(how), m_where(std::move(where)), m_buffer_bytes(buffer_bytes) {
-        if (how.format == file_format::delta) m_converter.emplace(*given, load_schema(how.table_schema));
+        if (how.format == file_format::delta) m_converter.emplace(*given, how);
         const arrow::Schema& schema = m_converter ? *m_converter->schema() : *given;
         m_others.resize(schema.fields().size());
         std::iota(m_others.begin(), m_others.end(), 0);

@@ -11,8 +11,8 @@
 
 namespace covey::data::detail::io {
 
-/// Version 2 is only for records with partition columns, so that earlier releases can read the others.
-inline constexpr int record_version = 2;
+/// A record has the lowest version that can hold it: 2 with partition columns, and 3 with the input of a partition.
+inline constexpr int record_version = 3;
 inline constexpr std::string_view manifest_name = "_covey_manifest.json";
 inline constexpr std::string_view staging_name = "_covey_staging";
 inline constexpr std::string_view write_record_name = "_write.json";
@@ -40,6 +40,7 @@ struct partition_file {
 /// The files of a partition that is finished. There is at least one entry.
 struct accepted_files {
     std::vector<partition_file> files{};
+    std::string input{};  ///< what the partition has read, if that identifies it
 };
 
 /// The files of a committed folder.
@@ -75,8 +76,9 @@ inline nlohmann::json encode(const partition_file& file) {
 }
 
 inline nlohmann::json encode(const accepted_files& accepted) {
-    if (accepted.files.at(0).values.empty()) return encode(accepted.files[0]);
+    if (accepted.files.at(0).values.empty() && accepted.input.empty()) return encode(accepted.files[0]);
     nlohmann::json json;
+    if (!accepted.input.empty()) json["input"] = accepted.input;
     for (const partition_file& file : accepted.files) json["parts"].push_back(encode(file));
     return json;
 }
@@ -132,6 +134,7 @@ inline void decode(const nlohmann::json& json, partition_file& file) {
 inline void decode(const nlohmann::json& json, accepted_files& accepted) {
     if (!json.contains("parts")) return decode(json, accepted.files.emplace_back());
     for (const nlohmann::json& file : json.at("parts")) decode(file, accepted.files.emplace_back());
+    accepted.input = json.value("input", "");
     if (accepted.files.empty()) throw std::invalid_argument("it names no file");
 }
 
@@ -150,7 +153,7 @@ inline void decode(const nlohmann::json& json, write_record& record) {
 template <class Record>
 std::string record_text(const Record& record) {
     nlohmann::json json = encode(record);
-    json["version"] = json.contains("partition_by") || json.contains("parts") ? record_version : 1;
+    json["version"] = json.contains("input") ? 3 : json.contains("partition_by") || json.contains("parts") ? 2 : 1;
     return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -151,6 +151,8 @@ inline arrow::Result<file_system_ptr> connect_s3(const storage::s3_settings& set
         return arrow::Status::Invalid("the bucket name or the options are not valid in a URI; percent-encode special characters");
     }
     ARROW_ASSIGN_OR_RAISE(arrow::fs::S3Options options, arrow::fs::S3Options::FromUri(uri));
+    // Arrow reads AWS_ENDPOINT_URL itself, also where the settings say to ignore it.
+    if (("&" + query).find("&endpoint_override=") == std::string::npos) options.endpoint_override.clear();
     if (keys != storage::s3_credentials()) {
         options.ConfigureAccessKey(keys.access_key, keys.secret_key, keys.session_token);
     } else if (settings.source == storage::s3_credential_source::web_identity) {
@@ -191,7 +193,23 @@ inline file_system_ptr s3_file_system(const std::string& bucket, const std::stri
     throw data_error("cannot connect to s3://" + bucket + ": " + failure.what());
 }
 
+/// Returns a session with the server and the current keys of a file system, for the requests that Arrow cannot make.
+inline storage::s3_session session_like(const arrow::fs::FileSystem& system) {
+    const auto& s3 = static_cast<const arrow::fs::S3FileSystem&>(system);
+    const arrow::fs::S3Options options = s3.options();
+    storage::s3_settings settings = storage::s3_session().settings();
+    settings.region = options.region;
+    settings.endpoint = options.endpoint_override;
+    if (!settings.endpoint.empty() && settings.endpoint.find("://") == std::string::npos)
+        settings.endpoint.insert(0, options.scheme + "://");
+    if (options.force_virtual_addressing) settings.addressing = storage::s3_addressing::virtual_host;
+    settings.ca_bundle = options.tls_ca_file_path;
+    return {std::move(settings), {options.GetAccessKey(), options.GetSecretKey(), options.GetSessionToken()}};
+}
+
 #else
+
+inline storage::s3_session session_like(const arrow::fs::FileSystem&) { return {}; }
 
 inline file_system_ptr s3_file_system(const std::string& bucket, const std::string&, const std::string&) {
     throw data_error("cannot open s3://" + bucket + ": this Arrow library was built without S3; install one built with ARROW_S3=ON");

@@ -7,18 +7,11 @@
 
 #include <covey/data/impl/io/delta_destination.ipp>
 #include <covey/data/impl/io/partitioned_writer.ipp>
-#include <covey/util/hex.hpp>
 
 #include <atomic>
 #include <mutex>
-#include <random>
 
 namespace covey::data::detail::io {
-
-inline std::string random_id() {
-    std::random_device random;
-    return util::to_hex(std::uint64_t{random()} << 32 | random());
-}
 
 class staged_output final : public output_transaction {
 public:
@@ -34,12 +27,14 @@ public:
           m_earlier_fingerprints(request.earlier_fingerprints),
           m_record{.write = m_own, .run = random_id()} {
         std::optional<write_record> earlier = find_record<write_record>(m_destination->record_file());
-        if (!earlier || m_destination->settle(*earlier)) {
+        const std::optional<manifest> settled = earlier ? m_destination->settle(*earlier) : std::nullopt;
+        if (!earlier || settled) {
             m_destination->clear_staging();
             earlier.reset();
         }
         // An unfinished append may follow a committed one of the same plan.
-        if (m_resume && !(request.append && earlier) && adopt_committed(request.overwrite || request.append)) return;
+        const bool may_be_done = m_resume && !(request.append && earlier);
+        if (may_be_done && adopt_committed(settled ? settled : m_destination->committed(), request.overwrite || request.append)) return;
         m_destination->check_writable();
         if (m_resume && earlier) {
             if (!is_same_plan(earlier->write)) {
@@ -99,6 +94,38 @@ public:
         store(m_destination->record_file(), record_text(m_record));
     }
 
+    std::optional<std::vector<std::string>> finished_parts() const override {
+        std::vector<std::string> parts;
+        parts.reserve(m_accepted.size());
+        for (const auto& entry : m_accepted) parts.push_back(entry.second.input);
+        return m_resume && std::ranges::count(parts, std::string()) == 0 ? std::optional(std::move(parts)) : std::nullopt;
+    }
+
+    // After a crash in between, a partition may have two records or none. The next run matches them again.
+    void set_parts(const std::string& fingerprint, std::vector<std::string> parts) override {
+        const std::lock_guard lock(m_mutex);
+        check_open();
+        check_owner();
+        m_parts = std::move(parts);
+        std::map<std::string, accepted_files> by_input;
+        for (auto& entry : std::exchange(m_accepted, {})) by_input.emplace(entry.second.input, entry.second);
+        m_finished.clear();
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            auto found = by_input.extract(m_parts[partition]);
+            if (found.empty()) continue;
+            accepted_files& accepted = m_accepted[partition] = std::move(found.mapped());
+            const bool has_moved = accepted.files[0].partition != partition;
+            for (partition_file& file : accepted.files) {
+                file.partition = partition;
+                m_finished[partition] += file.rows;
+            }
+            if (has_moved) store(staging() / accepted_name(partition), record_text(accepted));
+        }
+        remove_unaccepted();
+        m_record.write.inputs = fingerprint;
+        store(m_destination->record_file(), record_text(m_record));
+    }
+
     std::map<std::size_t, std::int64_t> finished() const override { return m_finished; }
 
     std::string stage(std::size_t partition) override {
@@ -124,6 +151,7 @@ public:
         accepted_files accepted;
         for (const written_file& each : staged) accepted.files.push_back(take_file(partition, each));
         if (staged.empty()) accepted.files.push_back({.partition = partition});
+        if (partition < m_parts.size()) accepted.input = m_parts[partition];
         if (m_resume) store(staging() / accepted_name(partition), record_text(accepted));
         m_accepted[partition] = std::move(accepted);
     }
@@ -151,6 +179,7 @@ public:
             files.resize(1);
         }
         if (m_single_file && files.empty()) fail(path(), "cannot commit, because no file was written");
+        m_has_published = true;
         m_destination->publish(m_record, std::move(files));
         m_open = false;
         try {
@@ -166,7 +195,7 @@ public:
         if (!std::exchange(m_open, false)) return;
         try {
             check_owner();
-            if (m_destination->settle(m_record) || !m_resume || m_accepted.empty()) {
+            if ((m_has_published && m_destination->settle(m_record)) || !m_resume || m_accepted.empty()) {
                 m_destination->clear_staging();
             } else {
                 remove_unaccepted();
@@ -220,8 +249,7 @@ private:
     }
 
     /// Returns true if the committed output is that of this plan.
-    bool adopt_committed(bool may_change) {
-        const std::optional<manifest> committed = m_destination->committed();
+    bool adopt_committed(const std::optional<manifest>& committed, bool may_change) {
         if (!committed) return false;
         if (!is_same_plan(committed->write)) {
             if (may_change) return false;
@@ -273,7 +301,9 @@ private:
     std::mutex m_mutex;  // guards the members below, except the fields of the record that only the constructor sets
     write_record m_record;
     std::map<std::size_t, accepted_files> m_accepted;
+    std::vector<std::string> m_parts;
     bool m_has_columns = false;
+    bool m_has_published = false;  // or tried to
     bool m_open = false;
 };
 
@@ -282,7 +312,7 @@ private:
 namespace covey::data::detail {
 
 COVEY_INLINE void adopt_format(output_request& request) {
-    if (!request.append) return;
+    if (!request.append && !(request.overwrite && request.how.format == file_format::delta)) return;
     initialize_arrow();
     const io::location target = io::locate(request.path);
     if (!target.info().IsDirectory()) return;
@@ -290,7 +320,8 @@ COVEY_INLINE void adopt_format(output_request& request) {
     if (request.how.format != file_format::delta) {
         keys = io::find_manifest(target).value_or(io::manifest{}).write.partition_by;
     } else if (const io::writable_table table(target); table.snapshot) {
-        keys = table.snapshot->partition_columns();
+        if (request.append || request.keeps_partitioning) keys = table.snapshot->partition_columns();
+        if (request.overwrite && request.how.change == column_change::none) request.how.change = column_change::replace;
         request.how.table_schema = save_schema(table.snapshot->columns(true));
     }
     if (request.how.partition_by.empty()) request.how.partition_by = std::move(keys);
@@ -315,6 +346,9 @@ COVEY_INLINE std::unique_ptr<output_transaction> begin_output(const output_reque
         io::fail(target.path, "`append` and `partition_by` need a folder, but this path names one file; leave out its extension");
     }
     if (request.append && request.overwrite) io::fail(target.path, "a write cannot both `append` and `overwrite`; set one of them");
+    if (request.how.change == column_change::add && !(is_delta && request.append)) {
+        io::fail(target.path, "`add_columns` needs `append` and a Delta table; leave it out");
+    }
     std::unique_ptr<io::destination> to = is_delta ? std::make_unique<io::delta_destination>(std::move(target), request)
                                                    : std::make_unique<io::destination>(std::move(target), single_file, request);
     return std::make_unique<io::staged_output>(request, std::move(to), single_file, std::move(extension));
