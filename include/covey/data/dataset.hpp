@@ -131,21 +131,27 @@ public:
         }
     }
 
-    /// Groups the rows that are equal in these columns. Null is a key like any other.
+    /// Groups the rows that are equal in these columns. Null is a key like any other. @{
     template <detail::name_like... Names>
     grouped_rows<T> group_by(const Names&... columns) const;
+    grouped_rows<T> group_by(std::vector<std::string> columns) const { return grouped_rows<T>(m_plan, std::move(columns)); }
+    /// @}
     /// Keeps one of each set of equal rows, in no particular order. Nulls are equal to each other.
     dataset distinct() const { return then<T>(detail::aggregate_step{.is_distinct = true}); }
-    /// Computes one row from all rows.
+    /// Computes one row from all rows. @{
     template <std::same_as<aggregation>... Results>
     dataset<> aggregate(const Results&... results) const {
         return then<batch>(detail::aggregate_step{{}, {results...}});
     }
-    /// Sorts by these columns. Equal rows keep their order. NaN and then null come last in both directions.
+    dataset<> aggregate(std::vector<aggregation> results) const { return then<batch>(detail::aggregate_step{{}, std::move(results)}); }
+    /// @}
+    /// Sorts by these columns. Equal rows keep their order. NaN and then null come last in both directions. @{
     template <std::convertible_to<sort_key>... Keys>
     dataset sort(const Keys&... keys) const {
         return then<T>(detail::sort_step{{sort_key(keys)...}});
     }
+    dataset sort(std::vector<sort_key> keys) const { return then<T>(detail::sort_step{std::move(keys)}); }
+    /// @}
     /// Joins on equal keys. The result has this dataset's columns, then those of `right` without its keys. A name that both have gets the
     /// suffix `_right`. The rows are in no particular order. @{
     template <class U, std::convertible_to<join_key>... Keys>
@@ -157,7 +163,26 @@ public:
     dataset<> join(const dataset<U>& right, const Keys&... keys) const {
         return join(right, join_kind::inner, keys...);
     }
+    template <row_or_batch U>
+    dataset<> join(const dataset<U>& right, join_kind kind, const std::vector<join_key>& keys) const {
+        detail::join_step how{kind};
+        for (const join_key& key : keys) {
+            how.left_keys.push_back(key.left);
+            how.right_keys.push_back(key.right);
+        }
+        return dataset<>(detail::make_plan(detail::step::operation(std::move(how)), {m_plan, right.m_plan}));
+    }
+    template <row_or_batch U>
+    dataset<> join(const dataset<U>& right, const std::vector<join_key>& keys) const {
+        return join(right, join_kind::inner, keys);
+    }
     /// @}
+    /// Pairs every row with every row of `right`, in no particular order. The columns are named as in `join`.
+    template <row_or_batch U>
+    dataset<> cross_join(const dataset<U>& right) const {
+        const std::string_view key = "(cross join key)";
+        return with_column(key, 0).join(right.with_column(key, 0), key).drop(key);
+    }
     /// Puts all rows in a random order, which is the same for the same seed, input, budget and number of workers.
     dataset random_shuffle(std::uint64_t seed) const { return then<T>(detail::permute_step{seed}); }
     /// Divides the rows evenly into this many partitions, in order. A partition is one task, and one file of the output.
@@ -168,6 +193,8 @@ public:
     dataset union_with(const dataset& other) const { return dataset(detail::make_plan(detail::union_node{}, {m_plan, other.m_plan})); }
     /// Keeps the first rows, and computes little more than those.
     dataset limit(std::int64_t rows) const { return dataset(detail::make_plan(detail::limit_node{rows}, {m_plan})); }
+    /// Leaves out the first rows. Its input is stored, or only the part that a `limit` directly after it needs.
+    dataset offset(std::int64_t rows) const { return dataset(detail::make_plan(detail::offset_node{rows}, {m_plan})); }
 
     /// Returns the stages that would run, with what is fused and pushed down. Reads no input.
     std::string explain() const { return detail::explain_plan(m_plan); }
@@ -251,10 +278,15 @@ public:
     grouped(detail::plan input, std::vector<std::string> keys) noexcept : m_input(std::move(input)), m_keys(std::move(keys)) {}
 
     /// Computes a row for each group, in no particular order: its keys, then the results. Without results it gives the distinct keys.
+    /// @{
     template <std::same_as<aggregation>... Results>
     dataset<> aggregate(const Results&... results) const {
         return dataset<>(detail::make_plan(detail::step::operation(detail::aggregate_step{m_keys, {results...}}), {m_input}));
     }
+    dataset<> aggregate(std::vector<aggregation> results) const {
+        return dataset<>(detail::make_plan(detail::step::operation(detail::aggregate_step{m_keys, std::move(results)}), {m_input}));
+    }
+    /// @}
 
 protected:
     /// Returns the plan that yields a batch for each group.

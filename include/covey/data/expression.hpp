@@ -3,6 +3,7 @@
 
 #include <covey/core/config.hpp>
 #include <covey/data/decimal.hpp>
+#include <covey/data/detail/arrow_fwd.hpp>
 #include <covey/data/uuid.hpp>
 
 #include <chrono>
@@ -156,6 +157,16 @@ public:
     expression trim() const { return apply("utf8_trim_whitespace", {*this}); }
     expression replace(std::string_view part, std::string_view with) const { return apply("replace", {*this, part, with}); }
     /// @}
+    /// The first match of a regular expression, or one of its first eight groups. Null if there is no match.
+    expression extract(std::string_view pattern, int group = 0) const { return apply("extract", {*this, pattern, group}); }
+    /// Replaces every match of a regular expression. In `with`, `\\1` stands for the first group.
+    expression replace_matches(std::string_view pattern, std::string_view with) const {
+        return apply("replace_matches", {*this, pattern, with});
+    }
+    /// The list of the texts between the separators.
+    expression split(std::string_view separator) const { return apply("split", {*this, separator}); }
+    /// An element of a list, or null if it has none there. The first has the position 1, and the last -1.
+    expression element(std::int64_t position) const { return apply("element", {*this, position}); }
     /// At most `count` code points. As in SQL, the first has the position 1.
     expression substring(std::int64_t position, std::int64_t count = INT64_MAX) const {
         return apply("substring", {*this, position, count});
@@ -172,6 +183,8 @@ public:
     expression truncate_to(std::string_view unit) const { return apply("truncate_to", {*this, unit}); }
     /// Reads text as a timestamp, with a format of `strptime` such as "%d/%m/%Y". Other text is an error.
     expression parse_time(std::string_view format) const { return apply("parse_time", {*this, format}); }
+    /// Writes a date or timestamp as text, in the column's time zone, with a format of `strftime`. `%f` is the microseconds.
+    expression format_time(std::string_view format) const { return apply("format_time", {*this, format}); }
 
     /// Returns the names of the columns that it reads.
     std::vector<std::string> columns() const;
@@ -196,6 +209,19 @@ template <std::convertible_to<expression>... Args>
 expression call(std::string_view function, const Args&... arguments) {
     return expression::apply(function, {expression(arguments)...});
 }
+
+/// The same with arguments that are listed at run time.
+inline expression call(std::string_view function, const std::vector<expression>& arguments) {
+    return expression::apply(function, arguments);
+}
+
+/// The same with the function's options, such as `arrow::compute::PadOptions(5, "0")`. Throws data_error if they have another type. @{
+expression call(std::string_view function, const arrow::compute::FunctionOptions& options, std::vector<expression> arguments);
+template <std::convertible_to<expression>... Args>
+expression call(std::string_view function, const arrow::compute::FunctionOptions& options, const Args&... arguments) {
+    return data::call(function, options, std::vector<expression>{expression(arguments)...});
+}
+/// @}
 
 /// Gives `then` where the condition is true, and `otherwise` where it is false or null. A branch cannot fail in the other's rows.
 inline expression if_else(const expression& condition, const expression& then, const expression& otherwise) {
@@ -223,12 +249,14 @@ std::vector<expression> conjuncts_of(const expression& condition);
 class aggregation {
 public:
     /// The function.
-    enum class kind : std::uint8_t { count_rows, count, count_distinct, sum, mean, min, max, stddev, variance };
+    enum class kind : std::uint8_t { count_rows, count, count_distinct, sum, mean, min, max, stddev, variance, quantile };
 
     /// Counts rows.
     aggregation() = default;
     /// Applies a function to a column. The result is named like `sum_price`.
     aggregation(kind what, std::string_view input);
+    /// The same with the fraction of a quantile. Throws data_error unless it is from 0 to 1.
+    aggregation(kind what, std::string_view input, double quantile);
 
     /// Returns a copy whose result column has this name.
     aggregation as(std::string_view result_name) const;
@@ -236,18 +264,20 @@ public:
     kind function() const noexcept { return m_function; }
     const std::string& column() const noexcept { return m_column; }
     const std::string& name() const noexcept { return m_name; }
+    double fraction() const noexcept { return m_fraction; }
     /// @}
 
     /// Makes it serializable.
     template <class Archive>
     void serialize(Archive& archive) {
-        archive(m_function, m_column, m_name);
+        archive(m_function, m_column, m_name, m_fraction);
     }
 
 private:
     kind m_function = kind::count_rows;
     std::string m_column;
     std::string m_name = "count";
+    double m_fraction = 0.5;
 };
 
 /// The number of rows, in the column `count`.
@@ -262,6 +292,12 @@ inline aggregation max(std::string_view column) { return {aggregation::kind::max
 inline aggregation stddev(std::string_view column) { return {aggregation::kind::stddev, column}; }
 inline aggregation variance(std::string_view column) { return {aggregation::kind::variance, column}; }
 /// @}
+
+/// The exact quantile of numbers as a double, interpolated between the two nearest. It is named like `quantile_0.9_price`. One task
+/// holds all values of a group, outside the memory budget.
+inline aggregation quantile(std::string_view column, double fraction) { return {aggregation::kind::quantile, column, fraction}; }
+/// The quantile 0.5, named like `median_price`.
+inline aggregation median(std::string_view column) { return quantile(column, 0.5).as("median_" + std::string(column)); }
 
 /// A column to sort by. A name converts to an ascending key.
 struct sort_key {

@@ -10,7 +10,8 @@ class RecordBatch;
 class Schema;
 namespace compute {
 class Expression;
-}
+class FunctionOptions;
+}  // namespace compute
 namespace fs {
 class FileSystem;
 }

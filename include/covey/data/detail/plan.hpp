@@ -58,6 +58,10 @@ struct limit_node {
     std::int64_t rows = 0;
 };
 
+struct offset_node {
+    std::int64_t rows = 0;
+};
+
 struct union_node {};
 
 struct node;
@@ -65,8 +69,8 @@ using plan = std::shared_ptr<const node>;
 
 /// The steps that aggregate, sort, permute and join stand for the whole operation here, including its shuffle.
 struct node {
-    using operation =
-        std::variant<source, range_node, memory_node, stored_node, step::operation, pool_node, repartition_node, limit_node, union_node>;
+    using operation = std::variant<source, range_node, memory_node, stored_node, step::operation, pool_node, repartition_node, limit_node,
+                                   union_node, offset_node>;
 
     operation what;
     std::string name;  ///< for a user's function or class

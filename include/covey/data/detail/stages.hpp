@@ -27,7 +27,8 @@ struct scan_plan {
 /// Reads the blocks of earlier stages. If they are ordered, the first step combines them.
 struct exchange {
     std::vector<std::size_t> stages{};
-    std::int64_t partitions = 0;  ///< divides the rows evenly; 0: as the order or the earlier stage's partitions suggest
+    std::int64_t partitions = 0;    ///< divides the rows evenly; 0: as the order or the earlier stage's partitions suggest
+    std::int64_t skipped_rows = 0;  ///< at the start
 };
 
 /// Steps that run in one task, after the pool if there is one.

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/data/error.hpp>
 #include <covey/data/expression.hpp>
 
 #include <algorithm>
@@ -87,16 +88,22 @@ COVEY_INLINE std::string expression::text() const {
         const std::string separator = symbol != nullptr ? std::string(" ") + symbol + " " : ", ";
         std::string text = symbol != nullptr ? "(" : function + "(";
         const std::size_t first = stack.size() - each.arity;
-        for (std::size_t i = first; i < stack.size(); ++i) text += (i == first ? "" : separator) + stack[i];
+        const std::size_t end = stack.size() - (function == "with_options" && each.arity > 2 ? 2 : 0);  // without the serialized form
+        for (std::size_t i = first; i < end; ++i) text += (i == first ? "" : separator) + stack[i];
         stack.resize(first);
         stack.push_back(text + ")");
     }
     return stack.back();
 }
 
-COVEY_INLINE aggregation::aggregation(kind what, std::string_view input) : m_function(what), m_column(input) {
-    constexpr std::array names{"count", "count", "count_distinct", "sum", "mean", "min", "max", "stddev", "variance"};
-    if (what != kind::count_rows) m_name = names.at(static_cast<std::size_t>(what)) + ("_" + m_column);
+COVEY_INLINE aggregation::aggregation(kind what, std::string_view input) : aggregation(what, input, 0.5) {}
+
+COVEY_INLINE aggregation::aggregation(kind what, std::string_view input, double quantile)
+    : m_function(what), m_column(input), m_fraction(quantile) {
+    constexpr std::array names{"count", "count", "count_distinct", "sum", "mean", "min", "max", "stddev", "variance", "quantile"};
+    if (!(quantile >= 0 && quantile <= 1)) throw data_error("quantile needs a fraction from 0 to 1");
+    const std::string which = what == kind::quantile ? "_" + detail::text_of(quantile) : "";
+    if (what != kind::count_rows) m_name = names.at(static_cast<std::size_t>(what)) + which + "_" + m_column;
 }
 
 COVEY_INLINE aggregation aggregation::as(std::string_view result_name) const {

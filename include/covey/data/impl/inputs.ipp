@@ -353,10 +353,17 @@ inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size
 }
 
 /// Keeps the partitions that the set was made with. A negative `rows_max` is no limit.
-inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int64_t rows_max) {
+inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int64_t rows_max, std::int64_t skipped_rows = 0) {
     std::vector<row_ranges> partitions;
-    for (const row_ranges& each : set->partitions()) {
+    for (row_ranges& each : set->partitions()) {
         if (rows_max == 0) break;
+        if (skipped_rows > 0) {
+            const std::int64_t rows = total_rows(each);
+            const std::int64_t skipped = std::min(rows, skipped_rows);
+            skipped_rows -= skipped;
+            if (skipped == rows) continue;
+            each = subrange(each, skipped, rows);
+        }
         partitions.push_back(rows_max < 0 ? each : subrange(each, 0, rows_max));
         if (rows_max > 0) rows_max -= total_rows(partitions.back());
     }
@@ -448,7 +455,7 @@ inline bound_branch bind_exchange(const execution& run, const branch& what, cons
     const auto& from = std::get<exchange>(what.input);
     const sink& stored = run.what.stages[from.stages[0]].output;
     if (from.partitions != 0) return bind_evenly(set, static_cast<std::size_t>(from.partitions));
-    if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max);
+    if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max, from.skipped_rows);
     const step::operation& reducer = what.segments[0].steps[0].what;
     if (const auto* const sort = std::get_if<sort_step>(&reducer))
         return bind_sort(run.layout, set, *sort, output.what == sink::kind::stream);

@@ -50,6 +50,7 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
     if (const auto* const each = std::get_if<step::operation>(&what)) validate(*each);
     if (const auto* const range = std::get_if<range_node>(&what)) require(range->rows >= 0, "range needs an end of at least 0");
     if (const auto* const limit = std::get_if<limit_node>(&what)) require(limit->rows >= 0, "limit needs a number of at least 0");
+    if (const auto* const offset = std::get_if<offset_node>(&what)) require(offset->rows >= 0, "offset needs a number of at least 0");
     if (const auto* const even = std::get_if<repartition_node>(&what)) {
         require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
     }
@@ -300,7 +301,7 @@ private:
         for (aggregation& each : how.results) {
             const bool counts_rows = each.function() == aggregation::kind::count_rows;
             if (each.function() == aggregation::kind::count_distinct) hashed.push_back(each.name());
-            each = aggregation(counts_rows ? aggregation::kind::count : each.function(), each.name()).as(each.name());
+            each = aggregation(counts_rows ? aggregation::kind::count : each.function(), each.name(), each.fraction()).as(each.name());
         }
         return read_stages({store(std::move(all), hash_order(hashed), "shuffle by " + listed(hashed))});
     }
@@ -310,7 +311,7 @@ private:
         std::vector<std::string> results;
         for (const aggregation& each : how.results) {
             if (each.function() != aggregation::kind::count_rows) inputs.push_back(each.column());
-            const std::string usual = aggregation(each.function(), each.column()).name();
+            const std::string usual = aggregation(each.function(), each.column(), each.fraction()).name();
             results.push_back(each.name() == usual ? usual : usual + " as " + each.name());
         }
         const std::string name =
@@ -401,11 +402,20 @@ private:
     }
     branches lower(const limit_node& how, const request& asked) {
         plan input = asked.at->inputs[0];
+        if (const auto* const offset = std::get_if<offset_node>(&input->what)) {  // so that the rest of the input is not computed
+            const plan first = make_plan(limit_node{offset->rows + std::min(how.rows, INT64_MAX - offset->rows)}, input->inputs);
+            return lower(make_plan(*offset, {first}), asked.columns, {});
+        }
         const auto* const before = std::get_if<step::operation>(&input->what);
         if (const auto* const sort = std::get_if<sort_step>(before); sort != nullptr && m_engine >= 2) {
             input = make_plan(*before, {make_plan(step::operation(top_step{sort->keys, how.rows}), input->inputs)});
         }
         return read_stages({store(narrow(input, asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
+    }
+    branches lower(const offset_node& how, const request& asked) {
+        branches all = read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "offset " + std::to_string(how.rows))});
+        std::get<exchange>(all[0].input).skipped_rows = how.rows;
+        return all;
     }
     branches lower(const union_node&, const request& asked) {
         branches all = narrow(asked.at->inputs[0], asked.columns, asked.pruning);

@@ -2,6 +2,7 @@
 
 #include <covey/data/impl/compute/accumulators.ipp>
 #include <covey/data/impl/compute/key_table.ipp>
+#include <covey/data/impl/compute/quantiles.ipp>
 
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
@@ -193,6 +194,7 @@ private:
             case kind::count_distinct: return add(merges ? "hash_sum" : "hash_count_distinct", type);
             case kind::stddev:
             case kind::variance: return m_accumulators.push_back(std::make_unique<spread>(*type, result, m_how.part));
+            case kind::quantile: return m_accumulators.push_back(std::make_unique<quantile_accumulator>(*type, result, m_how.part));
             case kind::min:
             case kind::max: return m_accumulators.push_back(make_extreme(type, result));
             case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));

@@ -3,6 +3,7 @@
 
 #include <covey/data/impl/compute/bind_functions.ipp>
 #include <covey/data/impl/compute/bind_operators.ipp>
+#include <covey/data/impl/compute/bind_text.ipp>
 
 namespace covey::data::detail::binding {
 
@@ -60,6 +61,12 @@ inline const std::map<std::string, rule>& rules() {
         made["substring"] = {3, text_part};
         made["replace"] = {3, text_replaced};
         made["concat"] = {0, text_joined};
+        made["extract"] = {3, text_extracted};
+        made["replace_matches"] = {3, matches_replaced};
+        made["split"] = {2, text_split};
+        made["element"] = {2, list_element};
+        made["format_time"] = {2, time_formatted};
+        made["with_options"] = {0, call_with_options};
 
         for (const char* name : {"year", "month", "day"}) {
             made[name] = {1, [name](operands in) { return calendar_part(name, as_instant(std::move(in[0]))); }};
