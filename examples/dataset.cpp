@@ -15,7 +15,8 @@ constexpr const char* usage = R"(usage: dataset count PATH [OPTION...]      prin
        dataset convert IN OUT [OPTION...]  writes Parquet: one file if OUT ends in .parquet, otherwise a folder.
                                            If OUT ends in .csv or .jsonl, it is a file of that format
        dataset to-delta IN OUT [OPTION...] writes a Delta Lake table
-options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta, --column-types a=string,b=double
+options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta|documents|tar,
+         --column-types a=string,b=double
 to write: --append, --add-columns, --partition-by a,b
 for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252
 )";
@@ -73,7 +74,8 @@ request parse(std::span<const std::string> args) {
         } else if (arg == "--skip-bad") {
             asked.reading.on_bad_input = data::bad_input::skip;
         } else if (arg == "--format") {
-            asked.format = choice<data::file_format>(value(), {"automatic", "parquet", "csv", "jsonl", "ipc", "text", "binary", "delta"});
+            asked.format = choice<data::file_format>(
+                value(), {"automatic", "parquet", "csv", "jsonl", "ipc", "text", "binary", "delta", "documents", "tar"});
         } else if (arg == "--column-types") {
             asked.reading.column_types = value();
         } else if (arg == "--delimiter") {

@@ -121,6 +121,10 @@ need_to_test() {
     need python3-pip "tests peerd's --pip" python3 -c 'import pip'
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
     need libexpat1-dev "S3 in covey::storage" have_header expat.h
+    need libarchive-dev "tar shards in covey::data" have_header archive.h
+    need libjpeg-dev "covey::data_images" have_header jerror.h
+    need libpng-dev "covey::data_images" have_header png.h
+    need libzimg-dev "covey::data_images" have_header zimg.h
     need zlib1g-dev "the training examples read compressed files" have_header zlib.h
     need curl "an independent client of covey::http" have curl
     need mold "a fast linker" have mold

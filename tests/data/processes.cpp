@@ -149,6 +149,20 @@ TEST_CASE("a map pipeline's memory does not grow with its input", "[data][long][
     CHECK(large <= small + 48);  // how far peers get ahead of the consumer varies within the budget
 }
 
+TEST_CASE("a shard of ten times the budget stays within twice that", "[data][long][busy][timeout=400]") {
+    if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
+    if (!std::filesystem::exists(program("data_driver"))) return skip("the build lacks libarchive or covey::data_images");
+    const temporary_directory folder;
+    const char* const pack = R"(cd "$0" && seq -f %g.jpg 5120 | xargs truncate -s 256K && tar cf a.tar *.jpg && gzip -1k a.tar)";
+    output_of(process({"/bin/sh", "-c", pack, folder.path()}));
+    for (const char* name : {"a.tar", "a.tar.gz"}) {
+        const std::string output = output_of(job({"-n", "1"}, {"shard", folder.file(name), "128"}));
+        WARN("peak resident memory for " << name << " with a budget of 128 MiB: " << figure(output, "peak") << " MiB");
+        CHECK(figure(output, "bytes") == std::int64_t{1280} << 20);
+        CHECK(figure(output, "peak") <= 256);
+    }
+}
+
 TEST_CASE("the dataset example counts, shows and converts", "[data]") {
     const temporary_directory folder;
     const std::string in = folder.write("in.csv", "\xEF\xBB\xBFSales\r\n\r\nShop;Price\r\n\"a\nb\";1,5\r\nc;2,25\r\n");

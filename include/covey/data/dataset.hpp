@@ -99,6 +99,10 @@ public:
     }
     /// @}
 
+    /// Makes the `map`, `flat_map`, `filter` or `map_batches` just before it leave out the rows for which its function throws, and list
+    /// them as `bad_input::skip` does. A batch that fails is run again one row at a time.
+    dataset skip_errors() const { return dataset(detail::skipping_errors(m_plan)); }
+
     /// Keeps these columns, in this order. @{
     dataset<> select(std::vector<std::string> columns) const { return then<batch>(detail::select_step{std::move(columns)}); }
     template <detail::name_like... Names>

@@ -21,6 +21,7 @@ enum class file_format : std::uint8_t {
     binary,      ///< a row per file, in the columns `path` and `bytes`
     delta,       ///< the current snapshot of a Delta Lake table
     documents,   ///< a row per text file, in the columns `path` and `text`
+    tar,         ///< a row per sample of a WebDataset shard, in the columns `shard`, `key` and `files`
 };
 
 /// What happens to a record or file that cannot be read.

@@ -27,7 +27,7 @@ struct operator_statistics {
 /// What a run did.
 struct run_statistics {
     std::vector<operator_statistics> operators{};  ///< in the order of `explain`
-    std::vector<bad_record> skipped{};             ///< everything that `bad_input::skip` left out
+    std::vector<bad_record> skipped{};             ///< everything that `bad_input::skip` or `skip_errors` left out
     std::int64_t restarted_partitions = 0;         ///< partitions that ran again because a peer was lost
     std::int64_t resumed_partitions = 0;           ///< partitions that an earlier run had written
     std::int64_t spilled_bytes = 0;                ///< bytes that the run moved to disk

@@ -87,6 +87,33 @@ dataset<T> read_documents(const paths& from, const read_options& options = {}) {
     return read<T>(from, options, file_format::documents);
 }
 
+/// A file of a `tar_sample`.
+struct sample_file {
+    std::string extension;            ///< what follows the key and its dot, such as "jpg" or "depth.png"
+    std::vector<std::uint8_t> bytes;  ///< the whole content
+};
+
+/// A row of `read_tar`: consecutive files of an archive whose names agree up to their first dot.
+struct tar_sample {
+    std::string shard;               ///< the archive's path
+    std::string key;                 ///< the common part of the names, with their folders
+    std::vector<sample_file> files;  ///< in the archive's order
+
+    /// Returns the content of the file with this extension. Throws data_error if there is none.
+    const std::vector<std::uint8_t>& at(std::string_view extension) const {
+        for (const sample_file& file : files) {
+            if (file.extension == extension) return file.bytes;
+        }
+        throw data_error("the sample " + key + " has no file with the extension " + std::string(extension));
+    }
+};
+
+/// Streams the samples of tar archives in the WebDataset layout. It needs a build with libarchive.
+template <row_or_batch T = tar_sample>
+dataset<T> read_tar(const paths& from, const read_options& options = {}) {
+    return read<T>(from, options, file_format::tar);
+}
+
 /// The numbers from 0 up to but not including `end`, in the column `value`.
 inline dataset<std::int64_t> range(std::int64_t end) { return dataset<std::int64_t>(detail::make_plan(detail::range_node{end})); }
 

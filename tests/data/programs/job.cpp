@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <fstream>
 #include <iostream>
+#include <numeric>
 
 namespace {
 
@@ -133,6 +134,22 @@ covey::task<void> measure_memory(covey::peer& self, bool sorts, std::uint32_t bu
     std::cout << "peak " << peak << "\n";
 }
 
+struct byte_counter {
+    std::vector<std::int64_t> operator()(std::span<const data::tar_sample> samples) const {
+        std::vector<std::int64_t> sizes;
+        sizes.reserve(samples.size());
+        for (const data::tar_sample& each : samples) sizes.push_back(std::ssize(each.at("jpg")));
+        return sizes;
+    }
+};
+
+/// Streams a shard through a pool.
+covey::task<void> measure_shard(std::string path, data::run_options options) {
+    const auto sizes = data::read_tar(path).map_batches<byte_counter>({.batch_size = 16});
+    const std::vector<std::int64_t> all = co_await sizes.collect(options);
+    std::cout << "bytes " << std::reduce(all.begin(), all.end()) << "\npeak " << peak_resident_mib() << "\n";
+}
+
 covey::task<void> job(covey::peer& self) {
     const std::vector<std::string> args(self.args().begin(), self.args().end());
     const std::string& command = args.at(1);
@@ -146,6 +163,9 @@ covey::task<void> job(covey::peer& self) {
     } else if (command == "reads") {
         const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
         co_await measure_reads(std::stoll(args.at(4)), options);
+    } else if (command == "shard") {
+        const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
+        co_await measure_shard(args[2], options);
     } else if (command == "memory") {
         co_await measure_memory(self, args[2] == "sort", static_cast<std::uint32_t>(number), std::stoll(args.at(4)));
     } else {

@@ -28,11 +28,7 @@ struct file_layout {
 };
 
 /// Reads the file's own columns of one split.
-class file_reader : public batch_reader {
-public:
-    /// Returns the position of a row of the last batch, such as "line 7".
-    virtual std::string position(std::int64_t row) const = 0;
-};
+class file_reader : public batch_reader {};
 
 /// What to read of one file.
 struct file_request {

@@ -43,8 +43,8 @@ struct formula {
 formula bind_expression(const expression& given, const arrow::Schema& schema);
 /// The rows have the schema that the formula is bound to.
 array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows);
-/// Returns the rows for which a formula of the type bool is true.
-batch matching_rows(const formula& condition, const batch& rows);
+/// Returns the rows for which a formula of the type bool is true. `indices` gets their positions, or null if it is all of them.
+batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices = nullptr);
 
 /// Returns a condition for skipping input, which every row meets that passes the filter. It leaves out what the schema cannot decide.
 std::optional<arrow::compute::Expression> pruning_condition(const expression& filter, const arrow::Schema& schema);

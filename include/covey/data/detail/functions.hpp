@@ -136,10 +136,22 @@ struct row_mapper final : batch_function {
         for (const std::int64_t end = limits.end_from(offset, rows); offset < end && writer.bytes() < limits.bytes_max; ++offset) {
             limits.throw_if_stopped();
             reader.load(offset, input);
-            if constexpr (Flattens) {
-                for (const auto& each : function(input)) writer.append(each);
-            } else {
-                writer.append(function(input));
+            bool has_returned = false;
+            try {
+                decltype(auto) results = function(input);
+                has_returned = true;
+                if constexpr (Flattens) {
+                    for (const auto& each : results) {
+                        writer.append(each);
+                        limits.tracker->origins.push_back(offset);
+                    }
+                } else {
+                    writer.append(results);
+                    limits.tracker->origins.push_back(offset);
+                }
+            } catch (...) {
+                if (has_returned) throw;
+                limits.tracker->on_error(offset, 1);
             }
         }
         return std::move(writer).finish();
@@ -160,7 +172,13 @@ struct row_filter final : batch_function {
         for (const std::int64_t end = limits.end_from(offset, rows); offset < end; ++offset) {
             limits.throw_if_stopped();
             reader.load(offset, input);
-            keep.push_back(function(input) ? '\1' : '\0');
+            keep.push_back('\0');
+            try {
+                if (function(input)) keep.back() = '\1';
+            } catch (...) {
+                limits.tracker->on_error(offset, 1);
+            }
+            if (keep.back() != '\0') limits.tracker->origins.push_back(offset);
         }
         return filter_rows(slice_rows(rows, begin, offset - begin), keep);
     }
@@ -173,18 +191,30 @@ struct batch_mapper final : batch_function {
     explicit batch_mapper(const packed& state) : batch_mapper(state.unpack<std::pair<packed, std::int64_t>>()) {}
     explicit batch_mapper(const std::pair<packed, std::int64_t>& state) : function(state.first), batch_size(state.second) {}
 
-    batch apply(const batch& rows, std::int64_t& offset, const apply_limits& /*limits*/) override {
-        const batch some = slice_rows(rows, offset, batch_size);
-        offset += row_count(some);
+    batch apply(const batch& rows, std::int64_t& offset, const apply_limits& limits) override {
+        const batch some = slice_rows(rows, offset, single_rows > 0 ? 1 : batch_size);
+        const std::int64_t count = row_count(some);
+        offset += count;
+        if (single_rows > 0) --single_rows;
         if constexpr (row<R>) {
-            if (row_count(some) == 0) return row_writer<R>().finish();
+            if (count == 0) return row_writer<R>().finish();
         }
         const rows_of<T> input = to_rows<T>(some);
-        return results_to_batch(function(batch_input<T>(input)));
+        try {
+            return results_to_batch(function(batch_input<T>(input)));
+        } catch (...) {
+            limits.tracker->on_error(offset - count, count);
+        }
+        if (count > 1) {
+            offset -= count;
+            single_rows = count;
+        }
+        return nullptr;
     }
 
     Function function;
     std::int64_t batch_size;
+    std::int64_t single_rows = 0;  ///< the rest of a batch that has failed
 };
 
 template <class Adapter>
@@ -274,8 +304,11 @@ struct model_adapter final : batch_model {
         }
     }
 
-    task<batch> apply(batch rows, context* about) override {
-        const rows_of<input> values = to_rows<input>(rows);
+    using input = typename shape<M>::input;
+
+    task<batch> apply(batch rows, context* about) override { return run(to_rows<input>(rows), about); }
+
+    task<batch> run(rows_of<input> values, context* about) {
         if constexpr (is_task<typename shape<M>::results>) {
             const auto results = co_await invoke(values, about);
             co_return results_to_batch(results);
@@ -284,7 +317,6 @@ struct model_adapter final : batch_model {
         }
     }
 
-    using input = typename shape<M>::input;
     auto invoke(const rows_of<input>& values, [[maybe_unused]] context* about) {
         if constexpr (shape<M>::takes_context) {
             return (object.*M)(*about, values);

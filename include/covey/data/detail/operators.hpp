@@ -20,6 +20,15 @@ struct size_limits {
     std::int64_t partition() const noexcept { return 2 * block; }
 };
 
+/// Knows where the rows of an operator's input come from.
+class input_origins {
+public:
+    virtual ~input_origins() = default;
+    /// Returns the file and position of a row of the batch that was pushed last. Either may be empty.
+    virtual bad_record place_of(std::int64_t row) = 0;
+    virtual void list_skipped(bad_record record) = 0;
+};
+
 /// The caller pushes a batch and pulls until it gets null, any number of times. Then it calls `finish` and pulls the rest.
 /// Batches without rows carry the columns through a pipeline that has no data.
 class batch_operator {
@@ -28,6 +37,12 @@ public:
     virtual void push(batch rows) = 0;
     virtual void finish() {}
     virtual batch pull() = 0;
+
+    /// Returns which row of the batch pushed last gave a row of the batch pulled last. Returns -1 if any of them may have, and nothing if
+    /// it may come from other input.
+    virtual std::optional<std::int64_t> origin_of(std::int64_t /*row*/) { return std::nullopt; }
+    /// They must outlive the operator.
+    virtual void use_origins(input_origins* /*origins*/) {}
 };
 
 /// `stop` is read at each `pull`.

@@ -36,6 +36,7 @@ struct pool_node {
     std::string where{};
     column_type input{};   ///< without children for record batches
     column_type output{};  ///< the same
+    bool skips_errors = false;
 };
 
 struct range_node {
@@ -79,6 +80,8 @@ struct node {
 
 /// Validates the operation and appends it. Throws data_error.
 plan make_plan(node::operation what, std::vector<plan> inputs = {}, std::string name = {});
+/// Returns the plan with a last step that skips the rows for which it throws. Throws data_error unless that step is a user's.
+plan skipping_errors(const plan& what);
 /// Throws data_error for options that only a class can have.
 void check_function_options(const batch_options& options);
 /// `row_type` is null for record batches.

@@ -94,6 +94,8 @@ class batch_reader {
 public:
     virtual ~batch_reader() = default;
     virtual batch next() = 0;
+    /// Returns the position of a row of the last batch, such as "line 7".
+    virtual std::string position(std::int64_t row) const = 0;
 };
 
 /// What to read of a split.

@@ -16,11 +16,23 @@
 
 namespace covey::data::detail {
 
+/// Tells a user's function what to do with the rows for which it throws, and learns where its results come from.
+class row_tracker {
+public:
+    virtual ~row_tracker() = default;
+    /// Is called while the exception for these rows of the input is being handled. Throws unless errors are skipped. One row is then
+    /// listed as skipped, and several must be tried one at a time.
+    virtual void on_error(std::int64_t row, std::int64_t count) = 0;
+
+    std::vector<std::int64_t> origins;  ///< the input row of each result; empty if the function takes several at once
+};
+
 /// When a function of single rows returns.
 struct apply_limits {
     std::int64_t rows_max = 0;   ///< of input
     std::int64_t bytes_max = 0;  ///< of output, approximately
     stop_token stop{};
+    row_tracker* tracker = nullptr;  ///< never null in a call
 
     /// Returns where to end in a batch.
     std::int64_t end_from(std::int64_t offset, const batch& rows) const noexcept { return std::min(offset + rows_max, row_count(rows)); }
@@ -43,6 +55,7 @@ struct function_step {
     packed state{};
     bool is_filter = false;
     column_type input{};  ///< without children if the function takes record batches
+    bool skips_errors = false;
 };
 
 struct filter_step {

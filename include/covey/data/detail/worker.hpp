@@ -3,6 +3,7 @@
 
 #include <covey/actor/actor.hpp>
 #include <covey/actor/spawn_actor.hpp>
+#include <covey/call/captured_error.hpp>
 #include <covey/call/service.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/core/time.hpp>
@@ -19,6 +20,9 @@
 #include <vector>
 
 namespace covey::data::detail {
+
+/// A run fails if it skips more records.
+constexpr std::size_t skipped_max = 100'000;
 
 /// The files that a task reads.
 struct scan_input {
@@ -97,6 +101,7 @@ struct task_output {
     std::vector<operator_counts> counts{};
     std::vector<bad_record> skipped{};
     std::vector<written_file> files{};
+    std::optional<captured_error> failure{};  ///< of a user's function, with its row's place. If set, the rest is empty
 };
 
 /// Returns true for an error that running the work again may cure.
@@ -169,12 +174,12 @@ public:
     task<void> on_start(context& about) { return m_model->start(&about); }
     task<void> on_stop() { return m_model->stop(); }
     /// Runs the model on the rows, `batch_size` at a time, and returns at most one block.
-    task<task_output> run(context& about, slice_group input, std::int64_t batch_size, size_limits sizes) {
-        return on_workers(run_batches(&about, std::move(input), batch_size, sizes));
+    task<task_output> run(context& about, slice_group input, std::int64_t batch_size, size_limits sizes, bool skips_errors) {
+        return on_workers(run_batches(&about, std::move(input), batch_size, sizes, skips_errors));
     }
 
 private:
-    task<task_output> run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes);
+    task<task_output> run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes, bool skips_errors);
 
     std::unique_ptr<batch_model> m_model;
 };

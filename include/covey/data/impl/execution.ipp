@@ -45,7 +45,6 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
 }
 
 COVEY_INLINE void execution::record(environment& env, const partition_result& result) {
-    constexpr std::size_t skipped_max = 100'000;
     const std::lock_guard lock(m_mutex);
     for (const operator_counts& each : result.counts) {
         if (each.id >= m_statistics.operators.size()) continue;

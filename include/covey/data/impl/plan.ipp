@@ -68,6 +68,17 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
     return std::make_shared<const node>(node{std::move(what), std::move(name), std::move(inputs)});
 }
 
+COVEY_INLINE plan skipping_errors(const plan& what) {
+    node last = *what;
+    auto* const function = std::get_if<function_step>(std::get_if<step::operation>(&last.what));
+    auto* const pool = std::get_if<pool_node>(&last.what);
+    const bool follows_function =
+        pool != nullptr || (function != nullptr && std::get_if<group_step>(std::get_if<step::operation>(&last.inputs[0]->what)) == nullptr);
+    require(follows_function, "skip_errors must directly follow map, flat_map, map_batches or a filter with a function");
+    (pool != nullptr ? pool->skips_errors : function->skips_errors) = true;
+    return std::make_shared<const node>(std::move(last));
+}
+
 inline column_demand columns_of(const column_type& type) {
     if (type.children.empty() || type.is_scalar_row) return {};
     column_demand demand{.wants_all = false};

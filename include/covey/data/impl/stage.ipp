@@ -129,6 +129,7 @@ private:
     }
 
     void absorb(task_output& output, bool reads_stored_input) {
+        if (output.failure) output.failure->rethrow();
         if (output.interrupted) {
             if (!reads_stored_input) output.interrupted->lost_owner = {};
             throw interrupted(*output.interrupted);
@@ -177,7 +178,8 @@ private:
             std::vector<task<task_output>> requests;
             for (; at < input->rows() && std::ssize(requests) < requests_max; at += step) {
                 const slice_group rows{*schema, {input->slice_of(at, std::min(at + step, input->rows()))}};
-                requests.push_back(state.pool->instances.call_with<&model_instance::run>({}, rows, batch_size, sizes));
+                requests.push_back(
+                    state.pool->instances.call_with<&model_instance::run>({}, rows, batch_size, sizes, part.pool->skips_errors));
             }
             std::vector<task_output> outputs = co_await when_all(std::move(requests));
 

@@ -2,6 +2,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/row_errors.hpp>
 #include <covey/data/detail/worker.hpp>
 #include <covey/data/rows.hpp>
 #include <covey/mesh/view.hpp>
@@ -76,6 +77,19 @@ inline batch counted(batch rows, operator_counts& counts) {
     return rows;
 }
 
+/// The exception keeps its type, and its message gains the place.
+inline task_output failed_output(const located_error& failure, const task_context& here) {
+    task_output output;
+    try {
+        std::rethrow_exception(failure.thrown);
+    } catch (...) {
+        output.failure = captured_error::current(service_host::of(here).calls().self());
+    }
+    std::string& record = output.failure->record;
+    record.insert(std::min(record.find('\0'), record.size()), " (" + failure.place + ")");
+    return output;
+}
+
 /// A task's input. Each source begins with a batch without rows, which carries its columns.
 class task_input {
 public:
@@ -112,6 +126,12 @@ public:
             m_reader = open_split(m_spec.scan->from, m_spec.scan->format, m_spec.scan->splits[m_next_split++], m_request);
         }
         return nullptr;
+    }
+
+    /// Returns the place of a row of the last batch, or only its file if the row is negative.
+    bad_record place_of(std::int64_t row) const {
+        if (m_reader == nullptr) return {};
+        return {.file = m_spec.scan->splits[m_next_split - 1].file.path, .position = row < 0 ? "" : m_reader->position(row)};
     }
 
     bool can_fetch() const noexcept { return !m_slices.empty(); }
@@ -188,6 +208,7 @@ public:
             const bool merges = m_operators.empty() && !m_spec.rounds.empty();
             m_operators.push_back(merges ? make_merger(std::get<sort_step>(each.what).keys, m_spec.rounds, m_spec.sizes)
                                          : make_operator(each.what, m_spec.sizes, &m_stop));
+            m_operators.back()->use_origins(&m_origins.emplace_back(this, m_operators.size() - 1));
             m_counts.push_back({each.id});
         }
         m_counts.push_back({m_spec.output.id});
@@ -205,6 +226,8 @@ public:
         try {
             if (!broadcast.empty()) co_await fill_joins(&broadcast);
             output.then = co_await fill(service.get(), &output);
+        } catch (const located_error& failure) {
+            co_return failed_output(failure, here);
         } catch (const error& e) {
             if (e.code() == errc::out_of_memory) throw data_error(e.what());
             if (!is_transient(e)) throw;
@@ -220,6 +243,26 @@ public:
     }
 
 private:
+    /// An operator gets a batch only when it has used up the one before, so the earlier ones still know where their last rows came from.
+    struct origins_after final : input_origins {
+        origins_after(task_runner* of, std::size_t operators) noexcept : runner(of), steps(operators) {}
+
+        bad_record place_of(std::int64_t row) override {
+            for (std::size_t i = steps; i-- > 0;) {
+                const std::optional<std::int64_t> origin = runner->m_operators[i]->origin_of(std::max<std::int64_t>(row, 0));
+                if (!origin) return {};
+                if (row >= 0) row = *origin;
+            }
+            return runner->m_input.place_of(row);
+        }
+        void list_skipped(bad_record record) override {
+            if (runner->m_input.skipped.size() <= skipped_max) runner->m_input.skipped.push_back(std::move(record));  // more fail the run
+        }
+
+        task_runner* runner;
+        std::size_t steps;
+    };
+
     /// Returns the next batch after the first `steps` operators, or null if that needs more input or all has ended.
     batch pull(std::size_t steps) {
         operator_counts& counts = m_counts[steps];
@@ -347,6 +390,7 @@ private:
 
     const task_spec m_spec;
     task_input m_input;
+    std::deque<origins_after> m_origins;
     std::vector<std::unique_ptr<batch_operator>> m_operators;
     std::size_t m_finished = 0;             // operators whose input has ended
     std::vector<operator_counts> m_counts;  // of the input, the operators and the sink, since the last output
@@ -379,7 +423,9 @@ COVEY_INLINE task<started_task> start_task(task_spec spec, task_feed feed, std::
     co_return started;
 }
 
-COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes) {
+COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes,
+                                                           bool skips_errors) {
+    const task_context& here = co_await get_context();
     task_output output;
     const schema_ptr schema = load_schema(input.schema);
     std::vector<batch> parts;
@@ -393,10 +439,31 @@ COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice
     const batch rows = concatenate(parts);
     operator_counts counts;
     std::vector<batch> results;
-    for (std::int64_t at = 0; at < rows->num_rows(); at += batch_size) {
+    std::int64_t singly_until = 0;  // the end of a batch that has failed
+    for (std::int64_t at = 0; at < rows->num_rows();) {
         if (about->stop_token().stop_requested()) throw stopped{};
         const stopwatch timing(counts);
-        const batch returned = co_await m_model->apply(slice_rows(rows, at, batch_size), about);
+        const batch some = slice_rows(rows, at, at < singly_until ? 1 : batch_size);
+        batch returned;
+        try {
+            task<batch> applying = m_model->apply(some, about);  // throws if the rows do not fit the method
+            try {
+                returned = co_await std::move(applying);
+            } catch (...) {
+                std::string cause = cause_of_row_error();
+                bad_record place = stated_place(*some, 0);
+                if (!skips_errors) rethrow_at(place, some->num_rows());
+                if (some->num_rows() > 1) {
+                    singly_until = at + some->num_rows();
+                    continue;
+                }
+                place.cause = std::move(cause);
+                output.skipped.push_back(std::move(place));
+            }
+        } catch (const located_error& failure) {
+            co_return failed_output(failure, here);
+        }
+        at += some->num_rows();
         if (returned == nullptr) continue;
         check(returned->Validate(), "a class has returned an invalid batch");
         results.push_back(counted(plain_batch(returned), counts));

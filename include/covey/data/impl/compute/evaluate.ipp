@@ -149,11 +149,13 @@ inline void keep_matches(const formula& condition, const arrow::RecordBatch& row
     kept.resize(count);
 }
 
-COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows) {
+COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices) {
     std::vector<std::uint32_t> kept(static_cast<std::size_t>(rows->num_rows()));
     std::iota(kept.begin(), kept.end(), 0U);
     keep_matches(condition, *rows, kept);
-    return std::ssize(kept) == rows->num_rows() ? rows : take_rows(rows, make_indices(std::move(kept)));
+    const array_ptr some = std::ssize(kept) == rows->num_rows() ? nullptr : make_indices(std::move(kept));
+    if (indices != nullptr) *indices = some;
+    return some == nullptr ? rows : take_rows(rows, some);
 }
 
 // ---- pruning

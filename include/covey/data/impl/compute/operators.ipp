@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/formula.hpp>
 #include <covey/data/detail/kernels.hpp>
+#include <covey/data/detail/row_errors.hpp>
 
 #include <arrow/compute/expression.h>
 #include <arrow/util/string.h>
@@ -22,11 +23,11 @@ public:
         return bound_to(rows->schema(), [&] { return evaluate(m_bound, *rows); });
     }
 
-    batch filter(const batch& rows) {
+    batch filter(const batch& rows, array_ptr& kept) {
         return bound_to(rows->schema(), [&] {
             if (m_bound.type->id() == arrow::Type::NA) return rows->Slice(0, 0);
             if (m_bound.type->id() != arrow::Type::BOOL) throw data_error("a filter must be true or false");
-            return matching_rows(m_bound, rows);
+            return matching_rows(m_bound, rows, &kept);
         });
     }
 
@@ -87,6 +88,7 @@ public:
     explicit transformer(Transform transform) : m_transform(std::move(transform)) {}
     void push(batch rows) override { m_output = m_transform(rows); }
     batch pull() override { return std::exchange(m_output, nullptr); }
+    std::optional<std::int64_t> origin_of(std::int64_t row) override { return row; }
 
 private:
     Transform m_transform;
@@ -97,6 +99,30 @@ template <class Transform>
 std::unique_ptr<batch_operator> transforming(Transform transform) {
     return std::make_unique<transformer<Transform>>(std::move(transform));
 }
+
+class row_selector final : public batch_operator {
+public:
+    explicit row_selector(filter_step how) : m_how(std::move(how)) {}
+
+    void push(batch rows) override {
+        if (std::exchange(m_is_first, false)) {
+            const std::optional<expression> applied = m_how.is_early ? harmless_part(m_how.condition, *rows->schema()) : m_how.condition;
+            if (applied) m_condition.emplace(*applied);
+        }
+        m_output = m_condition ? m_condition->filter(rows, m_kept) : std::move(rows);
+    }
+    batch pull() override { return std::exchange(m_output, nullptr); }
+    std::optional<std::int64_t> origin_of(std::int64_t row) override {
+        return m_kept == nullptr ? row : static_cast<const arrow::UInt32Array&>(*m_kept).Value(row);
+    }
+
+private:
+    filter_step m_how;
+    bool m_is_first = true;
+    std::optional<evaluator> m_condition;
+    batch m_output;
+    array_ptr m_kept;  // null: all rows
+};
 
 inline batch select_columns(const batch& rows, const select_step& how) {
     std::vector<int> indices;
@@ -144,7 +170,7 @@ public:
     batch pull() override {
         if (m_input == nullptr) return nullptr;
         const batch rows = slice_rows(m_input, m_offset, m_step);
-        m_offset += rows->num_rows();
+        m_first = std::exchange(m_offset, m_offset + rows->num_rows());
         if (m_offset == m_input->num_rows()) m_input = nullptr;
         const array_ptr values = m_value(rows);
         const int index = find_column(*rows->schema(), m_name);
@@ -154,6 +180,7 @@ public:
         if (rows->num_rows() != 0) m_step = std::min(rows_in(2 * m_sizes.batch_bytes(), *output), 2 * m_step);
         return output;
     }
+    std::optional<std::int64_t> origin_of(std::int64_t row) override { return m_first + row; }
 
 private:
     std::string m_name;
@@ -162,13 +189,14 @@ private:
     std::int64_t m_step;
     batch m_input;
     std::int64_t m_offset = 0;
+    std::int64_t m_first = 0;  // of the last output
 };
 
 /// Its first batches are small and then grow, so that a limit or a consumer need not wait for many calls of a slow function.
-class function_runner final : public batch_operator {
+class function_runner final : public batch_operator, row_tracker {
 public:
     function_runner(const function_step& how, size_limits sizes, const stop_token* stop)
-        : m_function(how.make(how.state)), m_limits{1, sizes.batch_bytes()}, m_stop(stop) {}
+        : m_function(how.make(how.state)), m_limits{1, sizes.batch_bytes(), {}, this}, m_stop(stop), m_skips_errors(how.skips_errors) {}
 
     void push(batch rows) override {
         batch& to = rows->num_rows() == 0 ? m_empty : m_input;
@@ -181,6 +209,7 @@ public:
     }
     batch pull() override {
         for (m_limits.stop = *m_stop; m_input != nullptr; m_limits.throw_if_stopped()) {
+            origins.clear();
             const batch output = m_function->apply(m_input, m_offset, m_limits);
             m_limits.rows_max = std::min(4 * m_limits.rows_max, batch_rows_max);
             if (m_offset >= m_input->num_rows()) m_input = nullptr;
@@ -192,10 +221,28 @@ public:
         return nullptr;
     }
 
+    std::optional<std::int64_t> origin_of(std::int64_t row) override {
+        return origins.empty() ? -1 : origins.at(static_cast<std::size_t>(row));
+    }
+    void use_origins(input_origins* of_input) override { m_origins = of_input; }
+
 private:
+    void on_error(std::int64_t row, std::int64_t count) override {
+        std::string cause = cause_of_row_error();
+        if (count == 0 || m_origins == nullptr) throw;
+        if (m_skips_errors && count > 1) return;
+        bad_record place = m_origins->place_of(row);
+        if (place.file.empty()) place = stated_place(*m_input, row);
+        if (!m_skips_errors) rethrow_at(place, count);
+        place.cause = std::move(cause);
+        m_origins->list_skipped(std::move(place));
+    }
+
     std::unique_ptr<batch_function> m_function;
     apply_limits m_limits;
     const stop_token* m_stop;
+    bool m_skips_errors;
+    input_origins* m_origins = nullptr;
     batch m_input;
     std::int64_t m_offset = 0;
     batch m_empty;  // goes through the function only if nothing else has shown the result's columns
@@ -206,15 +253,7 @@ struct operator_factory {
     using result = std::unique_ptr<batch_operator>;
 
     result operator()(const function_step& how) const { return std::make_unique<function_runner>(how, sizes, stop); }
-    result operator()(const filter_step& how) const {
-        return transforming([how, condition = std::shared_ptr<evaluator>(), is_first = true](const batch& rows) mutable {
-            if (std::exchange(is_first, false)) {
-                const std::optional<expression> applied = how.is_early ? harmless_part(how.condition, *rows->schema()) : how.condition;
-                if (applied) condition = std::make_shared<evaluator>(*applied);
-            }
-            return condition != nullptr ? condition->filter(rows) : rows;
-        });
-    }
+    result operator()(const filter_step& how) const { return std::make_unique<row_selector>(how); }
     result operator()(const column_step& how) const { return std::make_unique<column_maker>(how, sizes); }
     result operator()(const select_step& how) const {
         return transforming([how](const batch& rows) { return select_columns(rows, how); });

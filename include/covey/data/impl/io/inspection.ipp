@@ -5,6 +5,7 @@
 #include <covey/data/impl/io/ipc_reader.ipp>
 #include <covey/data/impl/io/json_schema.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
+#include <covey/data/impl/io/tar_reader.ipp>
 
 namespace covey::data::detail::io {
 
@@ -73,6 +74,7 @@ private:
             case file_format::text: return {text_schema(), split_lines(file, m_split_bytes)};
             case file_format::binary: return inspect_whole(file, binary_schema());
             case file_format::documents: return inspect_whole(file, document_schema());
+            case file_format::tar: return inspect_tar(file, m_split_bytes);
             default: throw std::invalid_argument("the listing has no file format");
         }
     }

@@ -106,7 +106,7 @@ inline file_format detect_format(const std::vector<found_files>& all) {
         if (own == file_format::automatic) {
             fail(file.path,
                  "cannot tell the format from the file's extension; name the format, or select files that end in .parquet, "
-                 ".csv, .tsv, .jsonl, .json, .arrow or .txt with a glob");
+                 ".csv, .tsv, .jsonl, .json, .arrow, .tar or .txt with a glob");
         }
         if (own != format) {
             fail(file.path, "the file has a different format than " + first + "; select one format with a glob");
@@ -132,6 +132,7 @@ inline listing list_paths(const source& from) {
     all.reserve(from.paths.size());
     for (const std::string& path : from.paths) all.push_back(find_files(finder, path, result));
     if (result.format == file_format::automatic) result.format = detect_format(all);
+    if (result.format == file_format::tar) require_tar();
 
     enclosing_tables tables(finder);
     std::map<std::string, type_ptr> recorded;  // the type that each key was written with, or null unless all files agree

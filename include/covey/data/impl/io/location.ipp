@@ -197,6 +197,7 @@ inline file_format format_of(std::string_view path) {
     if (extension == "jsonl" || extension == "ndjson" || extension == "json") return file_format::json_lines;
     if (extension == "arrow" || extension == "arrows" || extension == "feather" || extension == "ipc") return file_format::ipc;
     if (extension == "txt" || extension == "text" || extension == "log") return file_format::text;
+    if (extension == "tar") return file_format::tar;
     return file_format::automatic;
 }
 

@@ -79,6 +79,7 @@ public:
                 case file_format::text: m_reader = std::make_unique<text_reader>(part, wanted); break;
                 case file_format::binary: m_reader = std::make_unique<binary_reader>(part, wanted); break;
                 case file_format::documents: m_reader = std::make_unique<document_reader>(part); break;
+                case file_format::tar: m_reader = open_tar(part, wanted); break;
                 default: throw std::invalid_argument("the split has no file format");
             }
         } catch (const std::exception& error) {
@@ -94,12 +95,18 @@ public:
                     continue;
                 }
                 const std::int64_t begin = std::exchange(m_used, std::min(m_used + m_step, m_own->num_rows()));
+                m_begin = begin;
+                m_converted.clear();
                 if (batch rows = convert_range(begin, m_used - begin)) return rows;
             } catch (const std::exception& error) {
                 give_up(error);
             }
         }
         return nullptr;
+    }
+
+    std::string position(std::int64_t row) const override {
+        return m_reader->position(m_converted.empty() ? m_begin + row : m_converted.at(static_cast<std::size_t>(row)));
     }
 
 private:
@@ -222,6 +229,7 @@ private:
     void bisect(std::int64_t begin, std::int64_t count, arrow::RecordBatchVector& good) {
         try {
             good.push_back(convert(begin, count, true));
+            for (std::int64_t row = begin; row < begin + count; ++row) m_converted.push_back(row);
             return;
         } catch (const data_error& error) {
             if (count == 1) return report(m_skipped, {m_file.path, m_reader->position(begin), error.where().cause});
@@ -250,6 +258,8 @@ private:
     batch m_own;  // the last batch of the file, of which m_used rows are converted, m_step at a time
     std::int64_t m_used = 0;
     std::int64_t m_step = 1;
+    std::int64_t m_begin = 0;               // the row of m_own at which the last result starts
+    std::vector<std::int64_t> m_converted;  // its rows, if some were left out
 };
 
 }  // namespace covey::data::detail::io
