@@ -7,16 +7,26 @@ endif()
 # The tests skip what needs these, and say so.
 file(GLOB duckdb CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/build/tools/duckdb/bin/duckdb)
 file(GLOB weed CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/build/tools/seaweedfs/bin/weed)
+file(GLOB python CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/build/tools/tables/bin/python)
+list(TRANSFORM python PREPEND COVEY_TEST_TABLES_PYTHON=)
 list(TRANSFORM duckdb PREPEND COVEY_TEST_DUCKDB=)
 list(TRANSFORM weed PREPEND COVEY_TEST_WEED=)
-set(environment AWS_EC2_METADATA_DISABLED=true ${duckdb} ${weed})
+set(environment AWS_EC2_METADATA_DISABLED=true ${duckdb} ${weed} ${python})
 
 file(GLOB sources CONFIGURE_DEPENDS csv_*.cpp io_*.cpp plan_*.cpp)
-covey_add_test(test_data unit ${sources} ../cluster/process.cpp ENVIRONMENT ${environment})
+covey_add_test(test_data unit ${sources} other_tools.cpp ../cluster/process.cpp ENVIRONMENT ${environment})
 target_link_libraries(test_data PRIVATE covey::data covey::train nlohmann_json::nlohmann_json)
 set_target_properties(test_data PROPERTIES UNITY_BUILD_BATCH_SIZE 10)
 # Copied, because a path in the compiler's options would defeat its cache.
 file(COPY ../fuzz/corpus/csv samples DESTINATION ${PROJECT_BINARY_DIR}/corpus)
+
+configure_file(oracle.py ${PROJECT_BINARY_DIR}/corpus/oracle.py COPYONLY)
+if(TARGET covey::data_images AND TARGET LibArchive::LibArchive)
+  add_executable(data_driver programs/driver.cpp)
+  target_link_libraries(data_driver PRIVATE covey::data_images nlohmann_json::nlohmann_json)
+  covey_test_code(data_driver)
+  add_dependencies(test_data data_driver)
+endif()
 
 if(TARGET peerd AND TARGET dataset)
   add_executable(data_job programs/job.cpp)
