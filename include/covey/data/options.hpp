@@ -27,13 +27,14 @@ struct operator_statistics {
 /// What a run did.
 struct run_statistics {
     std::vector<operator_statistics> operators{};  ///< in the order of `explain`
-    std::vector<bad_record> skipped{};             ///< everything that `bad_input::skip` left out
+    std::vector<bad_record> skipped{};             ///< everything that `bad_input::skip` or `skip_errors` left out
     std::int64_t restarted_partitions = 0;         ///< partitions that ran again because a peer was lost
     std::int64_t resumed_partitions = 0;           ///< partitions that an earlier run had written
     std::int64_t spilled_bytes = 0;                ///< bytes that the run moved to disk
     std::int64_t max_queued_bytes = 0;             ///< the most that waited for the consumer at one time
     duration elapsed{};                            ///< from the start of the run to its end
     std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
+    std::vector<bad_record> ignored{};             ///< files and folders below the input's paths that were not read, such as hidden ones
 
     /// Returns a table with a line for each operator.
     std::string text() const;
@@ -50,13 +51,15 @@ static_assert(std::is_trivially_destructible_v<run_options>);
 
 /// Options of the `write` operations, which copy the strings.
 struct write_options {
-    bool overwrite = false;      ///< replaces an existing dataset when the new one is complete
-    bool resume = false;         ///< keeps finished partitions after a failure, and skips them in the next run
-    option_text compression{};   ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
-    csv_write_options csv{};     ///< for `write_csv`
-    run_options run{};           ///< budget, progress and statistics
-    bool append = false;         ///< adds the rows to a folder or table with the same columns, or creates it
-    option_text partition_by{};  ///< columns such as "year,month", whose values become folders named `key=value`
+    bool overwrite = false;         ///< replaces an existing dataset when the new one is complete
+    bool resume = false;            ///< keeps finished partitions after a failure, and skips them in the next run
+    option_text compression{};      ///< such as "zstd" or "gzip". The default is snappy for Parquet, and none otherwise
+    csv_write_options csv{};        ///< for `write_csv`
+    run_options run{};              ///< budget, progress and statistics
+    bool append = false;            ///< adds the rows to a folder or table with the same columns, or creates it
+    option_text partition_by{};     ///< columns such as "year,month", whose values become folders named `key=value`
+    bool add_columns = false;       ///< an append to a Delta table adds the columns that the table lacks
+    bool keep_partitioning = true;  ///< without `partition_by`, an overwrite of a Delta table keeps the table's partition columns
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

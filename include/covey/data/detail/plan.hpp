@@ -36,6 +36,7 @@ struct pool_node {
     std::string where{};
     column_type input{};   ///< without children for record batches
     column_type output{};  ///< the same
+    bool skips_errors = false;
 };
 
 struct range_node {
@@ -58,6 +59,10 @@ struct limit_node {
     std::int64_t rows = 0;
 };
 
+struct offset_node {
+    std::int64_t rows = 0;
+};
+
 struct union_node {};
 
 struct node;
@@ -65,8 +70,8 @@ using plan = std::shared_ptr<const node>;
 
 /// The steps that aggregate, sort, permute and join stand for the whole operation here, including its shuffle.
 struct node {
-    using operation =
-        std::variant<source, range_node, memory_node, stored_node, step::operation, pool_node, repartition_node, limit_node, union_node>;
+    using operation = std::variant<source, range_node, memory_node, stored_node, step::operation, pool_node, repartition_node, limit_node,
+                                   union_node, offset_node>;
 
     operation what;
     std::string name;  ///< for a user's function or class
@@ -75,6 +80,8 @@ struct node {
 
 /// Validates the operation and appends it. Throws data_error.
 plan make_plan(node::operation what, std::vector<plan> inputs = {}, std::string name = {});
+/// Returns the plan with a last step that skips the rows for which it throws. Throws data_error unless that step is a user's.
+plan skipping_errors(const plan& what);
 /// Throws data_error for options that only a class can have.
 void check_function_options(const batch_options& options);
 /// `row_type` is null for record batches.

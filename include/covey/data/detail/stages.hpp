@@ -27,7 +27,8 @@ struct scan_plan {
 /// Reads the blocks of earlier stages. If they are ordered, the first step combines them.
 struct exchange {
     std::vector<std::size_t> stages{};
-    std::int64_t partitions = 0;  ///< divides the rows evenly; 0: as the order or the earlier stage's partitions suggest
+    std::int64_t partitions = 0;    ///< divides the rows evenly; 0: as the order or the earlier stage's partitions suggest
+    std::int64_t skipped_rows = 0;  ///< at the start
 };
 
 /// Steps that run in one task, after the pool if there is one.
@@ -59,7 +60,7 @@ struct stage_plan {
 
 /// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
 /// that an earlier engine began is then still recognized, and starts over.
-constexpr int engine_version = 6;
+constexpr int engine_version = 7;
 
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result

@@ -45,7 +45,6 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
 }
 
 COVEY_INLINE void execution::record(environment& env, const partition_result& result) {
-    constexpr std::size_t skipped_max = 100'000;
     const std::lock_guard lock(m_mutex);
     for (const operator_counts& each : result.counts) {
         if (each.id >= m_statistics.operators.size()) continue;
@@ -62,6 +61,16 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
         }
         if (m_report_to == nullptr) env.log(log_level::warning, "skipped " + each.text());
         m_statistics.skipped.push_back(each);
+    }
+}
+
+COVEY_INLINE void execution::record(environment& env, const listing& found) {
+    constexpr std::size_t warnings_max = 100;
+    record(env, partition_result{.skipped = found.skipped});
+    const std::lock_guard lock(m_mutex);
+    for (const bad_record& each : found.ignored) {
+        m_statistics.ignored.push_back(each);
+        if (m_report_to == nullptr || m_statistics.ignored.size() <= warnings_max) env.log(log_level::warning, "ignored " + each.text());
     }
 }
 

@@ -57,9 +57,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
             hashes[i] = fnv1a(run->what.explanations[i]);
-            // The sixth engine differs from the fifth only in the partitions before a pool.
-            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], i == 5 ? i : i + 1);
-            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], i + 1);
+            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys.
+            if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
+            if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -70,6 +70,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                     const listing& found = run->listings[scan] = list_files(scan->from);
                     add(hash_options(scan->from));
                     for (const input_file& file : found.files) add(hash_file(file));
+                    if (found.schema.empty() && load_schema(found.partition_schema)->num_fields() != 0) {
+                        for (std::size_t i = 6; i < hashes.size(); ++i) hashes[i] = hash_combine(hashes[i], fnv1a(found.partition_schema));
+                    }
                     if (const schema_ptr table = load_schema(found.schema);
                         table != nullptr && table->num_fields() != 0 && table->field(0)->HasMetadata()) {
                         add(fnv1a(found.schema));  // a mapped column is renamed without a change to any file
@@ -85,6 +88,8 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         }
     };
     co_await blocking(list);
+    environment& env = service_host::of(co_await get_context()).calls().env();
+    for (const auto& each : run->listings) run->record(env, each.second);
 }
 
 inline std::int64_t divide_up(std::int64_t a, std::int64_t b) noexcept { return a / b + (a % b != 0 ? 1 : 0); }
@@ -109,7 +114,9 @@ inline std::int64_t pool_partitions(const run_layout& layout, std::int64_t rows,
 
 // ---- files
 
-inline std::int64_t split_bytes_for(const run_layout& layout, const listing& all) noexcept {
+inline std::int64_t split_bytes_for(const execution& run, const listing& all) noexcept {
+    if (run.parts && !run.parts->earlier.empty() && run.parts->earlier[0].splits != 0) return run.parts->earlier[0].split_bytes;
+    const run_layout& layout = run.layout;
     std::int64_t bytes = 0;
     for (const input_file& file : all.files) bytes += file.size;
     return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
@@ -118,7 +125,7 @@ inline std::int64_t split_bytes_for(const run_layout& layout, const listing& all
 inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
                                         const std::optional<expression>* filter, const std::optional<ranking>* order) {
     constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t split_bytes = split_bytes_for(run->layout, run->listings.at(scan));
+    const std::int64_t split_bytes = split_bytes_for(*run, run->listings.at(scan));
     const std::int64_t files = std::ssize(all->files);
     std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
 
@@ -233,6 +240,19 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
+/// Covers all that the rows of each split depend on, apart from the plan.
+inline std::vector<std::uint64_t> hash_splits(const scan_input& shared, const std::vector<split>& splits, const sink& output) {
+    const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema + output.format.table_schema));
+    std::vector<std::uint64_t> hashes;
+    hashes.reserve(splits.size());
+    for (const split& each : splits) {
+        byte_buffer bytes;
+        wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
+        hashes.push_back(hash_combine(context, fnv1a(as_text(bytes.view()))));
+    }
+    return hashes;
+}
+
 inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
     std::vector<expression>& early = hints->early;
     std::optional<ranking> order;
@@ -301,6 +321,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
+    if (run->parts) run->parts->arrange(hash_splits(shared, splits, run->what.stages[0].output), split_bytes_for(*run, all), ends);
     bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
@@ -332,10 +353,17 @@ inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size
 }
 
 /// Keeps the partitions that the set was made with. A negative `rows_max` is no limit.
-inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int64_t rows_max) {
+inline bound_branch bind_stored(const std::shared_ptr<block_set>& set, std::int64_t rows_max, std::int64_t skipped_rows = 0) {
     std::vector<row_ranges> partitions;
-    for (const row_ranges& each : set->partitions()) {
+    for (row_ranges& each : set->partitions()) {
         if (rows_max == 0) break;
+        if (skipped_rows > 0) {
+            const std::int64_t rows = total_rows(each);
+            const std::int64_t skipped = std::min(rows, skipped_rows);
+            skipped_rows -= skipped;
+            if (skipped == rows) continue;
+            each = subrange(each, skipped, rows);
+        }
         partitions.push_back(rows_max < 0 ? each : subrange(each, 0, rows_max));
         if (rows_max > 0) rows_max -= total_rows(partitions.back());
     }
@@ -427,7 +455,7 @@ inline bound_branch bind_exchange(const execution& run, const branch& what, cons
     const auto& from = std::get<exchange>(what.input);
     const sink& stored = run.what.stages[from.stages[0]].output;
     if (from.partitions != 0) return bind_evenly(set, static_cast<std::size_t>(from.partitions));
-    if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max);
+    if (stored.order.what == ordering::kind::none) return bind_stored(set, stored.rows_max, from.skipped_rows);
     const step::operation& reducer = what.segments[0].steps[0].what;
     if (const auto* const sort = std::get_if<sort_step>(&reducer))
         return bind_sort(run.layout, set, *sort, output.what == sink::kind::stream);

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/data/detail/stages.hpp>
+#include <covey/data/detail/text_uses.hpp>
 
 #include <arrow/util/string.h>
 
@@ -49,6 +50,7 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
     if (const auto* const each = std::get_if<step::operation>(&what)) validate(*each);
     if (const auto* const range = std::get_if<range_node>(&what)) require(range->rows >= 0, "range needs an end of at least 0");
     if (const auto* const limit = std::get_if<limit_node>(&what)) require(limit->rows >= 0, "limit needs a number of at least 0");
+    if (const auto* const offset = std::get_if<offset_node>(&what)) require(offset->rows >= 0, "offset needs a number of at least 0");
     if (const auto* const even = std::get_if<repartition_node>(&what)) {
         require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
     }
@@ -64,6 +66,17 @@ COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std:
                 "map_batches needs 1 <= min_instances <= max_instances");
     }
     return std::make_shared<const node>(node{std::move(what), std::move(name), std::move(inputs)});
+}
+
+COVEY_INLINE plan skipping_errors(const plan& what) {
+    node last = *what;
+    auto* const function = std::get_if<function_step>(std::get_if<step::operation>(&last.what));
+    auto* const pool = std::get_if<pool_node>(&last.what);
+    const bool follows_function =
+        pool != nullptr || (function != nullptr && std::get_if<group_step>(std::get_if<step::operation>(&last.inputs[0]->what)) == nullptr);
+    require(follows_function, "skip_errors must directly follow map, flat_map, map_batches or a filter with a function");
+    (pool != nullptr ? pool->skips_errors : function->skips_errors) = true;
+    return std::make_shared<const node>(std::move(last));
 }
 
 inline column_demand columns_of(const column_type& type) {
@@ -154,7 +167,14 @@ private:
 
     branches lower(const plan& what, column_demand columns, filters pruning, std::vector<early_filter> early = {}) {
         const request asked{what.get(), std::move(columns), std::move(pruning), std::move(early)};
-        return std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
+        const std::size_t operands = m_texts.operands.size();
+        const std::size_t fields = m_texts.fields.size();
+        if (const auto* const each = std::get_if<step::operation>(&what->what)) m_texts.add(*each);
+        if (const auto* const pool = std::get_if<pool_node>(&what->what)) m_texts.add(pool->input);
+        branches all = std::visit([&](const auto& each) { return lower(each, asked); }, what->what);
+        m_texts.operands.resize(operands);
+        m_texts.fields.resize(fields);
+        return all;
     }
     branches lower(const step::operation& what, const request& asked) {
         return std::visit([&](const auto& each) { return lower(each, asked); }, what);
@@ -210,6 +230,8 @@ private:
     branches lower(const source& from, const request& asked) {
         constexpr std::size_t paths_shown = 3;
         scan_plan scan{from, asked.columns};
+        scan.from.text_operands = m_texts.operands;
+        scan.from.text_fields = m_texts.fields;
         for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;
         std::vector<std::string> shown;
         for (std::size_t i = 0; i < std::min(from.paths.size(), paths_shown); ++i) {
@@ -290,7 +312,7 @@ private:
         for (aggregation& each : how.results) {
             const bool counts_rows = each.function() == aggregation::kind::count_rows;
             if (each.function() == aggregation::kind::count_distinct) hashed.push_back(each.name());
-            each = aggregation(counts_rows ? aggregation::kind::count : each.function(), each.name()).as(each.name());
+            each = aggregation(counts_rows ? aggregation::kind::count : each.function(), each.name(), each.fraction()).as(each.name());
         }
         return read_stages({store(std::move(all), hash_order(hashed), "shuffle by " + listed(hashed))});
     }
@@ -300,7 +322,7 @@ private:
         std::vector<std::string> results;
         for (const aggregation& each : how.results) {
             if (each.function() != aggregation::kind::count_rows) inputs.push_back(each.column());
-            const std::string usual = aggregation(each.function(), each.column()).name();
+            const std::string usual = aggregation(each.function(), each.column(), each.fraction()).name();
             results.push_back(each.name() == usual ? usual : usual + " as " + each.name());
         }
         const std::string name =
@@ -391,11 +413,20 @@ private:
     }
     branches lower(const limit_node& how, const request& asked) {
         plan input = asked.at->inputs[0];
+        if (const auto* const offset = std::get_if<offset_node>(&input->what)) {  // so that the rest of the input is not computed
+            const plan first = make_plan(limit_node{offset->rows + std::min(how.rows, INT64_MAX - offset->rows)}, input->inputs);
+            return lower(make_plan(*offset, {first}), asked.columns, {});
+        }
         const auto* const before = std::get_if<step::operation>(&input->what);
         if (const auto* const sort = std::get_if<sort_step>(before); sort != nullptr && m_engine >= 2) {
             input = make_plan(*before, {make_plan(step::operation(top_step{sort->keys, how.rows}), input->inputs)});
         }
         return read_stages({store(narrow(input, asked.columns), {}, "limit " + std::to_string(how.rows), how.rows)});
+    }
+    branches lower(const offset_node& how, const request& asked) {
+        branches all = read_stages({store(narrow(asked.at->inputs[0], asked.columns), {}, "offset " + std::to_string(how.rows))});
+        std::get<exchange>(all[0].input).skipped_rows = how.rows;
+        return all;
     }
     branches lower(const union_node&, const request& asked) {
         branches all = narrow(asked.at->inputs[0], asked.columns, asked.pruning);
@@ -405,6 +436,7 @@ private:
 
     int m_engine;
     physical_plan m_plan;
+    text_uses m_texts;  // of the nodes above the current one
 };
 
 COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
