@@ -39,7 +39,7 @@ def row(name: str, unit: str, ours: list[float], rival: str, theirs: list[float]
     print(f"{name}: {median(ours):.3f} {unit}, {rival} {median(theirs):.3f} {unit}, ratio {ratio:.3f}, goal <= {goal}", flush=True)
     return {
         "program": "volumes", "benchmark": name, "threads": 1, "unit": unit, "covey": median(ours), "covey_min": min(ours),
-        "peer": median(theirs), "peer_min": min(theirs), "peer_name": rival, "goal": f"<= {goal}x", "met": "yes" if ratio <= goal else "NO",
+        "peer": median(theirs), "peer_min": min(theirs), "peer_name": rival, "goal": f"<= {goal} x", "met": "yes" if ratio <= goal else "NO",
         "compiler": json.loads((BIN / "jobs_bench.json").read_text())["compiler"],
     }  # fmt: skip
 
