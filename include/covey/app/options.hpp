@@ -10,7 +10,7 @@ namespace covey::app {
 
 /// How a caller reaches an app.
 struct client_options {
-    /// Comma-separated HOST:PORT of the app's port. Empty: the app's line in the file that COVEY_APPS_FILE names.
+    /// Comma-separated HOST:PORT or https://HOST:PORT of the app's port. Empty: the app's line in the file that COVEY_APPS_FILE names.
     option_text addresses{};
     /// The bearer token. Empty: COVEY_HTTP_TOKEN.
     option_text token{};
@@ -18,6 +18,8 @@ struct client_options {
     bool idempotent = false;
     /// How long requests are tried again after a failure. Every address is tried at least once.
     duration retry_timeout = std::chrono::seconds(60);
+    /// A PEM file with the authorities that may sign the certificate of an https address. Empty: the system's, or SSL_CERT_FILE.
+    option_text ca_file{};
 };
 
 /// How an app keeps and runs spawned calls.

@@ -70,10 +70,12 @@ covey::task<void> serve(covey::peer& self) {
 
 std::string run(const words& args) {
     const char* const addresses = std::getenv("ADDRESSES");
+    const char* const authority = std::getenv("CA_FILE");
     const std::string &command = args.at(1), &name = args.at(2);
     const app::client_options options{.addresses = addresses != nullptr ? addresses : "",
                                       .idempotent = command == "idempotent",
-                                      .retry_timeout = std::getenv("IMPATIENT") != nullptr ? 0s : 200s};
+                                      .retry_timeout = std::getenv("IMPATIENT") != nullptr ? 0s : 200s,
+                                      .ca_file = authority != nullptr ? authority : ""};
     if (command == "get") return sync_wait(app::spawned_call<std::string>(name, options).get());
     if (command == "get-int") return std::to_string(sync_wait(app::spawned_call<int>(name, options).get()));
     if (command == "done") return sync_wait(app::spawned_call<void>(name, options).is_done()) ? "yes" : "no";

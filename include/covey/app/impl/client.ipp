@@ -32,18 +32,6 @@ std::vector<std::string> listed_addresses(const std::string& app) {
     return {};
 }
 
-std::string host_and_port(std::string_view text) {
-    if (text.starts_with("http://")) text.remove_prefix(7);
-    if (text.ends_with('/')) text.remove_suffix(1);
-    const std::size_t colon = text.rfind(':');
-    const char* const end = text.data() + text.size();
-    std::uint16_t port = 0;
-    const bool has_port = colon != text.npos && colon != 0 && std::from_chars(text.data() + colon + 1, end, port).ptr == end && port != 0;
-    if (!has_port || text.find_first_of("/@") != text.npos || util::has_control(text))
-        throw error(errc::bad_address, "an app's address must be HOST:PORT or http://HOST:PORT; https is not supported");
-    return std::string(text);
-}
-
 /// When addresses last failed, so that requests do not wait for a dead host again and again.
 std::map<std::string, time_point>& recent_failures() {
     static auto* const all = new std::map<std::string, time_point>;
@@ -88,13 +76,13 @@ public:
     task<std::string> send() { return starts_on(io_thread(), send_with_retries()); }
 
 private:
-    std::vector<std::string> addresses() const {
+    std::vector<app_address> addresses() const {
         std::vector<std::string> all = m_options.addresses.empty() ? listed_addresses(m_app) : words_of(std::string(m_options.addresses));
         // Not std::stable_partition, whose code in libstdc++ 12 makes Clang 19 warn.
-        std::vector<std::string> ordered, failed;
+        std::vector<app_address> ordered, failed;
         for (const std::string& each : all) {
-            const std::string address = host_and_port(each);
-            (recent_failures().contains(address) ? failed : ordered).push_back(address);
+            const app_address address = app_address::parse(each, m_options.ca_file);
+            (recent_failures().contains(address.authority) ? failed : ordered).push_back(address);
         }
         ordered.insert(ordered.end(), failed.begin(), failed.end());
         return ordered;
@@ -105,11 +93,11 @@ private:
         constexpr duration listing_timeout = std::chrono::seconds(5);  // a daemon may not have heard of a new app yet
         time_point first_failure = never;
         for (std::uint64_t round = 0;; ++round) {
-            const std::vector<std::string> all = addresses();
-            for (const std::string& address : all) {
+            const std::vector<app_address> all = addresses();
+            for (const app_address& address : all) {
                 std::optional<std::string> body = co_await attempt(&address);
                 if (body) co_return std::move(*body);
-                recent_failures()[address] = io_thread().now();
+                recent_failures()[address.authority] = io_thread().now();
             }
             first_failure = std::min(first_failure, io_thread().now());
             const duration waited = io_thread().now() - first_failure;
@@ -121,16 +109,18 @@ private:
     }
 
     /// Returns nothing if another attempt may follow.
-    task<std::optional<std::string>> attempt(const std::string* address) {
+    task<std::optional<std::string>> attempt(const app_address* address) {
         connection link(*address);
-        const std::string where = "app " + m_app + " at " + *address + ": ";
+        const std::string where = "app " + m_app + " at " + address->authority + ": ";
         bool is_sent = false;
         reply answer;
         try {
             co_await link.open();
             is_sent = true;
-            const std::string request = m_head + "Host: " + *address + "\r\n\r\n" + m_body;
+            const std::string request = m_head + "Host: " + address->authority + "\r\n\r\n" + m_body;
             answer = co_await link.exchange(request);
+        } catch (const untrusted_server& e) {
+            throw error(errc::auth_failed, where + e.what());
         } catch (const std::runtime_error& e) {
             if (is_sent) m_code = errc::link_lost;
             m_cause = where + e.what();

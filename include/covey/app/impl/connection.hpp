@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/app/impl/support.hpp>
+#include <covey/app/impl/tls_client.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/use_task.hpp>
 #include <covey/task/timeout.hpp>
@@ -24,14 +25,12 @@ struct reply {
 /// Throws std::runtime_error for every failure of the network or the server's syntax.
 class connection {
 public:
-    explicit connection(std::string address) : m_address(std::move(address)), m_socket(io_thread().io()) {}
+    explicit connection(app_address address) : m_address(std::move(address)), m_socket(io_thread().io()) {}
 
-    /// Takes an idle connection to HOST:PORT, or makes one.
+    /// Takes an idle connection to its address, or makes one.
     task<void> open() {
         if (take_idle()) co_return;
-        const std::size_t colon = m_address.rfind(':');
-        const std::string host = m_address.starts_with('[') ? m_address.substr(1, colon - 2) : m_address.substr(0, colon);
-        const auto resolve = [&] { return tcp::resolver(io_thread().io()).resolve(host, m_address.substr(colon + 1)); };
+        const auto resolve = [&] { return tcp::resolver(io_thread().io()).resolve(m_address.host, m_address.port); };
         const tcp::resolver::results_type found = co_await blocking(resolve);
         std::size_t left = found.size();
         for (const auto& each : found) {
@@ -47,17 +46,17 @@ public:
         // A function may take any time, so only the kernel's probes reveal a host that has vanished.
         set(SOL_SOCKET, SO_KEEPALIVE, 1);
         for (const int option : {TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT}) set(IPPROTO_TCP, option, 3);
+        if (m_address.is_tls) co_await timeout(shake_hands(), std::chrono::seconds(10));
     }
 
     /// Sends a whole request. Call it once.
     task<reply> exchange(std::string_view request) {
         // A relay leaves a large body unread while a replica starts.
         set(IPPROTO_TCP, TCP_USER_TIMEOUT, request.size() < 32'768 ? 12'000 : 120'000);
+        bool is_sent = false;
         try {
-            while (!request.empty()) {
-                const std::size_t count = co_await m_socket.async_write_some(asio::const_buffer(request.data(), request.size()), use_task);
-                request.remove_prefix(count);
-            }
+            co_await write(request);
+            is_sent = true;
         } catch (const std::system_error&) {
             // The server may have refused the request early, and said why.
         }
@@ -67,9 +66,11 @@ public:
         std::string input, piece(16'384, '\0');
         while (!parser.is_done()) {
             const std::size_t count = co_await m_socket.async_read_some(asio::mutable_buffer(piece.data(), piece.size()), use_task);
-            feed(parser, input.append(piece, 0, count));
+            if (m_tls) m_tls->receive({piece.data(), count});
+            m_tls ? m_tls->decrypt(input) : static_cast<void>(input.append(piece, 0, count));
+            feed(parser, input);
         }
-        if (request.empty() && input.empty() && parser.keep_alive()) keep_idle();
+        if (is_sent && input.empty() && parser.keep_alive()) keep_idle();
         reply received{static_cast<int>(parser.get().result_int()), std::move(parser.get().body())};
         co_return received;
     }
@@ -96,6 +97,7 @@ private:
             if (at->m_address != m_address) continue;
             if (::recv(at->m_socket.native_handle(), &next, 1, MSG_PEEK | MSG_DONTWAIT) >= 0 || errno != EAGAIN) continue;
             m_socket = std::move(at->m_socket);
+            m_tls = std::move(at->m_tls);
             idle().erase(at);
             return true;
         }
@@ -110,6 +112,26 @@ private:
             throw basic_error<>("invalid HTTP response: " + failure.message());
     }
 
+    task<void> write(std::string_view bytes) {
+        std::string encrypted;
+        if (m_tls) bytes = encrypted = m_tls->encrypt(bytes);
+        while (!bytes.empty()) {
+            const std::size_t count = co_await m_socket.async_write_some(asio::const_buffer(bytes.data(), bytes.size()), use_task);
+            bytes.remove_prefix(count);
+        }
+    }
+
+    /// The last message of the handshake leaves with the request.
+    task<void> shake_hands() {
+        m_tls = std::make_unique<tls_client>(m_address);
+        std::string piece(16'384, '\0');
+        while (!m_tls->continue_handshake()) {
+            co_await write("");
+            const std::size_t count = co_await m_socket.async_read_some(asio::mutable_buffer(piece.data(), piece.size()), use_task);
+            m_tls->receive({piece.data(), count});
+        }
+    }
+
     task<void> connect(tcp::endpoint to) {
         const int made = ::socket(to.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (made < 0) throw std::system_error(errno, std::generic_category(), "socket");
@@ -118,7 +140,8 @@ private:
     }
     void set(int level, int option, int value) noexcept { ::setsockopt(m_socket.native_handle(), level, option, &value, sizeof value); }
 
-    std::string m_address;
+    app_address m_address;
+    std::unique_ptr<tls_client> m_tls;
     asio::basic_stream_socket<tcp, asio::io_context::executor_type> m_socket;
     time_point m_idle_since;
 };

@@ -43,6 +43,10 @@ public:
         table.get("/covey/{app}/calls/{handle}/done", on_handle(&replica::is_done), control);
         table.remove("/covey/{app}/calls/{handle}", on_handle(&replica::cancel), control);
         table.get("/covey/{app}/hold?load", [](text, bool is_load) { return hold(is_load); }, control);
+        const auto on_drain = [self](const http::request& message) {
+            return starts_on(io_thread(), self->drain(message.header("x-forwarded-for").has_value()));
+        };
+        if (!self->m_name.empty()) table.get("/covey/" + self->m_name + "/drain", on_drain, control);
     }
 
     /// Never returns, but throws `stopped`.
@@ -116,6 +120,13 @@ private:
         if (!has_ended.get<bool>())
             co_await m_runner->store().finish(handle.substr(identity_digits), failed_outcome(499, "the call was cancelled"));
         co_return json();
+    }
+
+    /// Its daemon asks before it stops a surplus replica.
+    task<void> drain(bool is_relayed) {
+        if (is_relayed) throw http::status_error(403, "only the replica's daemon may drain it");
+        if (m_runner && !m_runner->drain()) throw http::status_error(423, "spawned calls are running");
+        co_return;
     }
 
     static task<void> hold(bool is_load) {

@@ -24,6 +24,12 @@ public:
         m_changed.set();
     }
 
+    /// Starts no call for some seconds, because the app is about to lose this replica. Returns true if none is running.
+    bool drain() noexcept {
+        m_drains_until = io_thread().now() + std::chrono::seconds(10);
+        return m_running.empty() && !m_is_claiming;
+    }
+
     /// Runs until it is asked to stop, and then gives its calls back.
     task<void> run() {
         const task_context& here = co_await get_context();
@@ -97,7 +103,9 @@ private:
             const std::string& key = keys[(first + i) % keys.size()];
             if (is_running(key)) continue;
             co_await wait_for_fewer_than(m_options.max_running);
+            if (io_thread().now() < m_drains_until) co_return;
             co_await logged("start a spawned call", start_or_fail(key, children));
+            m_is_claiming = false;  // also after a failure
         }
     }
 
@@ -138,7 +146,10 @@ private:
         // A call that crashes its process must not use up the attempts of others.
         const bool is_alone = attempt > 1 && attempt == m_options.max_attempts;
         if (is_alone) co_await wait_for_fewer_than(1);
+        if (io_thread().now() < m_drains_until) co_return;
+        m_is_claiming = true;
         const bool is_claimed = co_await m_store.claim(key, attempt);
+        m_is_claiming = false;
         if (!is_claimed) co_return;
         m_running.insert(key);
         children->spawn(run_attempt(key, attempt, std::move(work)));
@@ -202,6 +213,8 @@ private:
     std::map<std::string, time_point> m_unfit_since;
     std::size_t m_pending = 0;
     bool m_has_backlog = false;
+    bool m_is_claiming = false;
+    time_point m_drains_until = time_point::min();
     time_point m_quiet_until = time_point::min();
     event m_changed, m_call_ended;
 };
