@@ -108,6 +108,7 @@ need_to_build() {
     need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
     need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
     need 'libboost1.81-dev|libboost-dev' "the parser of covey::http and of peerd (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
+    need libnghttp2-dev "HTTP/2 and gRPC at the ports of apps" have_header nghttp2/nghttp2.h
     need libtomlplusplus-dev "the configuration of peerd autoscale" have_header toml++/toml.h
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
@@ -127,6 +128,7 @@ need_to_test() {
     need libzimg-dev "covey::data_images" have_header zimg.h
     need zlib1g-dev "the training examples read compressed files" have_header zlib.h
     need curl "an independent client of covey::http" have curl
+    need openssl "makes certificates for the tests of apps" have openssl
     need mold "a fast linker" have mold
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h

@@ -12,6 +12,7 @@ import time
 import urllib.request
 from pathlib import Path
 
+import gateways
 from harness import PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
 
 PROGRAM, EXAMPLE = (str(Path(PEERD).with_name(name)) for name in ("app_program", "app_calls"))
@@ -101,7 +102,7 @@ def addresses():
         assert (caller.child.wait(240), len(runs(command))) == expected
     refused("token", "call", "echo", "", COVEY_HTTP_TOKEN="wrong")
     refused("need storage", "spawn", "echo", "")
-    refused("https is not supported", "call", "echo", "", ADDRESSES="https://" + last.address)
+    refused("without a path", "call", "echo", "", ADDRESSES=f"https://{last.address}/demo")
 
     del os.environ["ADDRESSES"]
     refused("COVEY_APPS_FILE", "call", "echo", "")
@@ -259,6 +260,44 @@ def scale_to_zero():
     Path(second).touch()
     start_daemon(daemon.address.split(":")[1])
     assert client("get", call, **outside) == second
+
+
+def scale_down():
+    """Each call runs once, although its replica is no longer needed."""
+    start_daemon(0)
+    deploy("demo", "--min", "2", PROGRAM, "serve", "{port}", "")
+    outside = {"COVEY_APPS_FILE": "apps"}
+    calls: dict[str, str] = {}
+    while len({runs(gate)[0] for gate in calls}) < 2:
+        gate = os.path.abspath(f"gate{len(calls)}")
+        calls[gate] = client("spawn", "gate", gate, **outside)
+        until(lambda gate=gate: runs(gate))
+    peerd("app", "scale", "demo", "--min", "1", "--max", "1")
+    until(lambda: gateways.status_of("demo")["replicas"], lambda replicas: "stopping" in [each["state"] for each in replicas])
+    time.sleep(5)  # longer than a replica has after SIGTERM
+    for gate, call in calls.items():
+        Path(gate).touch()
+        assert client("get", call, **outside) == gate and len(runs(gate)) == 1
+    gateways.running("demo", 1)
+
+
+def tls():
+    """Callers outside verify the certificate. Those of the cluster know its key, whatever names it has, and need no host name or prefix."""
+    gateways.start_daemon()
+    options = [*gateways.GUARDED, *gateways.certify("web", "localhost"), "--host", "demo.test", "--prefix", "/demo"]
+    port = gateways.deploy("demo", *options, PROGRAM, "serve", "{port}", "").rpartition(":")[2].removesuffix("/demo")
+    os.environ.update(COVEY_HTTP_TOKEN=gateways.TOKEN, ADDRESSES=f"https://localhost:{port}")
+    assert client("many", "echo", "3", "1000000", CA_FILE="web.crt") == "equal"
+    assert client("call", "echo", "a", SSL_CERT_FILE="web.crt") == "a"
+    refused("not trusted.*self.signed", "call", "echo", "")
+    refused("not trusted.*mismatch", "call", "echo", "", CA_FILE="web.crt", ADDRESSES=f"https://127.0.0.1:{port}")
+    refused("ca_file has no certificate", "call", "echo", "", CA_FILE="key")
+    refused("needs https", "call", "echo", "", ADDRESSES=f"127.0.0.1:{port}")
+    refused("key is not the one", "call", "echo", "", ADDRESSES=f"https://127.0.0.1:{port}#{'0' * 64}", IMPATIENT="1")
+    for _ in range(2):
+        assert peerd("submit", *gateways.GUARDED, PROGRAM, "call", "echo", "inside").strip() == "inside"
+        gateways.certify("web", "renewed.test")
+        time.sleep(2)
 
 
 run_case(globals()[sys.argv[1]])

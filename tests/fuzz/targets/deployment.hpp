@@ -51,6 +51,7 @@ inline void check_ignore_rules(std::string_view text) {
 inline void check_records(std::string_view text) {
     if (text.starts_with("covey-app")) require(!peerd::decode_app_definition(text).versions.empty(), "an app has no build");
     if (text.starts_with("covey-rollout")) require(!peerd::decode_rollout(text).app.versions.empty(), "a rollout has no build");
+    if (text.starts_with("covey-gateway-keys")) static_cast<void>(peerd::decode_gateway_keys(text));
     const std::string once = peerd::encode_schedule(peerd::decode_schedule(text));
     require(peerd::encode_schedule(peerd::decode_schedule(once)) == once, "a schedule changes when it is written again");
 }

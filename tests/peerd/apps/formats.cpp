@@ -1,6 +1,8 @@
 // Stored formats. The files in samples/ are frozen: add new ones, and change none.
 #include "support.hpp"
 
+#include <peerd/apps/gateway_credentials.hpp>
+
 #include <fuzz/targets/deployment.hpp>
 
 #include <random>
@@ -50,7 +52,7 @@ TEST_CASE("version 1 schedules and apps open") {
     const peerd::app_record app = record_of(peerd::decode_app_definition(sample("app-v1")));
     CHECK(app.builds.at(0).secrets == words{"TOKEN"});
     CHECK(peerd::encode_app_definition(definition_of(app)) == sample("app-v1"));
-    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 3\n")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 4\n")), Contains("upgrade"));
 }
 
 TEST_CASE("a version 2 app and a version 1 rollout open") {
@@ -66,6 +68,41 @@ TEST_CASE("a version 2 app and a version 1 rollout open") {
     CHECK(rollout.app.version_id == app.version_id);
     CHECK(peerd::encode_rollout(rollout) == sample("rollout-v1"));
     CHECK_THROWS_WITH(peerd::decode_rollout(replaced(sample("rollout-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+}
+
+TEST_CASE("a version 3 app and version 1 gateway keys open") {
+    const peerd::app_definition app = peerd::decode_app_definition(sample("app-v3"));
+    const peerd::access_rules rules = peerd::declared_rules(app.versions.at(0));
+    CHECK(rules.hosts == words{"a.example", "*.b.example"});
+    CHECK(rules.prefix == "/chat");
+    CHECK(rules.models == words{"org/small"});
+    CHECK(rules.public_paths == words{"/health"});
+    CHECK(peerd::gateway_secrets(app.versions[0]) == words{"TLS_KEY"});
+    CHECK(app.version_id == 12345);
+    CHECK(peerd::encode_app_definition(app) == sample("app-v3"));
+
+    const peerd::gateway_keys keys = peerd::decode_gateway_keys(sample("gateway-keys-v1"));
+    CHECK(keys.at("0.0.0.0:443").size() == 2);
+    CHECK(peerd::encode_gateway_keys(keys) == sample("gateway-keys-v1"));
+    CHECK_THROWS_WITH(peerd::decode_gateway_keys(replaced(sample("gateway-keys-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+}
+
+TEST_CASE("scaling keeps a version's id once it is not local") {
+    peerd::app_definition app = peerd::decode_app_definition(sample("app-v1"));
+    const std::uint64_t first = app.version_id;
+    bool is_local = true;
+    for (const std::uint32_t max : {1U, 4U, 5U, 1U}) {
+        is_local = is_local && max == 1;
+        app.keep_version_id();
+        app.versions[0].options.max = max;
+        app = peerd::decode_app_definition(peerd::encode_app_definition(app));
+        CHECK(app.version_id == (is_local ? first : first ^ app.gateways[0].daemon));
+    }
+}
+
+TEST_CASE("each line of the token's secret is a token") {
+    CHECK(peerd::tokens_in(" new one \r\n\n\told\r") == words{"new one", "old"});
+    CHECK(peerd::tokens_in(" \n").empty());
 }
 
 TEST_CASE("a schedule or app with a number that does not fit its field is damaged") {

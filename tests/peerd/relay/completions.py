@@ -76,7 +76,13 @@ def tokens():
 
     respond(relay, replicas, STREAM + chunk(delta(content="a")) + END, target="/events")
     respond(relay, replicas, STREAM.replace(b"200 OK", b"400 Bad") + chunk(delta(content="a")) + END)
-    assert relay("metrics") == metrics
+    assert all(value == metrics[name] for name, value in relay("metrics").items() if "token" in name)
+
+    events = [{"response": {"usage": None}}, {"delta": "a"}, {"delta": "b"}, {"text": "ab"}, {"part": {"text": "ab"}}]
+    for last, count in (({}, 2), ({"response": {"usage": {"output_tokens": 3}}}, 3)):
+        respond(relay, replicas, STREAM + chunk(b"".join(map(event, [*events, last]))) + END, target="/v1/responses")
+        before, metrics = metrics, relay("metrics")
+        assert metrics["covey_app_tokens_total"][0] - before["covey_app_tokens_total"][0] == count
 
     # The clock runs until the first text, and each token is passed on before the next exists.
     began = time.monotonic()

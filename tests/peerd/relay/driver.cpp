@@ -10,6 +10,7 @@
 #include <iostream>
 #include <numeric>
 #include <sstream>
+#include <utility>
 
 namespace {
 
@@ -27,6 +28,8 @@ public:
             std::cout << std::quoted(m_port->address());
         } else if (command == "reads_http") {
             std::cout << peerd::relay_reads_http();
+        } else if (command == "reads_http2") {
+            std::cout << peerd::relay_reads_http2();
         } else if (command == "hop") {
             const peerd::hop_address hop = m_relay.hop("127.0.0.1", "127.0.0.1");
             std::cout << std::quoted(hop.address + "," + hop.secret.substr(0, hop.secret.find('\n')));
@@ -52,7 +55,11 @@ private:
     void change(const std::string& command, std::istream& words) {
         if (command == "offer") {
             const std::string id = next(words);
-            m_relay.offer(id, next<std::uint16_t>(words));
+            const auto port = next<std::uint16_t>(words);
+            const std::string token = next(words);
+            m_relay.offer(id, port, token, next<bool>(words));
+        } else if (command == "app") {
+            add_app(words);
         } else if (command == "withdraw") {
             m_relay.withdraw(next(words));
         } else if (command == "replicas") {
@@ -78,6 +85,25 @@ private:
         }
     }
 
+    /// Takes NAME KEY=VALUE..., and makes that the app of later commands.
+    void add_app(std::istream& words) {
+        peerd::route_options options;
+        options.app = next(words);
+        peerd::access_rules& rules = options.access;
+        for (std::string word; words >> word;) {
+            const std::string value = word.substr(word.find('=') + 1);
+            if (word.starts_with("host=")) rules.hosts.push_back(value);
+            if (word.starts_with("prefix=")) rules.prefix = value;
+            if (word.starts_with("model=")) rules.models.push_back(value);
+            if (word.starts_with("token=")) rules.tokens.push_back(value);
+            if (word.starts_with("public=")) rules.public_paths.push_back(value);
+        }
+        rules.needs_token = !rules.tokens.empty();
+        auto added = m_relay.listen(m_port->address(), [this] { ++m_demands; }, options);
+        if (std::exchange(m_has_named_app, true)) m_other_apps.push_back(std::move(m_port));
+        m_port = std::move(added);
+    }
+
     void print(const peerd::port_load& load) const {
         std::cout << R"({"in_flight":)" << load.in_flight << R"(,"waiting":)" << load.waiting << R"(,"retries":)" << load.retries
                   << R"(,"failures":)" << load.failures << R"(,"seconds":)" << load.request_seconds << R"(,"demands":)" << m_demands;
@@ -101,6 +127,8 @@ private:
     std::atomic<int> m_demands{0};
     peerd::app_relay m_relay;
     std::unique_ptr<peerd::app_port> m_port = m_relay.listen("127.0.0.1:0", [this] { ++m_demands; });
+    std::vector<std::unique_ptr<peerd::app_port>> m_other_apps;
+    bool m_has_named_app = false;
 };
 
 }  // namespace

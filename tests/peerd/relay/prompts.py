@@ -130,6 +130,9 @@ def models():
         body = json.dumps(dict(members), indent=chance.choice([None, 1]), separators=chance.choice([None, (",", ":")]))
         homes.setdefault(model, set()).add(ask(relay, replicas, body.encode()))
     assert all(len(each) == 1 for each in homes.values()) and set().union(*homes.values()) == set("abc"), homes
+    for model, home in list(homes.items())[:6]:  # the OpenAI client writes the model last
+        body = json.dumps({"messages": [text(chance, 60000)], "model": model}).replace("/", "\\/")
+        assert {ask(relay, replicas, body.encode())} == home
     assert {ask(relay, replicas, b'{"model":null}') for _ in range(3)} == set("abc")
 
 

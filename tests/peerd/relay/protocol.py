@@ -2,6 +2,7 @@
 
 import contextlib
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import run_case, until
@@ -52,6 +53,51 @@ def headers():
             assert client.rest() == response
 
 
+def hops():
+    """RFC 9110, section 7.6.1."""
+    relay, replica, _ = next(both_ways())
+    for sent, passed in (("Connection: x-a , X-B\r\nX-A: 1\r\nX-C: 3\r\nx-b: 2\r\n", "X-C: 3\r\n"),
+                         ("Keep-Alive: timeout=9\r\nProxy-Connection: keep-alive\r\nTE: gzip\r\n", ""), ("TE: trailers\r\n", "TE: trailers\r\n"),
+                         ("Connection: Host, Content-Length, X-Forwarded-For\r\nContent-Length: 0\r\n", "Content-Length: 0\r\n"),
+                         ("Connection: keep-alive, upgrade\r\nUpgrade: websocket\r\n", "Upgrade: websocket\r\nConnection: Upgrade\r\n"),
+                         ("Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AA\r\n", "")):
+        client, server = connect(relay.port, request(headers=sent)), take(replica)
+        assert server.head() == request(headers=passed + "X-Forwarded-For: 127.0.0.1\r\n"), sent
+        server.send(OK.replace(b"\r\n\r\n", b"\r\nConnection: keep-alive, X-R, content-length\r\nx-r: 1\r\nKeep-Alive: timeout=600\r\n\r\n"))
+        client.expect(OK)
+        server.close()
+    client, server = connect(relay.port, b"GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n"), take(replica)
+    assert b"Connection: keep-alive" in server.head()
+    server.send(OK)
+    assert b"Connection: keep-alive" in client.head()
+
+
+def closers():
+    """A POST gets no connection that has answered an error, or that is near the age at which the program has closed another."""
+    relay, replica, _ = next(both_ways())
+
+    def call(method, response=OK):
+        client, server = connect(relay.port, request(method)), take(replica)
+        server.head()
+        server.send(response)
+        client.expect(response)
+        replica.idle.append(server)
+        return server
+
+    until(lambda: call("GET") is call("POST"), pause=0)
+    for status in (b"404", b"500"):
+        assert call("GET", OK.replace(b"200", status)) is not call("POST")
+    for _ in range(5):  # a keep-alive of 50 ms
+        kept = call("GET")
+        time.sleep(0.05)
+        replica.idle.remove(kept)
+        kept.half_close()
+        kept.rest()
+    kept = call("GET")
+    time.sleep(0.5)
+    assert call("POST") is not kept
+
+
 def isolation():
     """A connection on which the replica may be out of step serves no other client."""
     for relay, replica, _ in both_ways():
@@ -85,7 +131,7 @@ def reuse():
 
 def tunnels():
     for relay, replica, _ in both_ways():
-        for opening in (b"\x16\x03\x01\x02\x00", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"GET key\r\n", b"*1\r\n$4\r\nPING\r\n", b"ping", b"{}"):
+        for opening in (b"\x16\x03\x01\x02\x00", b"GET key\r\n", b"*1\r\n$4\r\nPING\r\n", b"ping", b"{}"):
             client, server = connect(relay.port, opening), take(replica)
             server.expect(opening)
             client.send(request())
@@ -142,4 +188,4 @@ def probes():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (framing, headers, isolation, reuse, tunnels, backpressure, probes)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (framing, headers, hops, isolation, reuse, closers, tunnels, backpressure, probes)}[sys.argv[1]])

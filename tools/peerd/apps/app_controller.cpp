@@ -105,7 +105,8 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
     };
     for (const std::size_t i : decided.stops) {
         const replica_policy::replica& each = seen.replicas[i];
-        const bool is_surplus = is_steady(each) && is_ready(each) && !each.is_leaving && !each.is_degraded;
+        const bool is_surplus =
+            is_steady(each) && (is_ready(each) || each.state == replica_state::unhealthy) && !each.is_leaving && !each.is_degraded;
         if (own.contains(i)) made.stops[each.id] = is_surplus ? stopped_by_scaling : stopped_by_app;
     }
     // A roll, a removal or an outage does not wait long for a replica that scaling has stopped earlier.

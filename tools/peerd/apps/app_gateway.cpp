@@ -33,7 +33,10 @@ void app_gateway::close(time deadline) {
 void app_gateway::open(const std::string& listen, time now) {
     if (m_port && m_port->address() == listen) return;
     close(now + moved_port_drain_limit);
-    m_port = m_relay.listen(listen, [&changed = m_changed] { changed.set(); });
+    route_options options;
+    options.app = m_name;
+    options.is_pending = true;
+    m_port = m_relay.listen(listen, [&changed = m_changed] { changed.set(); }, options);
 }
 
 std::string app_gateway::reserve(const std::string& listen, time now) {
@@ -56,6 +59,7 @@ void app_gateway::update_port(const app_entry& entry, bool is_closing, time now)
     if (wanted == nullptr) return close(now + (entry.current ? moved_port_drain_limit : removed_app_drain_limit));
     try {
         check_route_key(entry.definitions()[0]->versions[0].options.route_by);  // this daemon may be built without keys
+        check_gateway_settings(decode_settings(entry.definitions()[0]->versions[0].options.extras).gateway);
         open(wanted->listen, now);
     } catch (const std::runtime_error& e) {
         close(now + moved_port_drain_limit);
@@ -64,34 +68,66 @@ void app_gateway::update_port(const app_entry& entry, bool is_closing, time now)
     }
 }
 
-void app_gateway::route(const app_entry& entry, const heard_reports& reports, bool cannot_start, time now) {
+route_options app_gateway::options_for(const app_definition& app, const app_entry& entry, const gateway_credentials& credentials) const {
+    const app_version& version = app.versions.front();
+    route_options options;
+    options.app = m_name;
+    options.key = version.options.route_by;
+    options.max_in_flight = version.options.max_requests;
+    options.wait_timeout += std::chrono::seconds(version.build.ready_limit_s);
+    options.access = credentials.rules_of(version);
+    // A new build answers before its roll has ended, so its token counts from the start.
+    if (!version.has_token() && entry.next() != nullptr && entry.next()->versions[0].has_token() &&
+        entry.next()->gateway_on(m_daemon) != nullptr) {
+        access_rules next = credentials.rules_of(entry.next()->versions[0]);
+        options.access.needs_token = true;
+        options.access.tokens = std::move(next.tokens);
+        options.access.public_paths = std::move(next.public_paths);
+    }
+    return options;
+}
+
+void app_gateway::note_warning(const app_version& version, const gateway_credentials& credentials) {
+    std::string warning = credentials.failure_of(version);
+    const bool has_key = !version.options.route_by.empty() && version.options.route_by != "client";
+    if (warning.empty() && (has_key || version.has_token()) && m_port->load().is_opaque) {
+        warning = "the gateway cannot read this program's connections, such as its own TLS";
+        if (version.has_token()) warning += ", so it does not check the token, and the program must";
+        if (has_key) warning += "; --route-by " + version.options.route_by + " does not apply";
+        warning += ". Let the program speak HTTP in clear, and use --tls-cert";
+    }
+    if (std::exchange(m_warning, warning) != warning && !warning.empty())
+        std::fprintf(stderr, "app %s: %s\n", m_name.c_str(), warning.c_str());
+}
+
+void app_gateway::route(const app_entry& entry, const heard_reports& reports, const gateway_credentials& credentials, bool cannot_start,
+                        time now) {
     if (!has_port()) return;
-    const app_definition* const app = entry.current ? &*entry.current : entry.next();
     // The previous build may not have been meant for the clients of a port that a rollout adds.
     const bool is_added = m_port && (!entry.current || entry.current->gateway_on(m_daemon) == nullptr);
+    const app_definition* const app = entry.current && !is_added ? &*entry.current : entry.next();
     std::vector<replica_address> replicas;
-    bool expects_one = false;
+    bool expects_one = false, has_unhealthy = false;
     for (const auto& [daemon, heard] : reports) {
         for (const replica_report& each : heard.about(m_name).replicas) {
             if (!each.has_main || (is_added && (entry.next() == nullptr || entry.next()->version_id != each.version))) continue;
             expects_one = expects_one || (each.state < replica_state::stopping && heard.is_recent(now));
+            has_unhealthy = has_unhealthy || each.state == replica_state::unhealthy;
             if (each.state == replica_state::ready && (daemon == m_daemon || !heard.report.hop.address.empty()))
                 replicas.push_back({each.address(), daemon == m_daemon ? hop_address() : heard.report.hop});
         }
     }
-    route_options options;
-    options.app = m_name;
-    if (app != nullptr) {
-        const app_version& version = app->versions.front();
-        options.key = version.options.route_by;
-        options.max_in_flight = version.options.max_requests;
-        options.wait_timeout += std::chrono::seconds(version.build.ready_limit_s);
+    if (m_port && app != nullptr && now >= m_reserved_until) {
+        route_options options = options_for(*app, entry, credentials);
+        // A replica that handles one request at a time fails its checks during a long one, and returns afterwards.
+        if (has_unhealthy && app->versions[0].options.health.empty()) options.wait_timeout += 1h;
+        m_port->set_options(options);
     }
-    if (m_port && now >= m_reserved_until) m_port->set_options(options);
     for (app_port* const port : ports()) {
         port->set_replicas(replicas);
         port->set_refusing(!expects_one && (cannot_start || (app == nullptr && !m_port)));
     }
+    if (m_port && app != nullptr) note_warning(app->versions[0], credentials);
 }
 
 std::set<std::string> app_gateway::unreachable() const {

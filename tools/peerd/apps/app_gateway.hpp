@@ -3,6 +3,7 @@
 
 #include <peerd/apps/app_records.hpp>
 #include <peerd/apps/app_reports.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
 
 #include <covey/task/event.hpp>
 
@@ -22,7 +23,7 @@ public:
     /// `is_closing`: the daemon shuts down, and decides how long requests may take.
     void update_port(const app_entry& entry, bool is_closing, time now);
     /// `cannot_start`: waiting for a replica is useless.
-    void route(const app_entry& entry, const heard_reports& reports, bool cannot_start, time now);
+    void route(const app_entry& entry, const heard_reports& reports, const gateway_credentials& credentials, bool cannot_start, time now);
     void measure(app_report& report, time now);
 
     /// Returns the replica_report::address of each replica that the port cannot reach.
@@ -30,8 +31,12 @@ public:
     bool has_port() const noexcept { return m_port != nullptr || !m_closed.empty(); }
     /// Returns why the port cannot be opened.
     const std::string& failure() const noexcept { return m_failure; }
+    /// Returns what is wrong with a port that serves, or an empty text.
+    const std::string& warning() const noexcept { return m_warning; }
 
 private:
+    route_options options_for(const app_definition& app, const app_entry& entry, const gateway_credentials& credentials) const;
+    void note_warning(const app_version& version, const gateway_credentials& credentials);
     void open(const std::string& listen, time now);
     void close(time deadline);
     std::vector<app_port*> ports() const;
@@ -44,6 +49,7 @@ private:
     std::multimap<time, std::unique_ptr<app_port>> m_closed;  // by the deadline of their requests
     time m_reserved_until{};
     std::string m_failure;
+    std::string m_warning;
     time m_measured{};  // the rest is as of then
     double m_request_seconds = 0;
     std::uint64_t m_load = 0;

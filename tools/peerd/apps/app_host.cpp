@@ -38,17 +38,58 @@ covey::task<void> refresh_daemon(covey::peer_id daemon, char& is_too_old) {
     }
 }
 
-/// Returns the name of a daemon of an earlier version, or an empty text.
-covey::task<std::string> refresh_daemons(record_store& records) {
+covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, bool must_be_new, std::string& failure) {
+    try {
+        co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
+    } catch (const covey::error& e) {
+        // A daemon that is lost reports its own faults when it returns.
+        if (e.code() == covey::errc::unknown_function && must_be_new)
+            failure = "these options need a newer peerd on all daemons; upgrade " + daemon.name();
+    } catch (const std::exception& e) {
+        failure = daemon.name() + ": " + words_of(e);
+    }
+}
+
+/// Throws unless all daemons can read the app's record, and its gateways its token and certificate.
+covey::task<void> check_daemons(record_store& records, const app_definition& app) {
+    if (!app.has_first_format()) {
+        const std::string too_old = co_await refresh_daemons(records);
+        if (!too_old.empty()) throw std::runtime_error("these options need a newer peerd on all daemons; upgrade " + too_old);
+    }
+    if (!app.has_third_format() && !app.versions[0].has_token()) co_return;
     const std::vector<covey::member> daemons = records.daemons();
-    std::string too_old(daemons.size(), 0);
+    std::vector<std::string> failures(daemons.size());
     covey::scope calls;
     for (std::size_t i = 0; i < daemons.size(); ++i) {
-        if (daemons[i].state() == covey::member_state::alive) calls.spawn(refresh_daemon(daemons[i].id(), too_old[i]));
+        std::optional<app_version> version;
+        if (app.gateway_on(daemon_id_of(daemons[i])) != nullptr) version = app.versions[0];
+        if (daemons[i].state() == covey::member_state::alive)
+            calls.spawn(check_daemon(daemons[i], version, app.has_third_format(), failures[i]));
     }
     co_await calls.join();
-    const std::size_t found = too_old.find('\1');
-    co_return found != std::string::npos ? daemons[found].name() : std::string();
+    for (const std::string& each : failures) {
+        if (!each.empty()) throw std::runtime_error(each);
+    }
+}
+
+/// Throws if a gateway could not tell the app's requests from those of another.
+covey::task<void> check_shared_ports(record_store& records, const std::string& name, const app_definition& app) {
+    record_request request;
+    request.prefixes = {std::string(apps_prefix), std::string(rollouts_prefix)};
+    const record_result read = co_await records.execute(request);
+    const access_rules rules = declared_rules(app.versions[0]);
+    for (const auto& [other_name, entry] : decode_catalog(read.records)) {
+        for (const app_definition* const other : entry.definitions()) {
+            for (const gateway_address& each : app.gateways) {
+                const gateway_address* const same = other->gateway_on(each.daemon);
+                if (other_name == name || same == nullptr || same->listen != each.listen ||
+                    !rules.overlaps(declared_rules(other->versions[0])))
+                    continue;
+                throw std::runtime_error(same->machine + ": Address already in use: the app " + other_name + " gets these requests at " +
+                                         each.listen + "; to share the port, give them another --host, --prefix or --model");
+            }
+        }
+    }
 }
 
 /// A daemon that has just restarted is listed twice.
@@ -112,6 +153,7 @@ app_definition next_definition(const std::optional<app_definition>& current, con
     app.gateways = next_gateways(current, request, asked);
     check_app(app);
     check_route_key(added.options.route_by);
+    check_gateway_settings(decode_settings(added.options.extras).gateway);
     if (!request.allow_unauthenticated) protect_open_ports(app, current);
     if (!app.is_local()) {
         job_spec spec = replica_spec(std::string(app_job_prefix) + request.name + ":0", app, 0);
@@ -182,29 +224,84 @@ covey::task<void> wait_for_other_builds(const app_service& apps, const std::stri
     }
 }
 
-}  // namespace
-
-covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
-    const app_service& apps = for_deployer<app_service>(ctx);
-    job_files& files = state_service<job_files>();
-    record_store& records = files.records();
-    const std::string& name = request.name;
-    app_entry entry = co_await read_app(records, name);
-    app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
-    if (!rollout.app.has_first_format()) {
-        const std::string too_old = co_await refresh_daemons(records);
-        if (!too_old.empty()) throw std::runtime_error("these options need a newer peerd on all daemons; upgrade " + too_old);
-    }
-    const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
-    co_await files.replicate(hashes);
-    co_await open_new_ports(records, name, entry, rollout.app);
+covey::task<void> roll(const std::string& name, app_entry& entry, const app_rollout& rollout) {
+    record_store& records = state_service<record_store>();
     co_await record_rollout(records, name, entry, rollout);
     co_await refresh_daemons(records);
     const std::string failure = co_await wait_for_rollout(records, name, rollout);
     co_await refresh_daemons(records);
     if (!failure.empty()) throw std::runtime_error(failure);
-    co_await wait_for_other_builds(apps, name, rollout.app.versions[0].build.number, replica_state::stopping);
+    co_await wait_for_other_builds(state_service<app_service>(), name, rollout.app.versions[0].build.number, replica_state::stopping);
+}
+
+app_definition with_limits(app_definition app, const app_limits& limits) {
+    app.keep_version_id();
+    auto& [build, options] = app.versions[0];
+    options.min = limits.min.value_or(options.min);
+    options.max = limits.max.value_or(std::max(options.max, options.min));
+    options.concurrency = limits.concurrency.value_or(options.concurrency);
+    options.max_requests = limits.max_requests.value_or(options.max_requests);
+    build.idle_s = limits.idle_s.value_or(build.idle_s);
+    check_app(app);
+    return app;
+}
+
+}  // namespace
+
+covey::task<std::string> refresh_daemons(record_store& records) {
+    const std::vector<covey::member> daemons = records.daemons();
+    std::string too_old(daemons.size(), 0);
+    covey::scope calls;
+    for (std::size_t i = 0; i < daemons.size(); ++i) {
+        if (daemons[i].state() == covey::member_state::alive) calls.spawn(refresh_daemon(daemons[i].id(), too_old[i]));
+    }
+    co_await calls.join();
+    const std::size_t found = too_old.find('\1');
+    co_return found != std::string::npos ? daemons[found].name() : std::string();
+}
+
+covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_version> version) {
+    if (!version) co_return;
+    check_gateway_settings(decode_settings(version->options.extras).gateway);
+    co_await for_daemon<app_service>(ctx).check_credentials(*version);
+}
+
+covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
+    job_files& files = for_deployer<job_files>(ctx);
+    record_store& records = files.records();
+    const std::string& name = request.name;
+    app_entry entry = co_await read_app(records, name);
+    app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
+    co_await check_daemons(records, rollout.app);
+    co_await check_shared_ports(records, name, rollout.app);
+    const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
+    co_await files.replicate(hashes);
+    co_await open_new_ports(records, name, entry, rollout.app);
+    co_await check_shared_ports(records, name, rollout.app);  // copying the files may have taken long
+    co_await roll(name, entry, rollout);
     co_return std::move(rollout.app);
+}
+
+covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits) {
+    constexpr int max_attempts = 10;
+    record_store& records = for_deployer<record_store>(ctx);
+    for (int i = 0; i < max_attempts; ++i) {
+        app_entry entry = co_await read_app(records, name);
+        if (!entry.current) throw std::runtime_error("there is no app " + name);
+        if (entry.next() != nullptr) throw std::runtime_error("the app is rolling to another build; try again when that has ended");
+        app_rollout rollout{random_id(), {}, with_limits(*entry.current, limits)};
+        co_await check_daemons(records, rollout.app);
+        if (rollout.app.is_local() != entry.current->is_local()) {
+            co_await roll(name, entry, rollout);
+            co_return std::move(rollout.app);
+        }
+        entry.current = rollout.app;
+        const bool is_written = co_await write_app(records, name, entry);
+        if (!is_written) continue;
+        co_await refresh_daemons(records);
+        co_return std::move(rollout.app);
+    }
+    throw std::runtime_error("the record store did not confirm the change; see peerd app list");
 }
 
 covey::task<bool> remove_app(covey::context& ctx, std::string name) {
@@ -221,7 +318,13 @@ covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::c
     const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
     std::map<std::string, app_definition> apps;
     for (const auto& each : records) {
-        app_definition& app = apps[each.first.substr(prefix.size())] = decode_app_definition(each.second.value);
+        app_definition& app = apps[each.first.substr(prefix.size())];
+        try {
+            app = decode_app_definition(each.second.value);
+        } catch (const std::runtime_error&) {
+            // It must not hide the others. This daemon's details have the cause.
+            app = {{{state_service<record_store>().id(), "?", "?"}}, {app_version()}};
+        }
         for (app_version& version : app.versions) {
             version.build.argv.resize(1);
             version.build.environment.clear();
@@ -261,7 +364,9 @@ app_status tell_app_status(covey::context& ctx, const std::string& name) { retur
 
 template struct covey::expose<peerd::refresh_apps>;
 template struct covey::expose<peerd::reserve_app_port>;
+template struct covey::expose<peerd::check_app_gateway>;
 template struct covey::expose<peerd::roll_app>;
+template struct covey::expose<peerd::scale_app>;
 template struct covey::expose<peerd::remove_app>;
 template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;

@@ -3,6 +3,7 @@
 
 #include <peerd/apps/replica_policy.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/records/record_store.hpp>
 
 #include <covey/call/context.hpp>
 #include <covey/task/task.hpp>
@@ -44,6 +45,18 @@ struct app_request {
     bool allow_unauthenticated = false;
 };
 
+/// The options of `peerd app scale`. One that is missing stays as it is.
+struct app_limits {
+    std::optional<std::uint32_t> min, max, concurrency, max_requests, idle_s;
+};
+
+/// Has all daemons apply the latest records. Returns the name of one that is too old for that, or an empty text.
+covey::task<std::string> refresh_daemons(record_store& records);
+
+/// Changes the current version, and keeps its replicas unless it stops being local.
+covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits);
+/// Throws unless this daemon could be a gateway of the version. Without one, it only shows that the daemon knows gateway_settings.
+covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_version> version);
 /// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
 /// Returns false if there is no such app. On a gateway it waits for the replicas to end.

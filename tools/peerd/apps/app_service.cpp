@@ -1,5 +1,6 @@
 #include <peerd/apps/app_service.hpp>
 
+#include <peerd/apps/app_addresses.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
@@ -20,26 +21,6 @@ constexpr auto silent_report_lifetime = 10min;  // its replicas may still answer
 constexpr auto first_app_reports_time = 3s;     // a new leader waits so long for daemons with replicas
 constexpr auto refusal_time = 1s;               // after a failed start
 constexpr std::chrono::milliseconds max_successor_wait = 60s;
-
-/// Returns a line "NAME IP:PORT..." for each app, with the addresses that work from this machine and its own first.
-std::string describe_addresses(const app_catalog& apps, const std::vector<covey::member>& daemons, daemon_id own) {
-    std::map<daemon_id, covey::endpoint> hosts;
-    for (const covey::member& each : daemons) hosts[daemon_id_of(each)] = each.address();
-    std::string text;
-    for (const auto& [name, entry] : apps) {
-        const app_definition* const app = entry.current ? &*entry.current : entry.next();
-        if (app == nullptr) continue;
-        std::string line;
-        for (const gateway_address& each : app->gateways) {
-            covey::endpoint address = covey::endpoint::parse(each.listen);
-            if (address.is_loopback() && hosts[each.daemon].address != hosts[own].address) continue;
-            if (address.is_unspecified()) address.address = hosts[each.daemon].address;
-            if (!address.is_unspecified()) line.insert(each.daemon == own ? 0 : line.size(), to_string(address).insert(0, 1, ' '));
-        }
-        text.append(name).append(line).append("\n");
-    }
-    return text;
-}
 
 bool has_version_for(daemon_id home, const app_entry& entry) {
     const std::vector<const app_definition*> all = entry.definitions();
@@ -63,8 +44,9 @@ void add_replica_writes(std::vector<record_write>& writes, app_controller::chang
 
 }  // namespace
 
-app_service::app_service(job_files& files, job_runner& runner, covey::scope& tasks, setup how)
+app_service::app_service(job_files& files, job_runner& runner, const secret_store& secrets, covey::scope& tasks, setup how)
     : m_records(files.records()),
+      m_secrets(secrets),
       m_setup(std::move(how)),
       m_replicas(runner, files.store(), m_relay, tasks, m_setup.changed),
       m_sender(m_records, tasks) {}
@@ -185,7 +167,7 @@ void app_service::update() {
     });
     for (auto& [name, each] : m_apps) {
         const app_entry& entry = entry_of(name);
-        each.gateway.route(entry, m_reports, now < each.refuses_until || (m_is_closing && each.local), now);
+        each.gateway.route(entry, m_reports, m_credentials, now < each.refuses_until || (m_is_closing && each.local), now);
         if (!m_is_closing) control_local(name, each, now);
     }
     const std::set<daemon_id> recipients = recipients_of(own);
@@ -209,12 +191,14 @@ app_details app_service::details(const std::string& name) const {
         }
     }
     if (found == m_apps.end() || !found->second.gateway.has_port()) {
-        const std::string cause = found != m_apps.end() ? found->second.gateway.failure() : "";
+        const std::string cause =
+            found != m_apps.end() && entry_of(name).damage.empty() ? found->second.gateway.failure() : entry_of(name).damage;
         all.status = {"down", 0, 0, "its daemon does not serve " + name + (cause.empty() ? " yet" : ": " + cause)};
         return all;
     }
     const app& served = found->second;
     all.status = {served.failure.empty() ? "idle" : "failed", 0, served.starts, served.failure};
+    if (all.status.failure.empty()) all.status.failure = entry_of(name).damage.empty() ? served.gateway.warning() : entry_of(name).damage;
     for (const replica_state state : {replica_state::unhealthy, replica_state::starting, replica_state::ready}) {
         for (const replica_status& each : all.replicas) {
             if (each.state != state) continue;
@@ -295,17 +279,54 @@ bool app_service::is_read_due(const store_status& status) const {
     return steady_ms() - *m_read_at >= (takes_part ? 1s : 10s);
 }
 
+std::vector<app_version> app_service::served_versions(const app_catalog& apps) const {
+    std::vector<app_version> versions;
+    for (const auto& [name, entry] : apps) {
+        for (const app_definition* const each : entry.definitions()) {
+            if (each->gateway_on(m_records.id()) != nullptr) versions.push_back(each->versions[0]);
+        }
+    }
+    return versions;
+}
+
+/// Returns nothing if the records cannot be read.
+covey::task<std::optional<record_map>> app_service::read_secrets(std::vector<app_version> versions) {
+    record_request request;
+    request.keys = gateway_credentials::record_keys(versions);
+    if (request.keys.empty()) co_return record_map();
+    try {
+        record_result read = co_await m_records.execute(request);
+        if (read.status == record_status::done) co_return std::move(read.records);
+    } catch (const covey::error&) {
+        // Ports continue with what was last read.
+    }
+    co_return std::nullopt;
+}
+
+covey::task<void> app_service::check_credentials(app_version version) {
+    const std::vector<app_version> versions(1, version);
+    const std::optional<record_map> sealed = co_await read_secrets(versions);
+    if (!sealed) throw std::runtime_error("cannot read the secrets; try again");
+    gateway_credentials trial;
+    const auto load = [&] { trial.refresh(versions, sealed, m_secrets); };
+    co_await covey::blocking(load);
+    if (const std::string failure = trial.failure_of(version); !failure.empty()) throw std::runtime_error(failure);
+}
+
 /// Blocks.
-void app_service::adopt(const record_map& records) {
+void app_service::adopt(app_catalog apps, const record_map& records, std::optional<record_map> sealed) {
+    gateway_credentials credentials = m_credentials;
+    credentials.refresh(served_versions(apps), std::move(sealed), m_secrets);
     std::unique_lock lock(m_mutex);
-    m_catalog = decode_catalog(records, std::move(m_catalog));
+    m_catalog = std::move(apps);
+    m_credentials = std::move(credentials);
     if (!std::exchange(m_read_at, steady_ms())) m_setup.changed.set();
     std::set<std::pair<std::string, std::uint64_t>> versions;
     for (const auto& [name, entry] : m_catalog) {
         app_named(name);
         for (const app_definition* const each : entry.definitions()) versions.emplace(name, each->version_id);
     }
-    std::string addresses = describe_addresses(m_catalog, m_records.daemons(), m_records.id());
+    std::string addresses = describe_addresses(m_catalog, records, m_records.daemons(), m_records.id());
     lock.unlock();
     m_replicas.keep_workspaces(versions);
     try {
@@ -316,11 +337,37 @@ void app_service::adopt(const record_map& records) {
     }
 }
 
-/// Lets a voter that has started without a majority serve what it last knew. Blocks.
-void app_service::adopt_own_copy() {
+/// Lets a voter that has started without a majority serve what it last knew, and renews certificates from files. Blocks.
+void app_service::continue_without_records() {
     const std::vector<daemon_id> voters = m_records.status().voters;
-    if (m_read_at || std::count(voters.begin(), voters.end(), m_records.id()) == 0) return;
-    adopt(m_records.local_copy(std::string(apps_prefix)));
+    if (!m_read_at && std::count(voters.begin(), voters.end(), m_records.id()) != 0) {
+        return adopt(decode_catalog(m_records.local_copy(std::string(apps_prefix))), m_records.local_copy(std::string(gateway_keys_prefix)),
+                     m_records.local_copy(std::string(secrets_prefix)));
+    }
+    gateway_credentials credentials = m_credentials;
+    credentials.refresh(served_versions(m_catalog), std::nullopt, m_secrets);
+    const std::lock_guard lock(m_mutex);
+    m_credentials = std::move(credentials);
+}
+
+/// The cluster's own callers reach a gateway by its IP address, which no certificate need name. They trust these keys instead.
+std::optional<record_write> app_service::publish_keys(const record_map& records) const {
+    gateway_keys keys;
+    for (const auto& [name, entry] : m_catalog) {
+        for (const app_definition* const each : entry.definitions()) {
+            const gateway_address* const own = each->gateway_on(m_records.id());
+            const auto certificate = own != nullptr ? m_credentials.rules_of(each->versions[0]).certificate : nullptr;
+            if (certificate == nullptr) continue;
+            std::vector<std::string>& pins = keys[own->listen];
+            if (std::count(pins.begin(), pins.end(), certificate->pin()) == 0) pins.push_back(certificate->pin());
+        }
+    }
+    record_write write{std::string(gateway_keys_prefix) + std::to_string(m_records.id()), 0, {}};
+    const auto stored = records.find(write.key);
+    if (!keys.empty()) write.value = encode_gateway_keys(keys);
+    if (stored == records.end()) return write.value ? std::optional(write) : std::nullopt;
+    write.expected_version = stored->second.version;
+    return write.value != stored->second.value ? std::optional(write) : std::nullopt;
 }
 
 covey::task<void> app_service::synchronize(bool is_forced) {
@@ -328,7 +375,7 @@ covey::task<void> app_service::synchronize(bool is_forced) {
     const store_status status = m_records.status();
     if (!is_forced && !is_read_due(status)) co_return;
     record_request request;
-    request.prefixes = {std::string(apps_prefix), std::string(rollouts_prefix)};
+    request.prefixes = {std::string(apps_prefix), std::string(rollouts_prefix), std::string(gateway_keys_prefix)};
     if (status.is_leader) request.prefixes.push_back(active_jobs_prefix + std::string(app_job_prefix));
     record_result read;
     try {
@@ -336,10 +383,17 @@ covey::task<void> app_service::synchronize(bool is_forced) {
     } catch (const covey::error&) {
         // Ports and replicas continue with what was last read.
     }
-    app_catalog concluded;
+    app_catalog apps, concluded;
+    std::optional<record_map> sealed;
+    std::optional<record_write> keys;
+    if (read.status == record_status::done) {
+        apps = decode_catalog(read.records, m_catalog);
+        sealed = co_await read_secrets(served_versions(apps));
+    }
     const auto decide = [&] {
-        if (read.status != record_status::done) return adopt_own_copy();
-        adopt(read.records);
+        if (read.status != record_status::done) return continue_without_records();
+        adopt(std::move(apps), read.records, std::move(sealed));
+        keys = publish_keys(read.records);
         request = {control_scheduled(read.records, status), {}, {}, status.term};
         const std::lock_guard lock(m_mutex);
         concluded = conclusions();
@@ -351,6 +405,10 @@ covey::task<void> app_service::synchronize(bool is_forced) {
         m_setup.jobs_changed.set();
     }
     for (const auto& each : concluded) co_await write_app(m_records, each.first, each.second);
+    if (!keys) co_return;
+    record_request publication;
+    publication.writes.push_back(*keys);
+    co_await m_records.execute(publication);
 }
 
 // ---- Leaving

@@ -26,7 +26,7 @@ public:
         covey::event& jobs_changed;     ///< the scheduler should plan
     };
 
-    app_service(job_files& files, job_runner& runner, covey::scope& tasks, setup how);
+    app_service(job_files& files, job_runner& runner, const secret_store& secrets, covey::scope& tasks, setup how);
 
     /// Does all that needs no leader. Call it several times a second.
     void update();
@@ -38,6 +38,8 @@ public:
     covey::task<void> add_variables(const job_spec& spec, job_order& order, launch_options& launch);
     replica_host& replicas() noexcept { return m_replicas; }
 
+    /// Throws std::runtime_error unless this daemon can read the version's token and certificate.
+    covey::task<void> check_credentials(app_version version);
     std::string reserve_port(const std::string& name, const std::string& listen);
     /// Returns what this daemon has heard, which is complete if it is a gateway of the app.
     app_details details(const std::string& name) const;
@@ -64,13 +66,17 @@ private:
     void control_local(const std::string& name, app& each, time now);
     std::set<daemon_id> recipients_of(const apps_report& own) const;
     bool is_read_due(const store_status& status) const;
-    void adopt(const record_map& records);
-    void adopt_own_copy();
+    std::vector<app_version> served_versions(const app_catalog& apps) const;
+    covey::task<std::optional<record_map>> read_secrets(std::vector<app_version> versions);
+    void adopt(app_catalog apps, const record_map& records, std::optional<record_map> sealed);
+    void continue_without_records();
+    std::optional<record_write> publish_keys(const record_map& records) const;
     std::vector<record_write> control_scheduled(const record_map& records, const store_status& status);
     app_catalog conclusions() const;
     std::set<std::string> busy_apps(bool waits_for_successors);
 
     record_store& m_records;
+    const secret_store& m_secrets;
     const setup m_setup;
     app_relay m_relay;
     replica_host m_replicas;
@@ -78,8 +84,9 @@ private:
     covey::async_mutex m_synchronizing;
     std::optional<std::string> m_addresses;  // as written; guarded by that
     mutable std::mutex m_mutex;              // guards the rest
-    app_catalog m_catalog;
-    std::optional<time> m_read_at;  // changes under both mutexes
+    app_catalog m_catalog;                   // these three change under both mutexes
+    gateway_credentials m_credentials;
+    std::optional<time> m_read_at;
     heard_reports m_reports;
     std::map<std::string, app> m_apps;
     std::uint64_t m_term = 0;  // in which this daemon leads

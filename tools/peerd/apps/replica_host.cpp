@@ -1,16 +1,13 @@
 #include <peerd/apps/replica_host.hpp>
 
+#include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/workspace.hpp>
 
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <algorithm>
-#include <cerrno>
-#include <system_error>
-
-#include <netinet/in.h>
-#include <sys/socket.h>
+#include <fstream>
 
 namespace peerd {
 
@@ -18,26 +15,23 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Checked without --health. A program that does not have it shows that it is alive by saying so.
-constexpr const char* implicit_health_path = "/v2/health/ready";
-constexpr std::chrono::milliseconds health_period = 1s;
-constexpr std::chrono::milliseconds max_check_time = 5s;
 constexpr std::chrono::milliseconds surplus_drain_timeout = 1h;
+constexpr std::chrono::milliseconds unasked_silence_timeout = 10min;
 constexpr auto failure_report_time = 10s;
 
-/// Sockets with SO_REUSEADDR share a port as long as only one of them listens.
-std::uint16_t reserve_loopback_port(descriptor& reservation) {
-    reservation = descriptor(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    sockaddr_in address{};
-    address.sin_family = AF_INET;
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    socklen_t size = sizeof address;
-    const int yes = 1;
-    if (bind(reservation.get(), reinterpret_cast<sockaddr*>(&address), size) != 0 ||
-        setsockopt(reservation.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) != 0 ||
-        getsockname(reservation.get(), reinterpret_cast<sockaddr*>(&address), &size) != 0)
-        throw std::system_error(errno, std::generic_category(), "cannot reserve a port");
-    return ntohs(address.sin_port);
+void fill_in_port(std::vector<std::string>& texts, const std::string& port) {
+    constexpr std::string_view placeholder = "{port}";
+    for (std::string& each : texts) {
+        for (std::size_t at = each.find(placeholder); at != std::string::npos; at = each.find(placeholder))
+            each.replace(at, placeholder.size(), port);
+    }
+}
+
+/// Returns true if a signal has suspended the process.
+bool is_suspended(std::int32_t pid) {
+    std::string line;
+    std::getline(std::ifstream("/proc/" + std::to_string(pid) + "/stat"), line);
+    return line.compare(std::min(line.size(), line.rfind(')')), 3, ") T") == 0;
 }
 
 /// A local replica has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
@@ -74,9 +68,12 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.settings = decode_settings(options.extras);
     spec.settings.secrets = build.secrets;
     replica_settings& own = spec.settings.replica;
-    const bool has_engine = options.route_by == "model" || options.route_by == "prompt";  // it listens while it loads its model
+    const bool has_engine = options.route_by == "model" || options.route_by == "prompt" || !spec.settings.gateway.models.empty();
     const bool need_only_listen = app.is_local() && !has_engine && !own.health_timeout_s;
     if (need_only_listen || !options.health.empty()) own.health_path = options.health == no_health_check ? "" : options.health;
+    own.is_watched = own.health_timeout_s || options.health_timeout_s != replica_options().health_timeout_s;
+    own.waits_for_loading = options.health.empty();
+    own.needs_protocol = app.versions.front().has_token() || !options.route_by.empty() || spec.settings.gateway != gateway_settings();
     own.version = app.version_id;
     own.build = build.number;
     own.rollout = rollout;
@@ -102,27 +99,23 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->ready_limit = std::chrono::seconds(own.ready_limit_s.value_or(0));
     each->health_timeout = std::chrono::seconds(own.health_timeout_s.value_or(0));
     each->drain_timeout = std::chrono::seconds(own.drain_timeout_s.value_or(default_replica_drain_s));
-    each->is_check_implicit = !own.health_path;
-    each->check.path = own.health_path.value_or(implicit_health_path);
-    each->check.timeout = std::min(max_check_time, each->health_timeout);
+    each->needs_http = spec.settings.gateway != gateway_settings();
+    each->health = replica_health(own);
     return each;
 }
 
 void replica_host::add_port(const job_spec& spec, job_order& order, launch_options& launch) {
-    constexpr std::string_view placeholder = "{port}";
     const std::lock_guard lock(m_mutex);
     replica& each = *replica_for(spec, launch.token, launch.has_main);
-    each.check.port = reserve_loopback_port(each.reservation);
-    const std::string port = std::to_string(each.check.port);
-    for (std::string& word : order.argv) {
-        for (std::size_t at = word.find(placeholder); at != std::string::npos; at = word.find(placeholder))
-            word.replace(at, placeholder.size(), port);
-    }
+    each.health.check().port = reserve_replica_port(each.reservation);
+    const std::string port = std::to_string(each.health.check().port);
+    std::vector<std::string> given = spec.environment;
+    for (std::vector<std::string>* const texts : {&order.argv, &order.environment, &given}) fill_in_port(*texts, port);
     if (each.report.is_local) {
         order.job = spec.id.substr(0, spec.id.rfind(':'));
         std::erase(order.environment, "COVEY_CLUSTER=job-" + std::to_string(each.report.token));
     }
-    launch.adjustments.emplace_back([port, is_local = each.report.is_local, given = spec.environment](program& what, std::uint32_t) {
+    launch.adjustments.emplace_back([port, is_local = each.report.is_local, given](program& what, std::uint32_t) {
         // Replicas reuse their ids, so they have no journal.
         what.environment.insert(what.environment.end(), {"COVEY_JOB_ID", "COVEY_JOB_TOKEN"});
         if (is_local) what.environment = local_environment(what.environment, given);
@@ -145,13 +138,13 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
     };
     co_await covey::blocking(open);
     launch.adjustments.emplace_back([this, each](program& what, std::uint32_t) {
-        const std::string token = value_in(what.environment, "COVEY_HTTP_TOKEN").value_or("");
+        const std::string token = value_in(what.environment, token_secret).value_or("");
         // llama.cpp and vLLM would otherwise serve anyone.
         for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
             if (!token.empty() && value_in(what.environment, name).value_or("").empty()) what.environment.push_back(name + ("=" + token));
         }
         const std::lock_guard lock(m_mutex);
-        each->check.token = token;
+        each->health.check().token = token;
     });
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
 }
@@ -169,11 +162,11 @@ void replica_host::keep_workspaces(const std::set<std::pair<std::string, std::ui
 covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
     for (const time began = steady_ms();;) {
         health_check check;
-        time pause = health_period;
+        time pause{};
         {
             const std::lock_guard lock(m_mutex);
-            check = each->check;
-            if (!each->report.was_ready) pause = std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
+            check = each->health.check();
+            pause = each->report.was_ready ? each->health.period().value_or(1s) : std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
         }
         co_await covey::schedule_after(pause);
         health_result found = co_await m_relay.probe(check);
@@ -185,16 +178,30 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
 bool replica_host::note_check(replica& each, health_result found) {
     const std::lock_guard lock(m_mutex);
     if (each.report.state >= replica_state::stopping) return false;
-    const bool lacks_route = found.status / 100 == 4 || found.status == 501;
-    // One slow answer may come from a burst, which would withdraw all replicas at once.
-    const bool is_excused = each.last_check.complaint.empty() && found.has_timed_out;
-    each.last_check = each.is_check_implicit && lacks_route ? health_result() : std::move(found);
-    if (each.last_check.complaint.empty() && !each.lacks_mesh) {
+    const replica_health::verdict verdict = each.health.judge(std::move(found));
+    if (each.needs_http && each.health.is_opaque()) {
+        m_changed.set();
+        return false;
+    }
+    if (verdict == replica_health::verdict::healthy && !each.lacks_mesh) {
         enter(each, replica_state::ready);
-    } else if (each.report.was_ready && !is_excused) {
+    } else if (each.report.was_ready && verdict == replica_health::verdict::unhealthy && each.health.period()) {
         enter(each, replica_state::unhealthy);
     }
-    return !each.report.was_ready || !each.check.path.empty();
+    return !each.report.was_ready || each.health.period();
+}
+
+/// A replica of covey::app answers with status 423 while it runs spawned calls, and starts no more while it is being asked.
+covey::task<void> replica_host::wait_for_calls(std::shared_ptr<replica> each, health_check question) {
+    bool has_calls = false;
+    do {
+        co_await covey::schedule_after(has_calls ? 250ms : 1ms);
+        const health_result found = co_await m_relay.probe(question);
+        has_calls = found.status == 423 || (has_calls && found.has_timed_out);
+        const std::lock_guard lock(m_mutex);
+        each->has_calls = has_calls = has_calls && each->report.state == replica_state::stopping;
+    } while (has_calls);
+    m_changed.set();
 }
 
 void replica_host::enter(replica& each, replica_state state) {
@@ -203,7 +210,8 @@ void replica_host::enter(replica& each, replica_state state) {
     if (before == replica_state::ready) m_relay.withdraw(each.report.address());
     each.deadline = steady_ms();
     if (state == replica_state::ready) {
-        m_relay.offer(each.report.address(), each.check.port);
+        m_relay.offer(each.report.address(), each.health.check().port, each.health.check().token,
+                      each.health.is_opaque() || !relay_reads_http());
         each.report.was_ready = true;
         each.deadline = time::max();
     } else if (state == replica_state::unhealthy) {
@@ -215,7 +223,35 @@ void replica_host::enter(replica& each, replica_state state) {
     m_changed.set();
 }
 
-void replica_host::follow(replica& each, const replica_attempt& attempt, bool is_leaving) {
+/// Returns why a replica that is starting or unhealthy must end, or an empty text.
+std::string replica_host::check_deadline(replica& each, time now) {
+    const replica_health& health = each.health;
+    const std::string complaint = health.last().complaint + (health.has_own_path() ? "" : " (--health changes this check)");
+    if (each.needs_http && health.is_opaque()) {
+        return "the program speaks TLS or another protocol than HTTP, so --tls-cert, --public, --host, --prefix and --model cannot "
+               "apply; let it speak HTTP in clear";
+    }
+    if (each.report.was_ready) {
+        // A program that works may be unable to answer: during a request, or in work that has outlasted one.
+        const bool may_be_working =
+            !health.is_asked_for() && each.report.state == replica_state::unhealthy && !is_suspended(each.report.pid);
+        if (may_be_working && m_relay.users(each.report.address()) != 0) each.deadline = now + each.health_timeout;
+        if (now < each.deadline || (may_be_working && health.last().status == 0 && now - each.deadline < unasked_silence_timeout))
+            return {};
+        return "the program failed its health checks for --health-timeout; " + complaint;
+    }
+    if (now < each.deadline) return {};
+    if (each.lacks_mesh)
+        return "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
+    if (!health.last().has_connected || health.last().complaint.empty())
+        return "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
+    if (!health.is_advisory()) return "the program did not pass its health check within --ready-limit; " + complaint;
+    enter(each, replica_state::ready);
+    return {};
+}
+
+void replica_host::follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving) {
+    replica& each = *followed;
     using outcome = attempt_report::outcome;
     replica_report& report = each.report;
     const time now = steady_ms();
@@ -226,27 +262,26 @@ void replica_host::follow(replica& each, const replica_attempt& attempt, bool is
     if (report.state < replica_state::stopping) {
         // The scheduler moves a replica that a daemon has lost or refused.
         const outcome result = attempt.report.state;
-        const std::string complaint = each.last_check.complaint + (each.is_check_implicit ? " (--health changes this check)" : "");
         if (result == outcome::exited && report.pid != 0) {
             cause = "the program ended with " + attempt.report.reason;
         } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
             cause = attempt.report.reason;
-        } else if (now >= each.deadline && report.was_ready) {
-            cause = "the program failed its health checks for --health-timeout; " + complaint;
-        } else if (now >= each.deadline && each.lacks_mesh) {
-            cause = "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
-        } else if (now >= each.deadline && each.last_check.has_connected && !each.last_check.complaint.empty()) {
-            cause = "the program did not pass its health check within --ready-limit; " + complaint;
-        } else if (now >= each.deadline) {
-            cause = "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
+        } else {
+            cause = check_deadline(each, now);
         }
         if (!cause.empty()) report.failure = with_last_errors(cause, attempt.last_errors);
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }
     if (attempt.is_over) return enter(each, replica_state::ended);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
-    const time limit = attempt.stopped_by == stopped_by_scaling ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
-    if (cause.empty() && m_relay.users(report.address()) != 0) {
+    const bool is_surplus = attempt.stopped_by == stopped_by_scaling;
+    if (is_surplus && !each.has_calls && !each.health.is_opaque()) {
+        each.has_calls = true;
+        const health_check& usual = each.health.check();
+        m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + std::string(app_of_replica(report.id)) + "/drain", usual.token}));
+    }
+    const time limit = is_surplus ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
+    if (cause.empty() && (m_relay.users(report.address()) != 0 || (is_surplus && each.has_calls.value_or(false)))) {
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
@@ -258,7 +293,7 @@ std::vector<replica_report> replica_host::update(bool is_leaving) {
     const std::lock_guard lock(m_mutex);
     for (const replica_attempt& attempt : m_runner.poll_replicas()) {
         const job_assignment& job = *attempt.assignment;
-        follow(*replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving);
+        follow(replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving);
     }
     std::erase_if(m_replicas, [](const auto& each) {
         return each.second->report.state == replica_state::ended && steady_ms() >= each.second->deadline;

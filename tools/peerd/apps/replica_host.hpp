@@ -3,6 +3,7 @@
 
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_reports.hpp>
+#include <peerd/apps/replica_health.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/jobs/job_runner.hpp>
 
@@ -40,20 +41,22 @@ private:
     using time = std::chrono::milliseconds;
     struct replica {
         replica_report report;
-        descriptor reservation;  // keeps the port from being given to anybody else
-        health_check check;
-        bool is_check_implicit = false;
-        health_result last_check;
+        descriptor reservation;  // of its port
+        replica_health health;
         time ready_limit{};
         time health_timeout{};
         time drain_timeout{};
-        time deadline = time::max();  // of its state; while stopping, when that began
-        bool lacks_mesh = false;      // its workers have nothing to join yet
+        time deadline = time::max();    // of its state; while stopping, when that began
+        bool lacks_mesh = false;        // its workers have nothing to join yet
+        bool needs_http = false;        // its app has gateway_settings
+        std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked
         bool is_ending = false;
     };
 
     std::shared_ptr<replica> replica_for(const job_spec& spec, std::uint64_t token, bool has_main);
-    void follow(replica& each, const replica_attempt& attempt, bool is_leaving);
+    std::string check_deadline(replica& each, time now);
+    covey::task<void> wait_for_calls(std::shared_ptr<replica> each, health_check question);
+    void follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving);
     void enter(replica& each, replica_state state);
     covey::task<void> keep_checking(std::shared_ptr<replica> each);
     bool note_check(replica& each, health_result found);

@@ -1,6 +1,7 @@
 #include <peerd/apps/secrets.hpp>
 
-#include <peerd/apps/stored_formats.hpp>
+#include <peerd/apps/app_host.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/records/record_changes.hpp>
 
@@ -13,12 +14,17 @@ namespace peerd {
 
 namespace {
 
-constexpr std::string_view secrets_prefix = "secret/";
 constexpr std::size_t max_secrets = 1024;
 
 std::string secret_key_of(const std::string& name) {
     check_secret_name(name);
     return std::string(secrets_prefix) + name;
+}
+
+std::vector<std::string> all_secrets(const app_version& version) {
+    std::vector<std::string> names = gateway_secrets(version);
+    names.insert(names.end(), version.build.secrets.begin(), version.build.secrets.end());
+    return names;
 }
 
 }  // namespace
@@ -46,13 +52,21 @@ covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options&
         [variables](program& what, std::uint32_t) { what.environment.insert(what.environment.end(), variables.begin(), variables.end()); });
 }
 
+std::string secret_store::open(const std::string& name, const record_map& sealed) const {
+    const auto found = sealed.find(secret_key_of(name));
+    if (found == sealed.end() || found->second.version == 0)
+        throw std::runtime_error("there is no secret " + name + "; add it with peerd secret set");
+    return open_secret(keys(), name, found->second.value);
+}
+
 covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::string> names) const {
     std::vector<std::string> variables;
     for (const std::string& name : names) {
         const std::string key = secret_key_of(name);
         const record stored = co_await m_records.get(key);
-        if (stored.version == 0) throw std::runtime_error("there is no secret " + name + "; add it with peerd secret set");
-        variables.push_back(name + "=" + open_secret(keys(), name, stored.value));
+        std::string value = open(name, {{key, stored}});
+        if (name == token_secret && value.find('\n') != value.npos && !tokens_in(value).empty()) value = tokens_in(value).front();
+        variables.push_back(name + ("=" + value));
     }
     co_return variables;
 }
@@ -72,7 +86,8 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
         throw std::runtime_error("there are 1024 secrets already; remove some");
     record_changes changes;
     changes[secret_key_of(name)] = seal_secret(state_service<secret_store>().keys().front(), name, value);
-    co_await overwrite_records(state_service<record_store>(), changes);
+    const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
+    if (has_existed) co_await refresh_daemons(state_service<record_store>());  // gateways use the new value when this returns
 }
 
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name) {
@@ -85,7 +100,7 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
         try {
             const std::string& value = each.second.value;
             const std::vector<std::string> names = each.first.starts_with(apps_prefix)
-                                                       ? decode_app_definition(value).versions.front().build.secrets
+                                                       ? all_secrets(decode_app_definition(value).versions.front())
                                                        : decode_job(decode_schedule(value).job).spec.settings.secrets;
             if (std::find(names.begin(), names.end(), name) != names.end()) users.emplace_back(each.first).at(each.first.find('/')) = ' ';
         } catch (const std::exception&) {

@@ -18,7 +18,9 @@ public:
     const std::vector<covey::net::cluster_key>& keys() const;
     /// Returns an absolute path, or an empty text.
     const std::string& key_file() const noexcept { return m_key_file; }
-    /// Returns "NAME=value" for each name.
+    /// Returns the value of a secret among these records.
+    std::string open(const std::string& name, const record_map& sealed) const;
+    /// Returns "NAME=value" for each name. That of token_secret is its first token.
     covey::task<std::vector<std::string>> reveal(std::vector<std::string> names) const;
     /// A launch step that gives a job its secrets.
     covey::task<void> add_to_job(const job_spec& spec, launch_options& launch) const;

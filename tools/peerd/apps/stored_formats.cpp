@@ -29,6 +29,9 @@ PEERD_JSON_FIELDS(app_rollout, id, failure)
 namespace {
 
 constexpr std::string_view second_app_format = "covey-app 2\n";
+constexpr std::string_view third_app_format = "covey-app 3\n";
+constexpr const char* first_id_extra = "app/first-id";    // of a version that was scaled, without its daemon
+constexpr const char* scheduled_extra = "app/scheduled";  // it stays so, because becoming local would replace its replicas
 constexpr int secret_nonce_bytes = 12;
 constexpr int secret_tag_bytes = 16;
 
@@ -101,6 +104,16 @@ std::string open_secret(const std::vector<covey::net::cluster_key>& keys, const 
     throw std::runtime_error("cannot decrypt the secret " + name + ": it is damaged, or was set with another peerd up --secrets-key");
 }
 
+std::vector<std::string> tokens_in(std::string_view value) {
+    constexpr std::string_view white_space = " \t\r\n";
+    std::vector<std::string> tokens;
+    for (std::size_t at = 0; (at = value.find_first_not_of(white_space, at)) != value.npos; at += tokens.back().size()) {
+        const std::string_view line = value.substr(at, value.find_first_of("\r\n", at) - at);
+        tokens.emplace_back(line.substr(0, line.find_last_not_of(white_space) + 1));
+    }
+    return tokens;
+}
+
 std::string encode_schedule(const schedule_record& schedule) {
     const nlohmann::json head = {{"rule", schedule.rule}, {"progress", schedule.progress}};
     return format_line("schedule") + head.dump() + "\n" + schedule.job;
@@ -120,17 +133,29 @@ schedule_record decode_schedule(std::string_view value) {
     }
 }
 
-bool app_version::has_token() const { return std::count(build.secrets.begin(), build.secrets.end(), "COVEY_HTTP_TOKEN") != 0; }
+bool app_version::has_token() const { return std::count(build.secrets.begin(), build.secrets.end(), token_secret) != 0; }
 
 bool app_definition::is_local() const {
     const replica_options& options = versions.front().options;
     return gateways.size() == 1 && options.max == 1 && options.peers == 1 && options.cpus == 0 && options.gpus == 0 &&
-           options.memory_mib == 0 && options.resources.empty() && options.where.empty();
+           options.memory_mib == 0 && options.resources.empty() && options.where.empty() && !options.extras.contains(scheduled_extra);
 }
 
 bool app_definition::has_first_format() const {
     const auto has_defaults = [](const app_version& each) { return each.options == replica_options(); };
     return gateways.size() == 1 && std::all_of(versions.begin(), versions.end(), has_defaults);
+}
+
+bool app_definition::has_third_format() const {
+    const auto is_new = [](const auto& extra) { return extra.first.starts_with("gateway/") || extra.first == first_id_extra; };
+    return std::any_of(versions.begin(), versions.end(), [&](const app_version& each) {
+        return std::any_of(each.options.extras.begin(), each.options.extras.end(), is_new);
+    });
+}
+
+void app_definition::keep_version_id() {
+    versions.at(0).options.extras[first_id_extra] = std::to_string(version_id ^ (is_local() ? gateways[0].daemon : 0));
+    if (!is_local()) versions[0].options.extras[scheduled_extra] = "1";
 }
 
 const gateway_address* app_definition::gateway_on(daemon_id daemon) const {
@@ -161,7 +186,7 @@ void check_health_path(const std::string& path) {
     const bool is_path =
         path.starts_with('/') && path.size() <= 1000 && std::all_of(path.begin(), path.end(), [](char c) { return c > ' ' && c <= '~'; });
     if (!is_path && !path.empty() && path != no_health_check)
-        throw std::runtime_error("a health check is `none` or a path such as /healthz, in ASCII without spaces");
+        throw std::runtime_error("a health check is `none`, `grpc` or a path such as /healthz, in ASCII without spaces");
 }
 
 app_record record_of(const app_definition& app) {
@@ -180,21 +205,24 @@ app_definition definition_of(const app_record& app) {
 std::string encode_app_definition(const app_definition& app) {
     try {
         if (app.has_first_format()) return format_line("app") + nlohmann::json(record_of(app)).dump();
-        return std::string(second_app_format) + nlohmann::json(app).dump();
+        return std::string(app.has_third_format() ? third_app_format : second_app_format) + nlohmann::json(app).dump();
     } catch (const nlohmann::json::exception&) {
         throw std::runtime_error("an app's arguments and environment must be UTF-8");
     }
 }
 
 app_definition decode_app_definition(std::string_view value) {
-    const bool is_second = value.starts_with(second_app_format);
-    const std::string_view body = is_second ? value.substr(second_app_format.size()) : after_format_line(value, "app");
+    const bool is_later = value.starts_with(second_app_format) || value.starts_with(third_app_format);
+    const std::string_view body = is_later ? value.substr(second_app_format.size()) : after_format_line(value, "app");
     try {
         const nlohmann::json json = nlohmann::json::parse(body);
-        app_definition app = is_second ? json.get<app_definition>() : definition_of(json.get<app_record>());
+        app_definition app = is_later ? json.get<app_definition>() : definition_of(json.get<app_record>());
         check_app(app);
         // Running replicas carry this number, so a change to it replaces them.
-        app.version_id = covey::fnv1a(nlohmann::json(app.versions[0]).dump()) ^ (app.is_local() ? app.gateways[0].daemon : 0);
+        const std::map<std::string, std::string>& extras = app.versions[0].options.extras;
+        const auto first_id = extras.find(first_id_extra);
+        app.version_id = first_id != extras.end() ? std::stoull(first_id->second) : covey::fnv1a(nlohmann::json(app.versions[0]).dump());
+        if (app.is_local()) app.version_id ^= app.gateways[0].daemon;
         return app;
     } catch (const std::exception&) {
         reject_damaged("app");
@@ -218,6 +246,17 @@ app_rollout decode_rollout(std::string_view value) {
     if (end == std::string_view::npos || rollout.id == 0) reject_damaged("rollout");
     rollout.app = decode_app_definition(body.substr(end + 1));
     return rollout;
+}
+
+std::string encode_gateway_keys(const gateway_keys& keys) { return format_line("gateway-keys") + nlohmann::json(keys).dump(); }
+
+gateway_keys decode_gateway_keys(std::string_view value) {
+    const std::string_view body = after_format_line(value, "gateway-keys");
+    try {
+        return nlohmann::json::parse(body).get<gateway_keys>();
+    } catch (const std::exception&) {
+        reject_damaged("gateway-keys");
+    }
 }
 
 }  // namespace peerd

@@ -16,6 +16,8 @@ namespace peerd {
 inline constexpr std::string_view apps_prefix = "app/";
 inline constexpr std::string_view rollouts_prefix = "rollout/";
 inline constexpr std::string_view schedules_prefix = "schedule/";
+inline constexpr std::string_view secrets_prefix = "secret/";
+inline constexpr std::string_view gateway_keys_prefix = "gateway-keys/";
 
 // Decoding throws std::runtime_error for damage and for a newer version.
 
@@ -25,6 +27,13 @@ void check_secret_name(const std::string& name);
 /// Encrypts with AES-256-GCM. The result opens only under the same name.
 std::string seal_secret(const covey::net::cluster_key& key, const std::string& name, std::string_view value);
 std::string open_secret(const std::vector<covey::net::cluster_key>& keys, const std::string& name, std::string_view sealed);
+
+/// The secret with the tokens of apps.
+inline constexpr const char* token_secret = "COVEY_HTTP_TOKEN";
+/// Returns the tokens in its value, one for each line. Gateways accept all, and programs get the first.
+std::vector<std::string> tokens_in(std::string_view value);
+/// Begins a gateway_settings::tls_cert or tls_key that is not a file.
+inline constexpr std::string_view secret_source = "secret:";
 
 struct schedule_record {
     schedule_rule rule;
@@ -81,7 +90,7 @@ struct app_version {
     app_build build;
     replica_options options;
 
-    /// Returns true if it names the secret with which covey::http authenticates clients.
+    /// Returns true if it names token_secret.
     bool has_token() const;
 };
 
@@ -101,6 +110,10 @@ struct app_definition {
     bool is_local() const;
     /// Returns true if an app_record says it all. It is then stored as one, which earlier versions can read.
     bool has_first_format() const;
+    /// Returns true if earlier versions would serve it wrongly: it has gateway_settings, or was scaled.
+    bool has_third_format() const;
+    /// Call it before changing the first version's limits, so that its replicas continue. It needs a `version_id`.
+    void keep_version_id();
     /// Returns null if that daemon is none.
     const gateway_address* gateway_on(daemon_id daemon) const;
 };
@@ -121,5 +134,10 @@ struct app_rollout {
 };
 std::string encode_rollout(const app_rollout& rollout);
 app_rollout decode_rollout(std::string_view value);
+
+/// The tls_certificate::pin of each certificate that a gateway may show, by "HOST:PORT". Its record is named by its decimal id.
+using gateway_keys = std::map<std::string, std::vector<std::string>>;
+std::string encode_gateway_keys(const gateway_keys& keys);
+gateway_keys decode_gateway_keys(std::string_view value);
 
 }  // namespace peerd

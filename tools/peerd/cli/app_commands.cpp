@@ -1,8 +1,8 @@
 // `peerd deploy` and `peerd app`.
-#include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_logs.hpp>
-#include <peerd/apps/secrets.hpp>
-#include <peerd/cli/command_line.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/cli/app_directory.hpp>
+#include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/process.hpp>
@@ -28,60 +28,27 @@ struct app_options {
     app_build build;
     replica_options replicas;
     std::uint32_t drain_timeout_s = default_replica_drain_s;
+    std::uint32_t stop_grace_s = static_cast<std::uint32_t>(grace.count());
     bool allow_unauthenticated = false;
 };
 
-/// Calls `older` if the daemon lacks the remote function that `newer` calls.
-template <class Newer, class Older>
-auto with_fallback(Newer newer, Older older) {
-    try {
-        return newer();
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-    }
-    return older();
+std::string url_of(const app_definition& app, const gateway_address& gateway) {
+    const access_rules rules = declared_rules(app.versions.at(0));
+    return (rules.needs_tls ? "https://" : "http://") + gateway.listen + rules.prefix;
 }
 
-/// A view of the mesh's apps, and of the daemons that serve them.
-struct app_directory {
-    explicit app_directory(const mesh_options& mesh)
-        : looking(mesh, "peerd-app"), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
-        with_fallback([&] { apps = looking.call(covey::on(first), list_app_definitions); },
-                      [&] {
-                          for (const auto& each : looking.call(covey::on(first), list_apps)) apps[each.first] = definition_of(each.second);
-                      });
-    }
-
-    const app_definition& app(const std::string& name) const {
-        const auto found = apps.find(name);
-        if (found == apps.end()) throw std::runtime_error("there is no app " + name + "; `peerd app list` lists the apps");
-        return found->second;
-    }
-    /// Prefers the daemon that has already answered.
-    std::optional<covey::peer_id> find_gateway(const std::vector<gateway_address>& gateways) {
-        std::multimap<std::pair<bool, bool>, covey::peer_id> ranked;
-        for (const covey::member& m : daemons) {
-            if (std::any_of(gateways.begin(), gateways.end(), [&m](const auto& each) { return each.daemon == daemon_id_of(m); }))
-                ranked.emplace(std::pair(m.id() != first, m.state() != covey::member_state::alive), m.id());
-        }
-        if (ranked.empty()) return std::nullopt;
-        looking.wait_for(ranked.begin()->second);
-        return ranked.begin()->second;
-    }
-    covey::peer_id require_gateway(const std::vector<gateway_address>& gateways) {
-        if (const auto daemon = find_gateway(gateways)) return *daemon;
-        throw std::runtime_error("the app's machine, " + gateways.at(0).machine + ", is down; start it, or use peerd app remove");
-    }
-
-    observer looking;
-    covey::peer_id first;
-    std::vector<covey::member> daemons;
-    std::map<std::string, app_definition> apps;
-};
+/// Returns the host names and models whose requests it gets, after a space.
+std::string selectors_of(const app_definition& app) {
+    const access_rules rules = declared_rules(app.versions.at(0));
+    std::string text;
+    for (const std::string& each : rules.hosts) text.append(text.empty() ? " for " : ", ").append(each);
+    for (const std::string& each : rules.models) text.append(text.empty() ? " for" : ",").append(" model ").append(each);
+    return text;
+}
 
 nlohmann::json app_json(const std::string& name, const app_definition& app) {
     nlohmann::json gateways = nlohmann::json::array();
-    for (const gateway_address& each : app.gateways) gateways.push_back({{"machine", each.machine}, {"url", "http://" + each.listen}});
+    for (const gateway_address& each : app.gateways) gateways.push_back({{"machine", each.machine}, {"url", url_of(app, each)}});
     const app_version& current = app.versions.at(0);
     nlohmann::json all = gateways.at(0);
     all.update({{"name", name},
@@ -89,6 +56,8 @@ nlohmann::json app_json(const std::string& name, const app_definition& app) {
                 {"build", current.build.number},
                 {"previous_build", app.versions.size() > 1 ? nlohmann::json(app.versions[1].build.number) : nlohmann::json()},
                 {"program", current.build.argv.at(0)},
+                {"hosts", declared_rules(current).hosts},
+                {"models", declared_rules(current).models},
                 {"min", current.options.min},
                 {"max", current.options.max}});
     return all;
@@ -106,12 +75,15 @@ int report_deployment(const app_options& options, const app_definition& app) {
     if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
         std::fputs("peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN, and this one does not; it may serve anyone\n",
                    stderr);
+    if (app.versions.size() > 1 && declared_rules(app.versions[1]).needs_tls && !declared_rules(app.versions[0]).needs_tls)
+        std::fputs("peerd: warning: the previous build had --tls-cert, and this one does not; its requests are not encrypted\n", stderr);
     if (options.job.mesh.json) {
         print_json(app_json(options.name, app));
         return worked;
     }
-    const std::string start = "app " + options.name + " serves build " + std::to_string(app.versions.at(0).build.number) + " at http://";
-    for (const gateway_address& each : app.gateways) std::puts(printable(start + each.listen + " on " + each.machine).c_str());
+    const std::string start = "app " + options.name + " serves build " + std::to_string(app.versions.at(0).build.number) + " at ";
+    for (const gateway_address& each : app.gateways)
+        std::puts(printable(start + url_of(app, each) + " on " + each.machine + selectors_of(app)).c_str());
     return worked;
 }
 
@@ -152,7 +124,20 @@ int roll_and_report(app_directory& mesh, covey::peer_id daemon, const app_option
         return definition_of(
             mesh.looking.call(there, deploy_app, request.name, listen, request.version->build, request.allow_unauthenticated));
     };
-    return report_deployment(options, with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older));
+    // An earlier version would store these options and ignore them.
+    if (options.job.spec.settings.gateway != gateway_settings()) {
+        with_fallback([&] { mesh.looking.call(there, check_app_gateway, std::optional<app_version>()); },
+                      [] { throw std::runtime_error("these options need a newer peerd on all daemons"); });
+    }
+    app_definition& app = mesh.apps[options.name];
+    show_deployment(mesh, daemon, options.name,
+                    [&] { app = with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older); });
+    if (app.versions.at(0).has_token() || !app.versions[0].options.route_by.empty()) {
+        const app_status status = details_of_app(mesh, options.name, {}).status;
+        if (status.state == "running" && !status.failure.empty())
+            std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
+    }
+    return report_deployment(options, app);
 }
 
 int run_deploy(const app_options& options, const CLI::App& command) {
@@ -167,6 +152,10 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     }
     if (replicas.health == no_health_check && command.count("--health-timeout") != 0) {
         std::fputs("peerd: --health-timeout has no effect with --health none; leave out one of them\n", stderr);
+        return misused;
+    }
+    if (!options.job.spec.settings.gateway.public_paths.empty() && !app_version{options.build, {}}.has_token()) {
+        std::fputs("peerd: --public has no effect without --secret COVEY_HTTP_TOKEN, because all paths are public then\n", stderr);
         return misused;
     }
     app_directory mesh(options.job.mesh);
@@ -190,6 +179,8 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     replicas.where = spec.where;
     if (command.count("--drain-timeout") != 0) spec.settings.replica.drain_timeout_s = options.drain_timeout_s;
     if (command.count("--health-timeout") != 0) spec.settings.replica.health_timeout_s = replicas.health_timeout_s;
+    if (command.count("--stop-grace") != 0) spec.settings.stop_grace_s = options.stop_grace_s;
+    spec.settings.gateway = options.job.spec.settings.gateway;
     replicas.extras = encode_settings(spec.settings);
     request.version = app_version{std::move(build), std::move(replicas)};
     return roll_and_report(mesh, daemon, options, request);
@@ -198,6 +189,36 @@ int run_deploy(const app_options& options, const CLI::App& command) {
 int run_app_rollback(const app_options& options) {
     app_directory mesh(options.job.mesh);
     return roll_and_report(mesh, mesh.require_gateway(mesh.app(options.name).gateways), options, {options.name, {}, {}, {}});
+}
+
+int run_app_scale(const app_options& options, const CLI::App& command) {
+    const auto given = [&command](const char* name, std::uint32_t value) {
+        return command.count(name) != 0 ? std::optional(value) : std::nullopt;
+    };
+    const replica_options& wanted = options.replicas;
+    const app_limits limits{given("--min", wanted.min), given("--max", wanted.max), given("--concurrency", wanted.concurrency),
+                            given("--max-requests", wanted.max_requests), given("--idle", options.build.idle_s)};
+    if (!limits.min && !limits.max && !limits.concurrency && !limits.max_requests && !limits.idle_s) {
+        std::fputs("peerd: give --min, --max, --concurrency, --max-requests or --idle\n", stderr);
+        return misused;
+    }
+    app_directory mesh(options.job.mesh);
+    const covey::peer_id daemon = mesh.require_gateway(mesh.app(options.name).gateways);
+    app_definition app;
+    with_fallback(
+        [&] {
+            show_deployment(mesh, daemon, options.name,
+                            [&] { app = mesh.looking.call(covey::on(daemon), scale_app, options.name, limits); });
+        },
+        [] { throw std::runtime_error("this command needs a newer peerd on all daemons"); });
+    const auto& [build, now] = app.versions.at(0);
+    if (options.job.mesh.json) {
+        print_json(app_json(options.name, app));
+    } else {
+        std::printf("app %s has %u to %u replicas of build %s\n", options.name.c_str(), now.min, now.max,
+                    std::to_string(build.number).c_str());
+    }
+    return worked;
 }
 
 /// An app whose first deployment is in progress is not listed yet.
@@ -226,25 +247,6 @@ int run_app_logs(const app_options& options) {
     }
     std::fwrite(text.data(), 1, text.size(), stdout);
     return worked;
-}
-
-app_details details_of_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {
-    app_details details;
-    try {
-        const covey::call_options there = covey::on(mesh.require_gateway(mesh.app(name).gateways), {.deadline = std::chrono::seconds(10)});
-        with_fallback([&] { details = mesh.looking.call(there, tell_app_details, name); },
-                      [&] { details.status = mesh.looking.call(there, tell_app_status, name); });
-    } catch (const std::exception& e) {
-        details.status = {"down", 0, 0, words_of(e)};
-    }
-    for (const job_record& job : jobs) {
-        const auto is_it = [&job](const replica_status& each) { return each.id == job.spec.id; };
-        if (job.phase != job_phase::queued || !is_replica_id(job.spec.id) || app_of_replica(job.spec.id) != name) continue;
-        if (std::any_of(details.replicas.begin(), details.replicas.end(), is_it)) continue;
-        details.replicas.push_back({job.spec.id, {}, 0, replica_state::queued, 0, job.reason});
-        if (details.status.state == "idle") details.status.state = "starting";
-    }
-    return details;
 }
 
 int run_app_list(const mesh_options& options) {
@@ -277,9 +279,9 @@ int run_app_list(const mesh_options& options) {
             summary.append(summary.empty() ? "" : ", ").append(std::to_string(count)).append(" ").append(state_name(state));
         for (const gateway_address& each : app.gateways) machines.append(machines.empty() ? "" : ",").append(each.machine);
         const app_build& build = app.versions[0].build;
-        all.rows.push_back({name, status.state, printable(machines), "http://" + app.gateways[0].listen, std::to_string(build.number),
-                            printable(build.argv[0]), summary.empty() ? "-" : summary});
-        if (!options.json && (status.state == "down" || status.state == "failed"))
+        all.rows.push_back({name, status.state, printable(machines), printable(url_of(app, app.gateways[0]) + selectors_of(app)),
+                            std::to_string(build.number), printable(build.argv[0]), summary.empty() ? "-" : summary});
+        if (!options.json && !status.failure.empty())
             std::fprintf(stderr, "peerd: app %s: %s\n", name.c_str(), printable(status.failure).c_str());
     }
     all.print(options.json);
@@ -300,20 +302,28 @@ std::string normalize_gateway(const std::string& text) {
     return sign == std::string::npos ? text : text.substr(0, sign + 1) + normalize_listen(text.substr(sign + 1));
 }
 
+/// "grpc" and "grpc:SERVICE" are stored as paths.
+std::string normalize_health(const std::string& text) {
+    if (text == "grpc") return std::string(grpc_health_path);
+    return text.starts_with("grpc:") ? std::string(grpc_health_path) + "?" + text.substr(5) : text;
+}
+
+CLI::Option* add_count(CLI::App& command, const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
+    return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N");
+}
+
 void add_replica_options(CLI::App& command, app_options& options) {
     replica_options& replicas = options.replicas;
-    const auto add_count = [&command](const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
-        return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N");
-    };
-    add_count("--min", replicas.min, "Replicas that always run (default 0)", 0, max_replicas);
-    add_count("--max", replicas.max, "Most replicas (default: --min, or 1)", 1, max_replicas);
-    add_count("--concurrency", replicas.concurrency, "Simultaneous requests per replica to scale for (default: --max-requests, or 8)", 1,
+    add_count(command, "--min", replicas.min, "Replicas that always run (default 0)", 0, max_replicas);
+    add_count(command, "--max", replicas.max, "Most replicas (default: --min, or 1)", 1, max_replicas);
+    add_count(command, "--concurrency", replicas.concurrency,
+              "Simultaneous requests per replica to scale for (default: --max-requests, or 8)", 1, 1000000);
+    add_count(command, "--max-requests", replicas.max_requests, "Most requests that one gateway gives a replica at a time; others wait", 1,
               1000000);
-    add_count("--max-requests", replicas.max_requests, "Most requests that one gateway gives a replica at a time; others wait", 1, 1000000);
-    add_count("-n,--peers", replicas.peers, "Processes of each replica of a covey program", 1, 1024);
-    add_count("--cpus", replicas.cpus, "CPUs to reserve for each process", 0, 1024);
-    add_count("--gpus", replicas.gpus, "GPUs for each process", 0, 1024);
-    add_count("--memory-mib", replicas.memory_mib, "Memory to reserve for each process", 0, 1U << 30)->transform(as_mib());
+    add_count(command, "-n,--peers", replicas.peers, "Processes of each replica of a covey program", 1, 1024);
+    add_count(command, "--cpus", replicas.cpus, "CPUs to reserve for each process", 0, 1024);
+    add_count(command, "--gpus", replicas.gpus, "GPUs for each process", 0, 1024);
+    add_count(command, "--memory-mib", replicas.memory_mib, "Memory to reserve for each process", 0, 1U << 30)->transform(as_mib());
     add_value(command, "--resource", "NAME=COUNT", options.job.resources, "Custom resource for each process; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
@@ -321,12 +331,14 @@ void add_replica_options(CLI::App& command, app_options& options) {
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
     add_value(command, "--health", "PATH", replicas.health,
-              "Path at which a healthy replica answers GET with 2xx or 3xx; none: listening is enough")
+              "Path at which a healthy replica answers GET with 2xx or 3xx; grpc[:SERVICE]: gRPC's check; none: listening is enough")
+        ->transform(normalize_health)
         ->check(check_by(check_health_path));
     add_seconds(command, "--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced",
                 {1U, 86400U});
     add_seconds(command, "--drain-timeout", options.drain_timeout_s, "Seconds for the requests of a replica that is replaced",
                 {1U, 86400U});
+    add_seconds(command, "--stop-grace", options.stop_grace_s, "Seconds between a replica's SIGTERM and SIGKILL", {0U, 86400U});
     add_value(command, "--route-by", "KEY", replicas.route_by,
               "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path, client, model or prompt")
         ->check(check_by(check_route_key));
@@ -348,13 +360,14 @@ void add_deploy_command(command_line& line) {
         ->delimiter(',')
         ->allow_extra_args(false)
         ->transform(normalize_gateway);
+    add_gateway_options(command, options.job.spec.settings.gateway);
     add_replica_options(command, options);
     add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
                 {0, 31'536'000});
     add_seconds(command, "--ready-limit", options.build.ready_limit_s, "Seconds to wait for a replica to become healthy", {1, 3600});
     command.add_flag("--allow-unauthenticated", options.allow_unauthenticated, "Listen beyond loopback without --secret COVEY_HTTP_TOKEN");
     add_value(command, "--env", "NAME=VALUE", options.job.environment,
-              "Environment variable; NAME alone copies the local value; may be repeated")
+              "Environment variable, in which {port} is replaced; NAME alone copies the local value; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);
@@ -362,6 +375,21 @@ void add_deploy_command(command_line& line) {
     add_volume_options(command, options.job.spec.settings);
     options.job.keeps_volume_versions = true;
     add_bundle_options(command, options.job.bundle);
+    add_mesh_options(command, options.job.mesh, "a JSON object");
+}
+
+void add_scale_command(command_line& line, CLI::App& group) {
+    const auto run = [&group](const app_options& options) { return run_app_scale(options, *group.get_subcommand("scale")); };
+    auto [command, options] = line.add<app_options>(group, "scale", "Change an app's limits without a new build", run);
+    command.add_option("name", options.name, "Name of the app")->required()->check(check_by(check_record_name));
+    add_count(command, "--min", options.replicas.min, "Replicas that always run", 0, max_replicas);
+    add_count(command, "--max", options.replicas.max, "Most replicas", 1, max_replicas);
+    add_count(command, "--concurrency", options.replicas.concurrency, "Simultaneous requests per replica to scale for", 1, 1000000);
+    add_count(command, "--max-requests", options.replicas.max_requests, "Most requests that one gateway gives a replica; 0: no limit", 0,
+              1000000);
+    add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
+                {0, 31'536'000})
+        ->default_str("");
     add_mesh_options(command, options.job.mesh, "a JSON object");
 }
 
@@ -373,6 +401,7 @@ void add_apps(command_line& line) {
     group.require_subcommand(1);
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the apps", run_app_list);
     add_mesh_options(list, listed, "a JSON array");
+    add_scale_command(line, group);
     for (const auto& [command, options] : {line.add<app_options>(group, "logs", "Print an app's latest output", run_app_logs),
                                            line.add<app_options>(group, "rollback", "Roll an app to its previous build", run_app_rollback),
                                            line.add<app_options>(group, "remove", "Stop an app and free its port", run_app_remove)}) {

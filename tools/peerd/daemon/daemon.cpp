@@ -160,7 +160,7 @@ public:
         std::error_code full_disk;  // which the daemon reports itself
         std::filesystem::create_directory(addresses_file.parent_path(), full_disk);
         m_apps.emplace(
-            m_files, runner, tasks,
+            m_files, runner, m_secrets, tasks,
             app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
                                addresses_file, m_apps_changed, m_app_records_changed, m_leader.has_news()});
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);

@@ -92,7 +92,9 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
         if (what.kind == happening::what::error_output) each.last_errors += what.text;
         each.last_errors.erase(0, each.last_errors.size() - std::min(each.last_errors.size(), max_error_bytes));
         if (what.kind == happening::what::ended) {
-            const std::string line = each.last_line.empty() ? "the program ended with " + what.text : each.last_line;
+            std::string line = each.last_line.empty() ? "the program ended with " + what.text : each.last_line;
+            if (!each.last_line.empty() && WIFSIGNALED(what.status) && WTERMSIG(what.status) == SIGKILL)
+                line += "; it was killed because it did not end after SIGTERM (see peerd deploy --stop-grace)";
             lock.unlock();
             log.end_lines(0, now);
             log.append({now, 0, true, own_log_line(line)});

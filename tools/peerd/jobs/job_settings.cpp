@@ -33,6 +33,15 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/avoid", all.replica.avoided_daemon);
     visit("app/local", all.replica.is_local);
     visit("app/crowded", all.replica.is_crowded);
+    visit("app/watched", all.replica.is_watched);
+    visit("app/waits_for_loading", all.replica.waits_for_loading);
+    visit("app/needs_protocol", all.replica.needs_protocol);
+    visit("gateway/hosts", all.gateway.hosts);
+    visit("gateway/models", all.gateway.models);
+    visit("gateway/public", all.gateway.public_paths);
+    visit("gateway/prefix", all.gateway.prefix);
+    visit("gateway/tls-cert", all.gateway.tls_cert);
+    visit("gateway/tls-key", all.gateway.tls_key);
     visit("history/instance", all.history.instance);
     visit("history/storage", all.history.storage);
     visit("history/left-storage", all.history.left_storage);

@@ -45,8 +45,20 @@ struct replica_settings {
     setting ready_limit_s, health_timeout_s, drain_timeout_s;
     std::optional<std::string> health_path;  ///< nothing: the implicit check; empty: it need only listen
     setting avoided_daemon;                  ///< it gets that only if no other fits
+    bool is_watched = false;                 ///< the user has given --health-timeout
+    bool waits_for_loading = false;          ///< although it need only listen, it gets no requests while it answers 503 at its start
+    bool needs_protocol = false;             ///< its gateways must know whether it speaks HTTP
     bool is_local = false;
     bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
+};
+
+/// The options of `peerd deploy` with these names. They concern the app's port. No entry of a list has white space.
+struct gateway_settings {
+    std::vector<std::string> hosts, models, public_paths;
+    std::optional<std::string> prefix;
+    std::optional<std::string> tls_cert, tls_key;  ///< "secret:NAME", or any absolute path on the gateway
+
+    friend bool operator==(const gateway_settings&, const gateway_settings&) = default;
 };
 
 /// What a resumed job keeps.
@@ -87,6 +99,7 @@ struct job_settings {
     std::vector<std::string> secrets;
     setting setbacks;  ///< how often its schedule has followed a clock that was set back
     replica_settings replica;
+    gateway_settings gateway;
     job_history history;
     job_progress progress;
     job_extras unknown;  ///< of newer versions, or damaged: that must not stop the scheduler

@@ -13,7 +13,7 @@ void language_models::sample(const std::vector<const covey::metrics::snapshot*>&
     std::map<std::string, by_metric> recent;
     for (const covey::metrics::snapshot* member : members) {
         for (const covey::metrics::family& family : member->families) {
-            if (!family.name.starts_with("covey_app_")) continue;
+            if (!family.name.starts_with("covey_app_") || family.name.find("token") == std::string::npos) continue;
             for (const covey::metrics::sample& series : family.samples) {
                 if (series.labels.size() != 1) continue;
                 const std::pair key(member->process, series.labels[0].second);

@@ -81,7 +81,7 @@ bool channel::flush() {
 
 bool channel::receive() {
     constexpr std::uint32_t readable = EPOLLIN | EPOLLRDHUP | EPOLLHUP;
-    if (!m_is_reading || !m_socket.has(readable) || m_input.size() >= window) return false;
+    if (!m_is_reading || !m_socket.has(readable) || !takes_input()) return false;
     const std::span<char> buffer = scratch();
     const ssize_t result = recv(m_socket.get(), buffer.data(), buffer.size(), 0);
     if (result < 0 && errno == EAGAIN) {

@@ -5,9 +5,16 @@
 
 #include <covey/core/bytes.hpp>
 
+#include <string>
 #include <string_view>
 
 namespace peerd::relaying {
+
+/// What a replica's daemon knows about it, and tells the gateways that connect.
+struct replica_facts {
+    std::string token;       ///< the one that its program was started with
+    bool is_opaque = false;  ///< it speaks TLS, or another protocol than HTTP
+};
 
 /// Never blocks, and wakes its owner when `transfer` may make progress.
 class channel {
@@ -15,23 +22,38 @@ public:
     /// Reading pauses while this many bytes are unconsumed.
     static constexpr std::size_t window = std::size_t{64} << 10;
 
+    /// Why a replica has certainly not run the request of a channel that has failed.
+    enum class refusal : std::uint8_t {
+        none,
+        unprocessed,     ///< it has said so
+        other_protocol,  ///< it has answered, but not with HTTP/2
+        silence,         ///< it has closed the connection without answering
+    };
+
     /// Without a socket, it has failed.
     channel(activity& owner, descriptor socket) : channel(owner) { set_socket(std::move(socket)); }
     virtual ~channel() = default;
 
+    activity& owner() const noexcept { return m_socket.owner(); }
     void set_owner(activity& owner) noexcept { m_socket.set_owner(owner); }
     /// Writes the backlog and reads once. Returns true if anything has changed.
-    bool transfer();
+    virtual bool transfer();
 
     /// Returns true once a dialled connection has reached the replica.
     virtual bool is_established();
     /// Returns true if the replica at the other end wants no further request.
     virtual bool is_withdrawn() const noexcept { return false; }
 
+    /// Returns null unless it is established, and if the replica's daemon is too old to tell.
+    virtual const replica_facts* facts() const noexcept { return nullptr; }
+    virtual refusal why_refused() const noexcept { return refusal::none; }
+
+    /// Lets so many bytes arrive instead of `window`.
+    void set_window(std::size_t bytes) noexcept { m_window = bytes; }
     std::string_view input() const noexcept { return covey::as_text(m_input.view()); }
     void consume(std::size_t count) noexcept;
     /// Acknowledges the input now. A program without TCP_NODELAY would otherwise wait 40 ms between the parts of a response.
-    void acknowledge() noexcept;
+    virtual void acknowledge() noexcept;
     /// Returns true if nothing will be added to `input`.
     bool has_ended() const noexcept { return m_has_ended; }
     /// Returns true if nothing more can be sent. There may still be input.
@@ -41,7 +63,7 @@ public:
 
     /// Keeps what the socket does not take as the backlog. Callers bound that by waiting until it is gone.
     virtual void send(std::string_view bytes);
-    std::size_t backlog() const noexcept { return m_backlog.size(); }
+    virtual std::size_t backlog() const noexcept { return m_backlog.size(); }
     /// Half-closes after the backlog. It may be repeated.
     virtual void end_output();
     /// Makes the destructor reset the connection. An orderly close would look as if this side had only finished sending.
@@ -55,6 +77,7 @@ protected:
     /// Takes what the socket has delivered, which is empty at its end.
     virtual void on_received(std::string_view bytes);
     void add_input(std::string_view bytes) { m_input.append(bytes.data(), bytes.size()); }
+    bool takes_input() const noexcept { return m_input.size() < m_window; }
     /// Records an orderly end, even if a reset has overtaken it.
     void end_input() noexcept {
         m_has_ended = true;
@@ -74,6 +97,7 @@ private:
     watched_socket m_socket;
     covey::byte_buffer m_input;
     covey::byte_buffer m_backlog;
+    std::size_t m_window = window;
     bool m_is_established = false;
     bool m_is_reading = true;
     bool m_is_ending_output = false;

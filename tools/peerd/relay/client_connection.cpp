@@ -1,7 +1,5 @@
 #include <peerd/relay/client_connection.hpp>
 
-#include <peerd/relay/http_head.hpp>
-
 namespace peerd::relaying {
 
 namespace {
@@ -10,56 +8,77 @@ namespace {
 constexpr auto client_timeout = 60s;
 constexpr auto closing_timeout = 2s;
 constexpr auto detection_timeout = 500ms;
+constexpr std::size_t max_port_clients = 32768;  // connections and streams
 
 }  // namespace
 
-client_connection::client_connection(reactor& loop, router& routes, accepted_socket client)
+client_connection::client_connection(reactor& loop, shared_port& port, accepted_socket client)
+    : activity(loop), m_port(port), m_permit(std::move(client.counted)), m_origin{std::move(client.host)}, m_last_progress(loop.now()) {
+    auto socket = std::make_unique<tls_channel>(*this, std::move(client.socket));
+    m_socket = socket.get();
+    m_client = std::move(socket);
+    port.clients().insert(this);
+}
+
+client_connection::client_connection(reactor& loop, shared_port& port, client_origin origin, std::unique_ptr<channel> stream)
     : activity(loop),
-      m_router(routes),
-      m_permit(std::move(client.counted)),
-      m_host(std::move(client.host)),
-      m_client(*this, std::move(client.socket)),
-      m_last_progress(loop.now()) {
-    routes.clients().insert(this);
+      m_port(port),
+      m_origin(std::move(origin)),
+      m_client(std::move(stream)),
+      m_last_progress(loop.now()),
+      m_phase(phase::serving) {
+    m_client->set_owner(*this);
+    port.clients().insert(this);
 }
 
 client_connection::~client_connection() {
-    if (m_exchange) m_client.abort();
-    m_router.clients().erase(this);
+    if (m_exchange) m_client->abort();
+    m_port.clients().erase(this);
 }
 
 void client_connection::step() {
     repeat([this] { return advance(); });
-    if (m_client.has_failed()) return finish();
-    const bool has_backlog = m_client.backlog() != 0;
-    if (m_exchange && !m_exchange->is_answered() && !has_backlog) return;
+    if (m_client->has_failed()) return finish();
+    const bool has_backlog = m_client->backlog() != 0;
+    const bool is_awaited = (m_exchange && !m_exchange->is_answered()) || (m_http2 && m_http2->streams() != 0);
+    if (is_awaited && !has_backlog) return;
     const clock::time_point deadline = m_last_progress + (m_phase == phase::closing && !has_backlog ? closing_timeout : client_timeout);
-    loop().now() < deadline ? wake_by(deadline) : finish();
+    if (loop().now() < deadline) return wake_by(deadline);
+    if (has_backlog || m_exchange || m_phase == phase::closing) return finish();
+    m_http2 ? m_http2->close() : enter(phase::closing);
+    wake();
 }
 
 bool client_connection::advance() {
-    bool has_moved = m_client.transfer();
-    if (m_client.has_failed()) return false;
+    if (m_http2) return serve_http2();
+    bool has_moved = m_client->transfer();
+    if (m_client->has_failed()) return false;
     if (m_exchange) {
         has_moved |= continue_request();
         if (has_moved) m_last_progress = loop().now();
     } else if (m_phase == phase::closing) {
-        m_client.consume(m_client.input().size());
-        if (m_client.has_ended() && m_client.backlog() == 0) finish();
+        m_client->consume(m_client->input().size());
+        if ((m_client->has_ended() || m_socket == nullptr) && m_client->backlog() == 0) finish();
     } else {
-        has_moved |= m_phase == phase::serving ? begin_request() : detect_protocol();
+        has_moved |= m_phase != phase::serving ? detect_protocol() : m_preview ? preview_request() : begin_request();
     }
     return has_moved;
 }
 
 bool client_connection::detect_protocol() {
-    if (m_client.input().empty()) {
-        if (m_client.has_ended()) finish();
+    const std::string_view input = m_client->input();
+    if (input.empty()) {
+        if (m_client->has_ended()) finish();
         return false;
     }
+    if (const tls_server* const server = !m_origin.is_tls && is_tls_record(input) ? m_port.tls() : nullptr) {
+        m_origin.is_tls = true;
+        m_socket->start_tls(*server);
+        return true;
+    }
     if (m_phase == phase::silent) enter(phase::detecting);
-    const protocol found = relay_reads_http() ? protocol_of(m_client.input()) : protocol::other;
-    if (!m_client.has_ended()) {
+    const protocol found = relay_reads_http() ? protocol_of(input) : protocol::other;
+    if (!m_client->has_ended()) {
         if (found == protocol::likely_http) return false;
         if (found == protocol::likely_other && loop().now() < m_last_progress + detection_timeout) {
             wake_by(m_last_progress + detection_timeout);
@@ -67,29 +86,89 @@ bool client_connection::detect_protocol() {
         }
     }
     enter(phase::serving);
-    if (found != protocol::http) m_exchange = std::make_unique<exchange>(m_router, *this, m_client, m_host, nullptr, "");
+    if (found == protocol::http2 && relay_reads_http2()) {
+        start_http2();
+    } else if (found != protocol::http) {
+        admission result = m_port.admit_tunnel(m_origin);
+        if (result.app == nullptr) answer_and_close(result.response);
+        if (result.app != nullptr) m_exchange = std::make_unique<exchange>(std::move(result), *this, *m_client, m_origin, nullptr, "");
+    }
+    return true;
+}
+
+void client_connection::start_http2() {
+    m_origin.is_http2 = true;
+    m_http2 = http2_session::accept(*this, *m_client, [this](std::unique_ptr<channel> stream) {
+        if (m_port.clients().size() < max_port_clients) loop().spawn<client_connection>(m_port, m_origin, std::move(stream));
+    });
+}
+
+bool client_connection::serve_http2() {
+    if (m_port.is_closed()) m_http2->close();
+    const bool had_streams = m_http2->streams() != 0;
+    const bool has_moved = m_http2->advance();
+    if (has_moved && (had_streams || m_http2->streams() != 0)) m_last_progress = loop().now();
+    if (!m_http2->has_ended()) return has_moved;
+    m_http2.reset();
+    enter(phase::closing);
     return true;
 }
 
 bool client_connection::begin_request() {
-    const std::size_t blank = std::min(m_client.input().size(), m_client.input().find_first_not_of(crlf));
-    m_client.consume(blank);
-    const std::string_view input = m_client.input();
+    const std::size_t blank = std::min(m_client->input().size(), m_client->input().find_first_not_of(crlf));
+    m_client->consume(blank);
+    const std::string_view input = m_client->input();
     if (!input.empty()) {
         if (!m_reader) {
             m_reader = message_reader::for_request();
             m_last_progress = loop().now();
         }
-        if (const std::size_t length = m_reader->read_head(input)) {
-            m_exchange = std::make_unique<exchange>(m_router, *this, m_client, m_host, std::move(m_reader), input.substr(0, length));
-            m_client.consume(length);
+        m_head_bytes = m_reader->read_head(input);
+        if (m_head_bytes != 0) {
+            admit_request(std::nullopt);
             return true;
         }
     }
-    const message_fault* const fault = m_reader ? m_reader->fault() : nullptr;
-    if (fault != nullptr) m_client.send(error_response(fault->status, fault->reason, input.starts_with("HEAD ")));
-    if (fault == nullptr && !m_client.has_ended() && !(input.empty() && m_router.is_closed())) return blank != 0;
+    if (const message_fault* const fault = m_reader ? m_reader->fault() : nullptr) {
+        answer_and_close(error_response(fault->status, fault->reason, {.is_head = input.starts_with("HEAD ")}));
+        return true;
+    }
+    if (!m_client->has_ended() && !(input.empty() && m_port.is_closed() && m_socket != nullptr)) return blank != 0;
     enter(phase::closing);
+    return true;
+}
+
+message_head client_connection::request_facts() const {
+    message_head facts = *m_reader->head();
+    facts.is_grpc = facts.is_grpc && m_origin.is_http2;
+    return facts;
+}
+
+void client_connection::admit_request(std::optional<std::string_view> model) {
+    const std::string_view head = m_client->input().substr(0, m_head_bytes);
+    admission result = m_port.admit(head, request_facts(), m_origin, model);
+    if (result.needs_model) {
+        m_preview = std::make_unique<body_preview>(*m_client, head, head.size(), 0);
+    } else if (result.app == nullptr) {
+        answer_and_close(result.response);
+    } else {
+        m_exchange = std::make_unique<exchange>(std::move(result), *this, *m_client, m_origin, std::move(m_reader), head);
+    }
+}
+
+bool client_connection::preview_request() {
+    if (!m_preview->advance()) return false;
+    m_last_progress = loop().now();
+    switch (m_preview->status()) {
+        case body_preview::state::reading: break;
+        case body_preview::state::done: admit_request(m_preview->model()); break;
+        case body_preview::state::too_large:
+            answer_and_close(error_response(413, "the request must name its model within the first 64 MiB", request_facts()));
+            break;
+        case body_preview::state::overloaded:
+            answer_and_close(error_response(503, "the gateway holds too many large requests", request_facts()));
+            break;
+    }
     return true;
 }
 
@@ -97,22 +176,29 @@ bool client_connection::continue_request() {
     const bool has_moved = m_exchange->advance();
     const exchange::outcome result = m_exchange->result();
     if (result == exchange::outcome::undecided) return has_moved;
-    if (m_client.backlog() != 0) {
-        if (result == exchange::outcome::keep || m_client.input().empty()) return has_moved;
-        m_client.consume(m_client.input().size());  // the client may not read before it has sent everything
+    if (m_client->backlog() != 0) {
+        if (result == exchange::outcome::keep || m_client->input().empty()) return has_moved;
+        m_client->consume(m_client->input().size());  // the client may not read before it has sent everything
     } else if (result == exchange::outcome::reset) {
         finish();
     } else {
         m_exchange.reset();
-        if (result == exchange::outcome::close) enter(phase::closing);
+        m_preview.reset();
+        if (result == exchange::outcome::close || m_socket == nullptr) enter(phase::closing);
     }
     return true;
+}
+
+void client_connection::answer_and_close(std::string_view response) {
+    m_client->send(response);
+    m_preview.reset();
+    enter(phase::closing);
 }
 
 void client_connection::enter(phase next) {
     m_phase = next;
     m_last_progress = loop().now();
-    if (next == phase::closing) m_client.end_output();
+    if (next == phase::closing) m_client->end_output();
 }
 
 }  // namespace peerd::relaying

@@ -20,13 +20,10 @@ constexpr auto max_prompt_wait = 1s;
 
 static_assert(message_reader::max_head_bytes <= channel::window);
 
-/// Returns how much of the body can arrive before a replica has answered. A chunked one may be a stream, and is not awaited.
-std::size_t early_body_bytes(std::string_view head) {
-    if (!header_value(head, "expect", ",").empty()) return 0;
-    const std::string text = header_value(head, "content-length", ",");
-    std::size_t length = 0;
-    std::from_chars(text.data(), text.data() + text.size(), length);
-    return std::min(length, channel::window);
+int grpc_status_in(std::string_view text) noexcept {
+    int status = -1;
+    std::from_chars(text.data(), text.data() + text.size(), status);
+    return status;
 }
 
 bool is_post_to(std::string_view head, std::string_view end_of_path) {
@@ -37,37 +34,50 @@ bool is_post_to(std::string_view head, std::string_view end_of_path) {
 
 }  // namespace
 
-exchange::exchange(router& routes, activity& owner, channel& client, std::string_view client_host, std::unique_ptr<message_reader> request,
-                   std::string_view head)
-    : m_router(routes),
+exchange::exchange(admission admitted, activity& owner, channel& client, const client_origin& origin,
+                   std::unique_ptr<message_reader> request, std::string_view head)
+    : m_admitted(std::move(admitted)),
+      m_router(*m_admitted.app),
       m_owner(owner),
       m_client(client),
-      m_ticket(routes, owner, routes.key().of(head, client_host)),
+      m_ticket(m_router, owner, m_router.key().of(head, origin.host)),
       m_request(std::move(request)),
       m_arrival(now()),
-      m_deadline(now() + routes.options().wait_timeout) {
+      m_deadline(now() + m_router.options().wait_timeout) {
+    const route_key& key = m_router.key();
     if (m_request) {
         m_facts = *m_request->head();
-        m_replay = forwarded_head(head, m_facts, client_host);
+        m_facts.is_grpc = m_facts.is_grpc && origin.is_http2;
+        m_prefers_http2 = m_facts.is_grpc || (origin.is_http2 && !origin.is_tls);  // a client without TLS must know that it works
+        // A program that leaves the body unread would take it for a further request, which nobody has checked.
+        m_asks_to_close = m_admitted.is_anonymous && m_facts.has_body;
+        m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close);
         m_is_completion = is_post_to(head, "/completions");
-        m_can_retry = m_facts.is_idempotent || (routes.key().reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
-        if (routes.key().reads_body()) m_awaited = early_body_bytes(head);
+        m_is_response_api = is_post_to(head, "/v1/responses");
+        m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
+        m_can_retry = m_is_repeatable;
+        if (!m_admitted.prefix.empty()) m_host = header_value(head, "host", ",");
+        client.consume(head.size());
     }
-    if (m_awaited == 0) {
-        m_ticket.acquire();
-    } else {
+    // The prompt of a chunked body is not awaited, because that may be a stream.
+    if (key.reads_body() && m_facts.has_body &&
+        (!key.reads_prompt() || (m_facts.has_length && header_value(m_replay, "expect", ",").empty()))) {
+        m_preview = std::make_unique<body_preview>(client, m_replay, 0, key.reads_prompt() ? channel::window : 0);
         m_deadline = now() + max_prompt_wait;
+    } else {
+        m_ticket.acquire();
     }
 }
 
 exchange::~exchange() {
+    if (m_outcome == outcome::undecided) count();
     abort_connection();
     forbid_retry();
 }
 
 bool exchange::advance() {
     if (m_outcome != outcome::undecided) return false;
-    if (m_awaited != 0) return read_prompt();
+    if (m_preview && m_preview->status() == body_preview::state::reading) return read_prompt();
     if (!m_is_connected) return reach_replica();
     const bool has_transferred = m_connection->transfer();
     if (!m_connection->input().empty()) stop_counting_as_new();
@@ -78,13 +88,15 @@ bool exchange::advance() {
     return has_transferred || has_moved;
 }
 
-/// Leaves the body in the client's input, from where it is forwarded as usual.
 bool exchange::read_prompt() {
-    if (m_client.input().size() < m_awaited && !m_client.has_ended() && now() < m_deadline) {
+    const bool has_moved = m_preview->advance();
+    if (has_moved) m_deadline = now() + max_prompt_wait;
+    if (now() >= m_deadline) m_preview->stop();
+    if (m_preview->status() == body_preview::state::reading) {
         m_owner.wake_by(m_deadline);
-        return false;
+        return has_moved;
     }
-    m_ticket.set_wish(m_router.key().wish_of(m_client.input().substr(0, std::exchange(m_awaited, 0))));
+    m_ticket.set_wish(m_router.key().wish_of(m_client.input().substr(0, channel::window), m_preview->model()));
     m_deadline = now() + m_router.options().wait_timeout;
     m_ticket.acquire();
     return true;
@@ -95,25 +107,14 @@ bool exchange::reach_replica() {
     upstream* const replica = m_ticket.replica();
     bool has_moved = false;
     if (replica != nullptr) {
-        if (!m_connection && m_request) {
-            m_connection = replica->reuse(m_owner, m_can_retry && !m_facts.has_body && m_retries == 0);
-            m_is_reused = m_connection != nullptr;
-        }
-        if (!m_connection) {
-            m_connection = replica->connect(m_owner);
-            m_is_new = true;
-            replica->add_new_connection();
-        }
+        if (!m_connection) connect_to(*replica);
         has_moved = m_connection->transfer();
         if (m_connection->has_failed() || !replica->is_usable()) {
-            if (m_connection->has_failed()) replica->eject();
-            abort_connection();
-            m_ticket.acquire();
+            on_connection_failure(*replica);
             return true;
         }
         if (m_connection->is_established()) {
-            if (m_request) m_response = message_reader::for_response(m_facts.is_head);
-            m_is_connected = true;
+            on_connected(*replica);
             return true;
         }
     }
@@ -124,6 +125,46 @@ bool exchange::reach_replica() {
     if (replica == nullptr && m_request && m_client.has_ended()) send_prefix(1);
     m_owner.wake_by(m_deadline);
     return has_moved;
+}
+
+void exchange::connect_to(upstream& replica) {
+    m_is_stream = m_request && relay_reads_http2() && (m_facts.is_grpc || replica.speaks_http2().value_or(m_prefers_http2));
+    if (m_is_stream) m_connection = replica.open_stream(m_owner);
+    if (m_request && !m_is_stream) m_connection = replica.reuse(m_owner, m_is_repeatable && !m_facts.has_body && m_retries == 0);
+    m_is_reused = m_connection != nullptr && !m_is_stream;
+    if (m_connection) return;
+    m_is_stream = false;
+    m_connection = replica.connect(m_owner);
+    m_is_new = true;
+    replica.add_new_connection();
+}
+
+void exchange::on_connection_failure(upstream& replica) {
+    const channel::refusal why = m_connection->why_refused();
+    const bool lacks_http2 = why == channel::refusal::other_protocol || (why == channel::refusal::silence && !m_facts.is_grpc);
+    if (lacks_http2) replica.set_speaks_http2(false);
+    if (lacks_http2 && m_facts.is_grpc) return fail(502, "the app does not speak HTTP/2 in clear, which gRPC needs");
+    if (!lacks_http2 && m_connection->has_failed()) replica.eject();
+    abort_connection();
+    if (!lacks_http2) m_ticket.acquire();
+}
+
+void exchange::on_connected(upstream& replica) {
+    if (const replica_facts* const facts = m_connection->facts()) {
+        replica.set_opaque(facts->is_opaque);
+        m_router.note_replica(*facts);
+        if (!m_request && m_admitted.is_anonymous && !facts->is_opaque) return fail(401, missing_token);
+        // While a token is rotated, a program that checks it knows only the one that it was started with.
+        if (!m_admitted.token.empty() && !facts->token.empty() && facts->token != m_admitted.token) {
+            const std::size_t head_bytes = m_replay.find("\r\n\r\n") + 4;
+            m_replay.replace(0, head_bytes,
+                             with_other_token(std::string_view(m_replay).substr(0, head_bytes), m_admitted.token, facts->token));
+            m_admitted.token = facts->token;
+        }
+    }
+    if (m_request) m_response = message_reader::for_response(m_facts.is_head);
+    m_can_retry = m_is_repeatable || m_is_stream;  // HTTP/2 can refuse a request without running it
+    m_is_connected = true;
 }
 
 bool exchange::forward_request() {
@@ -154,7 +195,7 @@ bool exchange::forward_response() {
     bool has_moved = false;
     if (m_response && m_response->head() == nullptr) {
         has_moved = read_response_head();
-        if (m_response && m_response->head() == nullptr) return has_moved;
+        if (!m_connection || (m_response && m_response->head() == nullptr)) return has_moved;
     }
     std::string_view bytes = m_connection->input();
     if (m_response) bytes = bytes.substr(0, m_response->read_body(bytes));
@@ -180,11 +221,18 @@ bool exchange::forward_response() {
 
 bool exchange::read_response_head() {
     const std::string_view input = m_connection->input();
+    if (!m_is_stream && is_http2_greeting(input) && relay_reads_http2()) {
+        m_ticket.replica()->set_speaks_http2(true);
+        on_replica_failure();
+        return true;
+    }
     const std::string_view head = input.substr(0, m_response->read_head(input));
     if (const message_fault* fault = m_response->fault()) {
         // Simple programs end lines with LF or leave out the reason phrase, and clients accept that.
         if (input.starts_with(response_prefix) && !fault->is_about_length) {
-            become_tunnel();
+            const std::string_view status = target_of(input.substr(0, input.find_first_of(crlf)));
+            std::from_chars(status.data(), status.data() + status.size(), m_status);
+            become_tunnel(!m_admitted.is_guarded || m_status == 101);
         } else {
             fail(502, concat({"the app's response is malformed: ", fault->reason}));
         }
@@ -197,31 +245,51 @@ bool exchange::read_response_head() {
     }
     const message_head response = *m_response->head();
     if (response.status == 101 || (m_facts.is_connect && response.status / 100 == 2)) {
-        become_tunnel();
+        m_status = response.status;
+        become_tunnel(true);
         return true;
     }
     if (response.status / 100 == 1) {
         send_to_client(head);
         m_response = message_reader::for_response(m_facts.is_head);
     } else {
-        // A careless program leaves a body unread, or answers HEAD with one. The next client must not get the consequences.
-        const bool has_read_body = !m_facts.has_body || (m_facts.expects_body && response.status < 300 && m_request->is_complete());
-        const bool asked_to_keep = m_facts.keep_alive || m_facts.is_http_11;
-        m_is_reusable = response.keep_alive && asked_to_keep && has_read_body && !m_facts.is_head && !m_facts.has_upgrade;
-        m_keeps_client = response.keep_alive && m_facts.keep_alive && !m_router.is_closed();
-        m_held.reserve(input.size());
-        m_held += response.keep_alive && !m_keeps_client ? std::string_view(closing_head(head)) : head;
-        m_held_head = m_held.size();
-        m_deadline = now() + max_hold_time;
-        if (m_is_completion && response.status == 200) measure_tokens(head);
+        begin_response(head, response);
     }
     m_connection->consume(head.size());
     return true;
 }
 
+void exchange::begin_response(std::string_view head, const message_head& response) {
+    m_status = response.status;
+    // A careless program leaves a body unread, answers HEAD with one, or closes after an error without saying so. The next client must
+    // not get the consequences.
+    const bool has_read_body = !m_facts.has_body || (m_facts.expects_body && response.status < 300 && m_request->is_complete());
+    const bool asked_to_keep = (m_facts.keep_alive || m_facts.is_http_11) && !m_asks_to_close && !m_is_stream;
+    m_is_reusable =
+        response.keep_alive && asked_to_keep && has_read_body && response.status < 400 && !m_facts.is_head && !m_facts.has_upgrade;
+    m_keeps_client = response.keep_alive && m_facts.keep_alive && !m_router.is_closed();
+    std::string_view connection;
+    if (!m_keeps_client && (response.keep_alive || response.has_hop_fields)) connection = "close";
+    if (m_keeps_client && !(m_facts.is_http_11 && response.is_http_11)) connection = "keep-alive";
+    m_held.reserve(m_connection->input().size());
+    if (response.has_hop_fields || !connection.empty() || !m_admitted.prefix.empty()) {
+        append_returned_head(m_held, head, connection, m_admitted.prefix, m_host);
+    } else {
+        m_held += head;
+    }
+    m_held_head = m_held.size();
+    m_deadline = now() + max_hold_time;
+    if ((m_is_completion || m_is_response_api) && response.status == 200) measure_tokens(head);
+    if (!m_facts.is_grpc) return;
+    m_grpc_status = grpc_status_in(header_value(head, "grpc-status", ","));
+    m_response->on_trailer = [this](std::string_view name, std::string_view value) {
+        if (name == "grpc-status") m_grpc_status = grpc_status_in(value);
+    };
+}
+
 void exchange::measure_tokens(std::string_view response_head) {
     const bool is_stream = header_value(response_head, "content-type", ",").starts_with("text/event-stream");
-    m_meter = std::make_unique<token_meter>(token_metrics(m_router.options().app), is_stream, m_arrival);
+    m_meter = std::make_unique<token_meter>(token_metrics(m_router.options().app), is_stream, m_is_response_api, m_arrival);
     m_response->on_content = [this](std::string_view content) { m_meter->read(content, now()); };
 }
 
@@ -229,7 +297,7 @@ void exchange::measure_tokens(std::string_view response_head) {
 /// moment, and the head of a completion until its body begins.
 void exchange::deliver_response() {
     account_for_replay();
-    if (m_can_retry && !m_response->is_complete() && m_request->is_complete() && !m_client.has_ended()) {
+    if (m_is_repeatable && !m_response->is_complete() && m_request->is_complete() && !m_client.has_ended()) {
         const message_head& response = *m_response->head();
         if (response.has_length && now() < m_deadline) return m_owner.wake_by(m_deadline);
         if (m_is_completion && !response.ends_with_connection && m_held.size() == m_held_head) return;
@@ -243,7 +311,7 @@ void exchange::deliver_response() {
 bool exchange::check_end() {
     upstream& replica = *m_ticket.replica();
     if (!m_is_answered) {
-        if (!replica.is_silent() || !(replica.is_lost() || (m_can_retry && m_router.has_usable_replica()))) return false;
+        if (!replica.is_silent() || !(replica.is_lost() || (m_is_repeatable && m_router.has_usable_replica()))) return false;
         on_replica_failure();
         return true;
     }
@@ -261,18 +329,22 @@ void exchange::on_replica_failure() {
     // Many servers take a half-close for a disconnect, and close too.
     if (m_client.has_ended() && m_connection->has_ended() && !m_connection->is_cut()) return end(outcome::close);
     m_ticket.replica()->close_idle();
-    if (!m_can_retry || m_retries == max_retries) return fail(502, "the app did not finish its response; see peerd app logs");
+    if (m_is_reused) m_ticket.replica()->note_stale_connection();
+    const bool is_safe = m_is_repeatable || (m_can_retry && m_connection->why_refused() == channel::refusal::unprocessed);
+    if (!is_safe || m_retries == max_retries) return fail(502, "the app did not finish its response; see peerd app logs");
     ++m_retries;
     ++m_router.counts().retries;
     abort_connection();
     m_held.clear();
+    m_status = 0;
     m_sent = 0;
     m_deadline = now() + m_router.options().wait_timeout;
     m_ticket.acquire();
 }
 
-void exchange::become_tunnel() noexcept {
-    m_request.reset();
+/// Unless `is_both_ways`, only the response passes unread, so that the client cannot add a request that nobody checks.
+void exchange::become_tunnel(bool is_both_ways) noexcept {
+    if (is_both_ways) m_request.reset();
     m_response.reset();
     m_is_reusable = m_keeps_client = false;
     forbid_retry();
@@ -286,7 +358,7 @@ void exchange::account_for_replay() noexcept {
 }
 
 void exchange::forbid_retry() noexcept {
-    m_can_retry = false;
+    m_can_retry = m_is_repeatable = false;
     m_router.counts().replay_bytes -= std::exchange(m_accounted, 0);
     covey::http::detail::release(m_replay);
     m_sent = 0;
@@ -313,15 +385,29 @@ void exchange::abort_connection() noexcept {
 
 void exchange::fail(int status, std::string_view reason) {
     if (status >= 500) ++m_router.counts().failures;
+    m_grpc_status = grpc_status_of(status);
     if (!m_has_responded && (m_request || !m_is_connected)) {
-        send_to_client(error_response(status, reason, m_facts.is_head));
+        m_status = status;
+        send_to_client(error_response(status, reason, m_facts));
         return end(outcome::close);
     }
     // An orderly close must not make a truncated response look complete.
     end(m_response && !m_response->head()->ends_with_connection ? outcome::close : outcome::reset);
 }
 
+void exchange::count() noexcept try {
+    constexpr int grpc_cancelled = 1;
+    if (m_status == 0 && !m_request) return;  // a tunnel
+    request_metrics& metrics = m_router.metrics();
+    metrics.count(m_status != 0 ? m_status : request_metrics::abandoned);
+    if (m_request) metrics.observe(now() - m_arrival);
+    if (m_facts.is_grpc) metrics.count_grpc(m_grpc_status >= 0 || m_is_answered ? m_grpc_status : grpc_cancelled);
+} catch (const std::exception&) {
+    // Without memory for a new series, the request is not counted.
+}
+
 void exchange::end(outcome result) noexcept {
+    count();
     abort_connection();
     m_meter.reset();
     m_ticket.release();

@@ -1,8 +1,8 @@
 // Carries one request to a replica and its response back, and retries it while that is safe.
 #pragma once
 
-#include <peerd/relay/message_reader.hpp>
-#include <peerd/relay/router.hpp>
+#include <peerd/relay/body_preview.hpp>
+#include <peerd/relay/shared_port.hpp>
 #include <peerd/relay/token_meter.hpp>
 
 namespace peerd::relaying {
@@ -13,8 +13,8 @@ public:
     /// What to do with the client's connection once its backlog is written.
     enum class outcome : std::uint8_t { undecided, keep, close, reset };
 
-    /// `request` has read `head`; the body follows in the client's input. For a tunnel both are empty.
-    exchange(router& routes, activity& owner, channel& client, std::string_view client_host, std::unique_ptr<message_reader> request,
+    /// `request` has read `head`, with which the client's input begins. For a tunnel both are empty.
+    exchange(admission admitted, activity& owner, channel& client, const client_origin& origin, std::unique_ptr<message_reader> request,
              std::string_view head);
     ~exchange();
     exchange(const exchange&) = delete;
@@ -29,15 +29,20 @@ public:
 private:
     bool read_prompt();
     bool reach_replica();
+    void connect_to(upstream& replica);
+    void on_connection_failure(upstream& replica);
+    void on_connected(upstream& replica);
     bool forward_request();
     bool forward_response();
     bool read_response_head();
+    void begin_response(std::string_view head, const message_head& response);
     void measure_tokens(std::string_view response_head);
     void deliver_response();
     bool check_end();
     void on_replica_failure();
 
-    void become_tunnel() noexcept;
+    void become_tunnel(bool is_both_ways) noexcept;
+    void count() noexcept;
     void account_for_replay() noexcept;
     void forbid_retry() noexcept;
     void send_prefix(std::size_t length);
@@ -48,6 +53,7 @@ private:
     void end(outcome result) noexcept;
     clock::time_point now() const noexcept { return m_owner.loop().now(); }
 
+    admission m_admitted;
     router& m_router;
     activity& m_owner;
     channel& m_client;
@@ -55,21 +61,29 @@ private:
     std::unique_ptr<message_reader> m_request;
     std::unique_ptr<message_reader> m_response;
     std::unique_ptr<channel> m_connection;
+    std::unique_ptr<body_preview> m_preview;
     std::unique_ptr<token_meter> m_meter;
+    std::string m_host;             // only of a request with a prefix
     message_head m_facts;           // of the request
     std::string m_replay;           // the request so far, until it has been sent and cannot be retried
     std::string m_held;             // response bytes that the client has not been sent
     std::size_t m_sent = 0;         // of m_replay, on this connection
     std::size_t m_accounted = 0;    // in the router's replay_bytes
-    std::size_t m_awaited = 0;      // bytes of the body that are needed to choose a replica
     std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
     std::size_t m_held_head = 0;    // of m_held
     clock::time_point m_arrival;
-    clock::time_point m_deadline;  // for the awaited bytes, then for reaching a replica, and later for holding its response
+    clock::time_point m_deadline;  // for the preview, then for reaching a replica, and later for holding its response
     unsigned m_retries = 0;
+    int m_status = 0;  // that the client gets
+    int m_grpc_status = -1;
     outcome m_outcome = outcome::undecided;
-    bool m_is_completion = false;  // a request for generated text
-    bool m_can_retry = false;
+    bool m_is_completion = false;    // a request for generated text
+    bool m_is_response_api = false;  // one for OpenAI's /v1/responses
+    bool m_is_repeatable = false;    // it may run twice
+    bool m_can_retry = false;        // m_replay has all that was sent
+    bool m_prefers_http2 = false;
+    bool m_is_stream = false;  // m_connection is one of HTTP/2
+    bool m_asks_to_close = false;
     bool m_is_connected = false;
     bool m_is_new = false;  // the replica counts the connection as one without a response
     bool m_is_reused = false;

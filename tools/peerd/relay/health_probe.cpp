@@ -1,15 +1,36 @@
 #include <peerd/relay/health_probe.hpp>
 
 #include <peerd/relay/http_head.hpp>
+#include <peerd/relay/tls_channel.hpp>
 
 namespace peerd::relaying {
 
-health_probe::health_probe(reactor& loop, health_check check, std::shared_ptr<probe_result> result)
+namespace {
+
+constexpr std::size_t max_health_response_bytes = 1024;
+
+/// Returns a HealthCheckRequest with gRPC's framing.
+std::string grpc_health_request(std::string_view service) {
+    service = service.substr(0, 125);  // so that each length is one byte
+    std::string message = service.empty() ? std::string() : concat({"\x0A", std::string(1, static_cast<char>(service.size())), service});
+    return std::string(4, '\0') + static_cast<char>(message.size()) + message;
+}
+
+}  // namespace
+
+health_probe::health_probe(reactor& loop, health_check check, program_protocol tried, std::shared_ptr<probe_result> result)
     : activity(loop),
       m_check(std::move(check)),
       m_result(std::move(result)),
-      m_connection(*this, m_check.port),
-      m_deadline(loop.now() + m_check.timeout) {}
+      m_socket(*this, m_check.port),
+      m_tried(tried),
+      m_is_grpc(tried == program_protocol::http2 && (m_check.prefers_grpc || m_check.path.starts_with(grpc_health_path))),
+      m_deadline(loop.now() + m_check.timeout) {
+    if (tried != program_protocol::http2) return;
+    m_session = http2_session::dial(*this, m_socket);
+    m_stream = m_session->open(*this);
+    if (m_stream) m_connection = m_stream.get();
+}
 
 health_probe::~health_probe() {
     if (m_result) m_result->is_known.set();
@@ -17,53 +38,114 @@ health_probe::~health_probe() {
 
 void health_probe::step() {
     repeat([this] { return advance(); });
-    if (!m_connection.has_ended() && loop().now() < m_deadline) return wake_by(m_deadline);
-    if (!m_is_connected) {
+    if (!m_connection->has_ended() && loop().now() < m_deadline) return wake_by(m_deadline);
+    if (m_result && !m_result->found.has_connected) {
         report(concat({"nothing accepts connections at 127.0.0.1:", m_check.port}));
-    } else if (m_connection.has_ended()) {
-        report(concat({"GET ", m_check.path, " was closed without a response"}));
-    } else {
-        report(concat({"GET ", m_check.path, " got no response within ", m_check.timeout.count(), " ms"}), true);
+    } else if (m_connection->has_ended()) {
+        report(request_name() + (m_stream && !m_has_sent ? " found no HTTP/2" : " was closed without a response"));
+    } else if (m_result) {
+        m_result->found.has_timed_out = true;
+        report(concat({request_name(), " got no response within ", m_check.timeout.count(), " ms"}));
     }
     finish();
 }
 
+std::string health_probe::request_name() const { return m_is_grpc ? "gRPC's health check" : "GET " + m_check.path; }
+
+std::string health_probe::request() const {
+    if (m_tried == program_protocol::tls) return tls_client_hello();
+    const std::string fields =
+        concat({" HTTP/1.1\r\nHost: 127.0.0.1:", m_check.port, "\r\nUser-Agent: peerd-health",
+                m_check.token.empty() ? "" : "\r\nAuthorization: Bearer ", m_check.token, "\r\nConnection: close\r\n"});
+    if (!m_is_grpc) return concat({"GET ", m_check.path, fields, crlf});
+    std::string_view service = m_check.path;
+    take_until(service, '?');
+    const std::string body = grpc_health_request(service);
+    return concat({"POST ", grpc_health_path, fields, "Content-Type: application/grpc\r\nTE: trailers\r\nContent-Length: ", body.size(),
+                   "\r\n\r\n", body});
+}
+
 bool health_probe::advance() {
-    if (!m_is_connected && m_connection.is_established()) {
-        m_is_connected = true;
+    if (m_result && m_socket.is_established()) m_result->found.has_connected = true;
+    bool has_moved = m_session && m_session->advance();
+    if (!m_has_sent && m_connection->is_established()) {
+        m_has_sent = has_moved = true;
+        if (m_result) m_result->found.has_connected = true;
         if (m_check.path.empty()) {
             report({});
             finish();
             return false;
         }
-        m_connection.send(
-            concat({"GET ", m_check.path, " HTTP/1.1\r\nHost: 127.0.0.1:", m_check.port, "\r\nUser-Agent: peerd-health",
-                    m_check.token.empty() ? "" : "\r\nAuthorization: Bearer ", m_check.token, "\r\nConnection: close\r\n\r\n"}));
+        m_connection->send(request());
     }
-    const bool has_moved = m_connection.transfer();
-    read_status();
-    if (!m_result) m_connection.consume(m_connection.input().size());  // closing early would fill the program's log with errors
+    has_moved |= m_connection->transfer();
+    if (m_result && !m_connection->input().empty()) read_response();
+    if (!m_result) m_connection->consume(m_connection->input().size());  // closing early would fill the program's log with errors
     return has_moved;
+}
+
+void health_probe::read_response() {
+    const std::string_view input = m_connection->input();
+    if (m_tried == program_protocol::tls) {
+        report(request_name() + " found a program that speaks TLS", is_tls_record(input) ? std::optional(m_tried) : std::nullopt);
+        finish();
+    } else if (m_tried == program_protocol::http1 && (is_tls_record(input) || input[0] == 0)) {
+        const bool is_tunnelled = input[0] == 0 && !relay_reads_http2();
+        report(request_name() + " got a response that is not HTTP/1.1",
+               is_tunnelled ? std::optional(program_protocol::other) : std::nullopt);
+        finish();
+    } else {
+        m_is_grpc ? read_grpc_response() : read_status();
+    }
 }
 
 void health_probe::read_status() {
     constexpr std::string_view shortest = "HTTP/1.1 200";
-    while (m_result && m_connection.input().size() >= shortest.size()) {
-        const std::string_view input = m_connection.input();
-        const std::string_view status = input.substr(shortest.size() - 3, 3);
-        if (!input.starts_with(response_prefix) || status.find_first_not_of("0123456789") != std::string_view::npos)
-            return report(concat({"GET ", m_check.path, " got a response that is not HTTP"}));
-        if (status[0] == '2' || status[0] == '3') return report({});
-        if (status[0] != '1') return report(concat({"GET ", m_check.path, " got status ", status}), false, std::stoi(std::string(status)));
+    while (m_result) {
+        const std::string_view input = m_connection->input();
+        const std::string_view status = input.substr(std::min(input.size(), shortest.size() - 3), 3);
+        if (!response_prefix.starts_with(input.substr(0, response_prefix.size())) || status.find_first_not_of("0123456789") != status.npos)
+            return report(request_name() + " got a response that is not HTTP", program_protocol::other);
+        if (status.size() < 3) return;
+        if (status[0] == '2' || status[0] == '3') return report({}, m_tried);
+        if (status[0] != '1') return report(concat({request_name(), " got status ", status}), m_tried, std::stoi(std::string(status)));
         const std::size_t end = input.find("\r\n\r\n");
         if (end == std::string_view::npos) return;
-        m_connection.consume(end + 4);
+        m_connection->consume(end + 4);
     }
 }
 
-void health_probe::report(std::string complaint, bool has_timed_out, int status) {
+void health_probe::read_grpc_response() {
+    if (!m_reader) {
+        m_reader = message_reader::for_response(false);
+        m_reader->on_content = [this](std::string_view content) {
+            m_content += content.substr(0, max_health_response_bytes - m_content.size());
+        };
+        m_reader->on_trailer = [this](std::string_view name, std::string_view value) {
+            if (name == "grpc-status") m_grpc_status = value;
+        };
+    }
+    if (m_reader->head() == nullptr) {
+        const std::string_view head = m_connection->input().substr(0, m_reader->read_head(m_connection->input()));
+        if (head.empty()) return;
+        const message_head& response = *m_reader->head();
+        if (!response.is_grpc) return report(request_name() + " found no gRPC", m_tried, response.status < 400 ? 404 : response.status);
+        m_grpc_status = header_value(head, "grpc-status", ",");
+        m_connection->consume(head.size());
+    }
+    m_connection->consume(m_reader->read_body(m_connection->input()));
+    if (!m_reader->is_complete()) return;
+    constexpr std::string_view serving = "\x08\x01";
+    if (m_grpc_status == "0" && m_content.size() > 5 && m_content.substr(5).starts_with(serving)) return report({}, m_tried);
+    if (m_grpc_status == "0") return report(request_name() + " did not answer SERVING", m_tried, 503);
+    report(concat({request_name(), " got status ", m_grpc_status.substr(0, 8)}), m_tried, m_grpc_status == "14" ? 503 : 501);
+}
+
+void health_probe::report(std::string complaint, std::optional<program_protocol> protocol, int status) {
     if (!m_result) return;
-    m_result->found = {std::move(complaint), m_is_connected, has_timed_out, status};
+    m_result->found.complaint = std::move(complaint);
+    m_result->found.protocol = protocol;
+    m_result->found.status = status;
     std::exchange(m_result, nullptr)->is_known.set();
 }
 

@@ -46,6 +46,7 @@ void hop_channel::end_output() {
 void hop_channel::add_frame(hop_frame kind, std::string_view payload) {
     covey::byte_writer out(m_outgoing);
     out.number(kind);
+    payload = payload.substr(0, max_frame_payload);
     out.number(static_cast<std::uint16_t>(payload.size()));
     out.raw(covey::as_bytes_view(payload));
 }
@@ -81,7 +82,10 @@ void hop_channel::on_frame(hop_frame kind, std::string_view payload) {
         case hop_frame::data: add_input(payload); break;
         case hop_frame::end: end_input(); break;
         case hop_frame::open: m_wanted_replica = payload; break;
-        case hop_frame::opened: m_is_opened = true; break;
+        case hop_frame::opened:
+            m_is_opened = true;
+            if (!payload.empty()) m_facts = {std::string(payload.substr(1)), payload[0] == '1'};
+            break;
         case hop_frame::cut: fail(); break;
         case hop_frame::withdrawn: m_is_withdrawn = true; break;
         case hop_frame::heartbeat: m_has_heartbeat = true; break;

@@ -17,7 +17,7 @@ enum class hop_frame : std::uint8_t {
     data = 0,
     end = 1,        ///< the sender's side has half-closed
     open = 2,       ///< from the dialling daemon, with a replica's id
-    opened = 3,     ///< the replica has accepted the connection
+    opened = 3,     ///< the replica has accepted the connection; with "0" or "1" for replica_facts::is_opaque, and its token
     cut = 4,        ///< the replica has reset it
     withdrawn = 5,  ///< close this connection after the request in progress
     heartbeat = 6,  ///< the accepting daemon returns it
@@ -36,6 +36,7 @@ public:
     bool is_authenticated() const noexcept { return m_tls.status() == covey::net::tls_session::state::open; }
     /// Frames wait for the handshake.
     void send_frame(hop_frame kind, std::string_view payload = {});
+    void send_opened(const replica_facts& facts) { send_frame(hop_frame::opened, (facts.is_opaque ? "1" : "0") + facts.token); }
     /// Returns the id from the `open` frame, or an empty string.
     const std::string& wanted_replica() const noexcept { return m_wanted_replica; }
     /// Returns true if a heartbeat has arrived since the last call.
@@ -43,6 +44,7 @@ public:
 
     bool is_established() override { return m_is_opened; }
     bool is_withdrawn() const noexcept override { return m_is_withdrawn; }
+    const replica_facts* facts() const noexcept override { return m_facts ? &*m_facts : nullptr; }
     void send(std::string_view bytes) override;
     void end_output() override;
 
@@ -56,6 +58,7 @@ private:
     covey::byte_buffer m_incoming;
     covey::byte_buffer m_outgoing;
     std::string m_wanted_replica;
+    std::optional<replica_facts> m_facts;
     std::size_t m_handshake_bytes = 0;
     bool m_is_opened = false;
     bool m_is_withdrawn = false;

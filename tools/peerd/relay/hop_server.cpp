@@ -79,7 +79,7 @@ private:
         m_replica->transfer();
         if (m_replica->has_failed()) return finish();
         m_is_opened = m_replica->is_established();
-        if (m_is_opened) m_hop.send_frame(hop_frame::opened);
+        if (m_is_opened) m_hop.send_opened(*m_replica->facts());
     }
 
     bool relay() {

@@ -1,35 +1,45 @@
 #include <peerd/relay/http_head.hpp>
 
+#include <covey/util/hex.hpp>
+
+#include <utility>
+
 namespace peerd::relaying {
 
 namespace {
 
-/// Removes the first line, and returns it without its end.
-std::string_view take_line(std::string_view& lines) noexcept {
-    const std::string_view line = take_until(lines, '\n');
-    return line.substr(0, line.size() - 1);
+/// Takes a comma-separated list.
+bool has_member(std::string_view list, std::string_view name) noexcept {
+    while (!list.empty()) {
+        if (equal_ignoring_case(trimmed(take_until(list, ',')), name)) return true;
+    }
+    return false;
 }
 
-/// Appends a head without its empty line and without the headers of these names.
-void append_without(std::string& out, std::string_view head, std::string_view name, std::string_view other_name) {
-    for (std::string_view line = take_line(head); !line.empty(); line = take_line(head)) {
-        const std::string_view found = line.substr(0, line.find(':'));
-        if (!equal_ignoring_case(found, name) && !equal_ignoring_case(found, other_name)) out.append(line).append(crlf);
-    }
+/// The message must keep its framing, whatever `Connection` names.
+bool is_hop_field(const field_cursor& field, std::string_view connection) noexcept {
+    if (field.is_any_of({"connection", "keep-alive", "proxy-connection"})) return true;
+    if (field.is_any_of({"te"}) && !equal_ignoring_case(field.value, "trailers")) return true;
+    return has_member(connection, field.name) && !field.is_any_of({"content-length", "transfer-encoding", "host"});
 }
 
-std::string_view phrase_of(int status) noexcept {
-    switch (status) {
-        case 431: return "Request Header Fields Too Large";
-        case 502: return "Bad Gateway";
-        case 503: return "Service Unavailable";
-        default: return "Bad Request";
+/// Returns where the path begins in a `Location` at that host, or npos.
+std::size_t start_of_own_path(std::string_view location, std::string_view host) noexcept {
+    if (location.starts_with('/')) return location.starts_with("//") ? location.npos : 0;
+    for (const std::string_view scheme : {"http://", "https://"}) {
+        if (location.starts_with(scheme) && location.substr(scheme.size()).starts_with(host) &&
+            location.substr(scheme.size() + host.size()).starts_with('/'))
+            return scheme.size() + host.size();
     }
+    return location.npos;
 }
 
 }  // namespace
 
 protocol protocol_of(std::string_view input) {
+    constexpr std::string_view http2_preface = "PRI * HTTP/2.0\r\n";
+    if (input.starts_with(http2_preface)) return protocol::http2;
+    if (input.size() > 4 && http2_preface.starts_with(input)) return protocol::likely_http;
     input.remove_prefix(std::min(input.size(), input.find_first_not_of("\r\n \t")));
     for (const std::string_view start : {"GET /", "POST /", "PUT /", "HEAD /", "DELETE /", "PATCH /", "OPTIONS /"}) {
         if (input.starts_with(start)) return protocol::http;
@@ -48,44 +58,72 @@ std::string_view target_of(std::string_view request_head) noexcept {
 
 std::string header_value(std::string_view head, std::string_view name, std::string_view separator) {
     std::string joined;
-    take_line(head);
-    for (std::string_view line = take_line(head); !line.empty(); line = take_line(head)) {
-        if (!equal_ignoring_case(take_until(line, ':'), name) || trimmed(line).empty()) continue;
+    for (field_cursor field(head); field.next();) {
+        if (!equal_ignoring_case(field.name, name) || field.value.empty()) continue;
         if (!joined.empty()) joined += separator;
-        joined += trimmed(line);
+        joined += field.value;
     }
     return joined;
 }
 
-std::string forwarded_head(std::string_view head, const message_head& facts, std::string_view client) {
-    std::string out;
-    out.reserve(head.size() + client.size() + 32);
-    const bool drops_close = facts.is_http_11 && !facts.keep_alive && !facts.has_upgrade;
-    std::string earlier;
-    if (facts.has_forwarded_for || drops_close) {
-        append_without(out, head, forwarded_for, drops_close ? "Connection" : "");
-        earlier = header_value(head, forwarded_for, ", ");
-    } else {
-        out += head.substr(0, head.size() - crlf.size());
+std::string query_value(std::string_view query, std::string_view name) {
+    const auto decoded = [](std::string_view text) { return covey::util::percent_decoded(text, ' ').value_or(std::string(text)); };
+    while (!query.empty()) {
+        std::string_view pair = take_until(query, '&');
+        if (decoded(take_until(pair, '=')) == name) return decoded(pair);
     }
-    out.append(forwarded_for).append(": ");
-    if (!earlier.empty()) out.append(earlier).append(", ");
-    out.append(client).append("\r\n\r\n");
+    return {};
+}
+
+std::string forwarded_head(std::string_view head, const message_head& facts, const client_origin& origin, std::string_view prefix,
+                           bool closes) {
+    std::string out, clients;
+    out.reserve(head.size() + origin.host.size() + 64);
+    if (!facts.has_hop_fields && !facts.has_forwarded_for && !origin.is_tls && prefix.empty()) {
+        out += head.substr(0, head.size() - crlf.size());
+    } else {
+        const std::string connection = facts.has_hop_fields ? header_value(head, "connection", ",") : std::string();
+        field_cursor field(head);
+        out.append(field.line).append(crlf);
+        const std::size_t path = out.find(' ') + 1;
+        if (!prefix.empty()) out.replace(path, prefix.size(), out[path + prefix.size()] == '/' ? "" : "/");
+        while (field.next()) {
+            if (field.is_any_of({"upgrade"})) {
+                // HTTP/2 in a tunnel would pass the gateway's checks and routing.
+                if (closes || has_member(field.value, "h2c")) continue;
+                out.append(field.line).append(has_member(connection, "upgrade") ? "\r\nConnection: Upgrade\r\n" : "\r\n");
+            } else if (field.is_any_of({forwarded_for})) {
+                if (!field.value.empty()) clients.append(field.value).append(", ");
+            } else if (!is_hop_field(field, connection) && !(origin.is_tls && field.is_any_of({"x-forwarded-proto"})) &&
+                       !(!prefix.empty() && field.is_any_of({"x-forwarded-prefix"}))) {
+                out.append(field.line).append(crlf);
+            }
+        }
+        if (origin.is_tls) append_field(out, "X-Forwarded-Proto", "https");
+        if (!prefix.empty()) append_field(out, "X-Forwarded-Prefix", prefix);
+    }
+    if (closes || (!facts.is_http_11 && facts.keep_alive)) append_field(out, "Connection", closes ? "close" : "keep-alive");
+    out.append(forwarded_for).append(": ").append(clients).append(origin.host).append("\r\n\r\n");
     return out;
 }
 
-std::string closing_head(std::string_view head) {
-    std::string out;
-    append_without(out, head, "Connection", "Keep-Alive");
-    out += "Connection: close\r\n\r\n";
-    return out;
-}
-
-std::string error_response(int status, std::string_view reason, bool answers_head) {
-    const std::string body = concat({R"({"error":")", reason, R"("})"});
-    return concat({"HTTP/1.1 ", status, " ", phrase_of(status), status == 503 ? "\r\nRetry-After: 1" : "",
-                   "\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: ", body.size(), "\r\n\r\n",
-                   answers_head ? "" : body.c_str()});
+void append_returned_head(std::string& out, std::string_view head, std::string_view connection, std::string_view prefix,
+                          std::string_view host) {
+    const std::string named = header_value(head, "connection", ",");
+    field_cursor field(head);
+    out.append(field.line).append(crlf);
+    while (field.next()) {
+        const std::size_t path = !prefix.empty() && field.is_any_of({"location"}) ? start_of_own_path(field.value, host) : head.npos;
+        if (path != head.npos && !field.value.substr(path).starts_with(concat({prefix, "/"}))) {
+            append_field(out, field.name, concat({field.value.substr(0, path), prefix, field.value.substr(path)}));
+        } else if (!connection.empty() && field.is_any_of({"connection"})) {
+            append_field(out, "Connection", std::exchange(connection, {}));
+        } else if (!is_hop_field(field, named)) {
+            out.append(field.line).append(crlf);
+        }
+    }
+    if (!connection.empty()) append_field(out, "Connection", connection);
+    out += crlf;
 }
 
 }  // namespace peerd::relaying

@@ -5,6 +5,9 @@
 
 #include <covey/http/impl/text.hpp>
 
+#include <algorithm>
+#include <initializer_list>
+
 namespace peerd::relaying {
 
 using covey::detail::concat;
@@ -19,6 +22,7 @@ inline constexpr std::string_view response_prefix = "HTTP/1.";
 
 enum class protocol : std::uint8_t {
     http,
+    http2,
     other,
     likely_http,   ///< so far it is the beginning of a common method
     likely_other,  ///< an unfinished line of other text
@@ -30,11 +34,56 @@ std::string_view target_of(std::string_view request_head) noexcept;
 /// Returns the joined values of all headers of that name.
 std::string header_value(std::string_view head, std::string_view name, std::string_view separator);
 
-/// Returns a request's head with the client's address, and without a wish to close that concerns only the client's connection.
-std::string forwarded_head(std::string_view head, const message_head& facts, std::string_view client);
-/// Returns a response's head with `Connection: close`.
-std::string closing_head(std::string_view head);
-/// Returns the relay's own response. `reason` must need no escaping in JSON.
-std::string error_response(int status, std::string_view reason, bool answers_head);
+/// Returns the decoded value of a query's parameter.
+std::string query_value(std::string_view query, std::string_view name);
+
+/// Steps through the fields of a head.
+class field_cursor {
+public:
+    /// It begins at the first line, which is no field.
+    explicit field_cursor(std::string_view head) noexcept : m_rest(head) { next(); }
+
+    /// Returns false after the last field.
+    bool next() noexcept {
+        line = take_until(m_rest, '\n');
+        if (line.ends_with('\r')) line.remove_suffix(1);
+        value = line;
+        name = take_until(value, ':');
+        value = trimmed(value);
+        return !line.empty();
+    }
+    bool is_any_of(std::initializer_list<std::string_view> names) const noexcept {
+        return std::any_of(names.begin(), names.end(), [this](std::string_view each) { return equal_ignoring_case(name, each); });
+    }
+
+    std::string_view line, name, value;
+
+private:
+    std::string_view m_rest;
+};
+
+inline void append_field(std::string& head, std::string_view name, std::string_view value) {
+    head.append(name).append(": ").append(value).append(crlf);
+}
+
+/// gRPC-Web, which needs no HTTP/2, does not count.
+inline bool is_grpc_type(std::string_view content_type) noexcept {
+    return content_type.starts_with("application/grpc") && !content_type.starts_with("application/grpc-");
+}
+
+struct client_origin {
+    std::string host;  ///< its IP address
+    bool is_tls = false;
+    bool is_http2 = false;
+};
+
+// These two leave out the fields that concern one connection (RFC 9110, section 7.6.1).
+
+/// Returns a request's head for the replica, with the client's origin and without `prefix` in its path.
+std::string forwarded_head(std::string_view head, const message_head& facts, const client_origin& origin, std::string_view prefix,
+                           bool closes);
+/// Appends a response's head for the client. `connection`: the value of that field, if any. Redirections to `host` get `prefix`.
+void append_returned_head(std::string& out, std::string_view head, std::string_view connection, std::string_view prefix,
+                          std::string_view host);
 
 }  // namespace peerd::relaying

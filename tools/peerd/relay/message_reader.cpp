@@ -119,11 +119,17 @@ private:
             m_head.is_idempotent |= method == each;
     }
 
-    void on_response_impl(int status, text, int, code&) override { m_head.status = status; }
+    void on_response_impl(int status, text, int version, code&) override {
+        m_head.status = status;
+        m_head.is_http_11 = version == 11;
+    }
 
     void on_field_impl(field which, text name, text content, code&) override {
-        if (m_has_head) return;  // a trailer
         const std::string_view value(content.data(), content.size());
+        if (m_has_head) return take_trailer(name, content);
+        for (const field each : {field::connection, field::keep_alive, field::proxy_connection, field::te, field::upgrade})
+            m_head.has_hop_fields |= which == each;
+        m_head.is_grpc |= which == field::content_type && is_grpc_type(value);
         if (which == field::content_length) m_lengths += value.find(',') == std::string_view::npos ? 1U : 2U;
         if (which == field::transfer_encoding) ++m_codings;
         if (!IsRequest) return;
@@ -132,6 +138,10 @@ private:
         if (which == field::host) ++m_hosts;
         m_head.has_upgrade |= which == field::upgrade;
         m_head.has_forwarded_for |= equal_ignoring_case({name.data(), name.size()}, forwarded_for);
+    }
+
+    void take_trailer(text name, text content) {
+        if (on_trailer) on_trailer({name.data(), name.size()}, {content.data(), content.size()});
     }
 
     void on_chunk_header_impl(std::uint64_t size, text, code&) override {
@@ -153,7 +163,8 @@ private:
     void on_header_impl(code&) override {}
     void on_body_init_impl(const boost::optional<std::uint64_t>&, code&) override {}
     void on_finish_impl(code&) override {}
-    [[maybe_unused]] void on_trailer_field_impl(field, text, text, code&) {}  // overrides only in recent versions of Boost
+    /// Overrides only in recent versions of Boost.
+    [[maybe_unused]] void on_trailer_field_impl(field, text name, text content, code&) { take_trailer(name, content); }
 
     message_head m_head;
     std::optional<message_fault> m_fault;

@@ -22,6 +22,8 @@ struct message_head {
     bool ends_with_connection = false;
     bool has_forwarded_for = false;
     bool has_upgrade = false;
+    bool has_hop_fields = false;  ///< fields that concern only this connection
+    bool is_grpc = false;
 };
 
 struct message_fault {
@@ -54,6 +56,8 @@ public:
 
     /// If set, `read_body` calls it with the content, which has no chunk framing.
     std::function<void(std::string_view)> on_content;
+    /// The same for the name and value of each trailer.
+    std::function<void(std::string_view, std::string_view)> on_trailer;
 };
 
 }  // namespace peerd::relaying

@@ -35,7 +35,12 @@ public:
         std::unique_ptr<channel> connect(activity& owner) const {
             const auto found = m_table.m_ports.find(m_entry->first);
             if (found == m_table.m_ports.end()) return std::make_unique<channel>(owner, descriptor());
-            return std::make_unique<replica_channel>(owner, found->second.port, found->second.waiting);
+            return std::make_unique<replica_channel>(owner, found->second.port, found->second.target);
+        }
+        /// Returns null unless the replica is offered.
+        const replica_facts* facts() const {
+            const auto found = m_table.m_ports.find(m_entry->first);
+            return found != m_table.m_ports.end() ? &found->second.target->facts : nullptr;
         }
 
     private:
@@ -44,7 +49,8 @@ public:
     };
 
     /// Port 0 withdraws the replica.
-    void set(const std::string& id, std::uint16_t port) {
+    void set(const std::string& id, std::uint16_t port, replica_facts facts) {
+        if (port != 0) m_ports[id].target->facts = std::move(facts);
         const bool has_changed = port == 0 ? m_ports.erase(id) != 0 : std::exchange(m_ports[id].port, port) != port;
         if (!has_changed) return;
         for (auto [each, end] = m_users.equal_range(id); each != end; ++each) each->second->wake();
@@ -59,7 +65,7 @@ public:
 private:
     struct offer {
         std::uint16_t port = 0;
-        std::shared_ptr<replica_channel::queue> waiting = std::make_shared<replica_channel::queue>();
+        std::shared_ptr<replica_channel::target> target = std::make_shared<replica_channel::target>();
     };
 
     std::map<std::string, offer> m_ports;

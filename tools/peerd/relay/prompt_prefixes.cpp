@@ -35,18 +35,12 @@ std::string_view json_member(std::string_view body, std::string_view name) {
 
 }  // namespace
 
-std::string_view requested_model(std::string_view body) {
-    const std::string_view value = json_member(body, "model");
-    const std::size_t first = value.find('"'), last = value.rfind('"');
-    return first != last ? value.substr(first + 1, last - first - 1) : std::string_view();
-}
-
-std::vector<std::uint64_t> prompt_prefixes(std::string_view body) {
+std::vector<std::uint64_t> prompt_prefixes(std::string_view body, std::string_view model) {
     std::string_view prompt = json_member(body, "messages");
     if (prompt.empty()) prompt = json_member(body, "prompt");
     if (prompt.empty()) prompt = json_member(body, "input");
     std::vector<std::uint64_t> prefixes;
-    std::uint64_t hash = covey::fnv1a(requested_model(body));
+    std::uint64_t hash = covey::fnv1a(model);
     for (; prompt.size() >= prompt_block_bytes; prompt.remove_prefix(prompt_block_bytes)) {
         hash = covey::mix64(covey::mix64(hash) ^ covey::fnv1a(prompt.substr(0, prompt_block_bytes)));
         prefixes.push_back(hash);

@@ -8,12 +8,9 @@
 
 namespace peerd::relaying {
 
-/// Returns the `model` of an OpenAI-style JSON request as it is written, or nothing.
-std::string_view requested_model(std::string_view body);
-
 /// Returns a hash for each 256 bytes of the prompt in an OpenAI-style JSON request, which covers the model and the prompt up to there.
 /// The body may be cut off or malformed: the result only guides routing, and the replica judges the request.
-std::vector<std::uint64_t> prompt_prefixes(std::string_view body);
+std::vector<std::uint64_t> prompt_prefixes(std::string_view body, std::string_view model);
 
 /// Remembers which prefixes each replica was given, in a table of fixed size where new entries overwrite old ones.
 class prefix_table {

@@ -77,6 +77,7 @@ public:
     void reset(descriptor socket);
     int get() const noexcept { return m_socket.get(); }
     reactor& loop() const noexcept { return m_loop; }
+    activity& owner() const noexcept { return *m_owner; }
     void set_owner(activity& owner) noexcept { m_owner = &owner; }
     /// These take epoll's flags, which stay set until they are cleared. @{
     bool has(std::uint32_t events) const noexcept { return (m_events & events) != 0; }

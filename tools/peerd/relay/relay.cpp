@@ -1,8 +1,8 @@
 #include <peerd/relay/relay.hpp>
 
-#include <peerd/relay/client_connection.hpp>
 #include <peerd/relay/health_probe.hpp>
 #include <peerd/relay/hop_server.hpp>
+#include <peerd/relay/shared_port.hpp>
 #include <peerd/relay/token_meter.hpp>
 
 #include <covey/util/text.hpp>
@@ -12,8 +12,13 @@
 namespace peerd {
 
 struct relaying::engine {
+    void forget_closed_ports() noexcept {
+        std::erase_if(ports, [](const auto& each) { return each.second->is_closed(); });
+    }
+
     offer_table offers;
-    connection_limit clients{4};  // of all ports; a busy one takes two descriptors
+    std::map<std::string, shared_port*> ports;  // that listen, by address
+    connection_limit clients{4};                // of all ports; a busy one takes two descriptors
     hop_server hops{offers};
     reactor loop;  // last, because its activities use the others
 };
@@ -28,7 +33,18 @@ bool relay_reads_http() noexcept {
 #endif
 }
 
-void remove_app_metrics(const std::string& app) { relaying::token_metrics::remove(app); }
+bool relay_reads_http2() noexcept {
+#ifdef COVEY_NO_NGHTTP2
+    return false;
+#else
+    return relay_reads_http();
+#endif
+}
+
+void remove_app_metrics(const std::string& app) {
+    relaying::token_metrics::remove(app);
+    relaying::request_metrics::remove(app);
+}
 
 void check_route_key(const std::string& key) {
     static_cast<void>(relaying::route_key(key));
@@ -36,27 +52,29 @@ void check_route_key(const std::string& key) {
         throw std::runtime_error("cannot route by " + key + ": this peerd was built without Boost (Debian 12: libboost1.81-dev)");
 }
 
-app_port::app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand)
+app_port::app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand,
+                   const route_options& options)
     : m_engine(std::move(engine)) {
     relaying::reactor& loop = m_engine->loop;
     loop.start();
     const relay_lock lock(loop);
-    m_listener = &loop.spawn<relaying::listener>(address, m_engine->clients, [this, &loop](relaying::accepted_socket client) {
-        loop.spawn<relaying::client_connection>(*m_router, std::move(client));
-    });
+    m_router = &loop.spawn<relaying::router>(m_engine->offers, std::move(on_demand), options);
     try {
-        m_address = m_listener->address();
-        m_router = &loop.spawn<relaying::router>(m_engine->offers, std::move(on_demand));
+        const auto open = m_engine->ports.find(address);
+        m_port = open != m_engine->ports.end() ? open->second : &loop.spawn<relaying::shared_port>(address, m_engine->clients);
+        m_port->add(*m_router);
+        m_address = m_port->address();
+        m_engine->ports[m_address] = m_port;
     } catch (...) {
-        m_listener->finish();
+        m_port != nullptr ? m_port->remove(*m_router) : m_router->finish();
         throw;
     }
 }
 
 app_port::~app_port() {
     const relay_lock lock(m_engine->loop);
-    if (m_listener != nullptr) m_listener->finish();
-    m_router->shut_down();
+    m_port->remove(*m_router);
+    m_engine->forget_closed_ports();
 }
 
 void app_port::set_options(const route_options& options) {
@@ -77,9 +95,8 @@ void app_port::set_refusing(bool is_refusing) {
 
 void app_port::close() {
     const relay_lock lock(m_engine->loop);
-    if (m_listener == nullptr) return;
-    m_router->close();
-    std::exchange(m_listener, nullptr)->close();
+    m_port->close(*m_router);
+    m_engine->forget_closed_ports();
 }
 
 port_load app_port::load() const {
@@ -90,13 +107,13 @@ port_load app_port::load() const {
 app_relay::app_relay() : m_engine(std::make_shared<relaying::engine>()) {}
 app_relay::~app_relay() = default;
 
-std::unique_ptr<app_port> app_relay::listen(const std::string& address, std::function<void()> on_demand) {
-    return std::make_unique<app_port>(m_engine, address, std::move(on_demand));
+std::unique_ptr<app_port> app_relay::listen(const std::string& address, std::function<void()> on_demand, const route_options& options) {
+    return std::make_unique<app_port>(m_engine, address, std::move(on_demand), options);
 }
 
-void app_relay::offer(const std::string& id, std::uint16_t port) {
+void app_relay::offer(const std::string& id, std::uint16_t port, const std::string& token, bool is_opaque) {
     const relay_lock lock(m_engine->loop);
-    m_engine->offers.set(id, port);
+    m_engine->offers.set(id, port, {token, is_opaque});
 }
 
 void app_relay::withdraw(const std::string& id) { offer(id, 0); }
@@ -117,14 +134,24 @@ covey::task<health_result> app_relay::probe(health_check check) {
         co_return health_result{"the health check's path has a space or a control character"};
     if (!check.path.empty() && covey::util::has_control(check.token))
         co_return health_result{"the health check's token has a control character"};
-    const auto result = std::make_shared<relaying::probe_result>();
+    if (check.path.starts_with(grpc_health_path)) check.protocol = program_protocol::http2;
     m_engine->loop.start();
-    {
-        const relay_lock lock(m_engine->loop);
-        m_engine->loop.spawn<relaying::health_probe>(std::move(check), result);
+    // HTTP/1.1 comes first, because a server logs each of the others as an error.
+    std::optional<health_result> first;
+    for (const program_protocol tried : {program_protocol::http1, program_protocol::http2, program_protocol::tls}) {
+        if (check.protocol.value_or(tried) != tried || (tried == program_protocol::http2 && !relay_reads_http2())) continue;
+        const auto result = std::make_shared<relaying::probe_result>();
+        {
+            const relay_lock lock(m_engine->loop);
+            m_engine->loop.spawn<relaying::health_probe>(check, tried, result);
+        }
+        co_await result->is_known.wait();
+        const health_result& found = result->found;
+        if (found.protocol == tried || found.complaint.empty()) co_return found;
+        if (!first) first = found;
+        if (!found.has_connected || found.has_timed_out || found.protocol == program_protocol::other) break;
     }
-    co_await result->is_known.wait();
-    co_return result->found;
+    co_return first.value_or(health_result{"this peerd was built without nghttp2, which gRPC needs (Debian: libnghttp2-dev)"});
 }
 
 }  // namespace peerd

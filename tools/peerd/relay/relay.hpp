@@ -9,6 +9,8 @@
 //     relay.withdraw("web/1");                               // on the replica's machine; stop it once `users` returns 0
 #pragma once
 
+#include <peerd/relay/access_rules.hpp>
+
 #include <covey/task/task.hpp>
 
 #include <chrono>
@@ -22,8 +24,8 @@ namespace peerd {
 
 namespace relaying {
 struct engine;
-class listener;
 class router;
+class shared_port;
 }  // namespace relaying
 
 /// How other daemons reach the replicas of a machine. Give it only to trusted daemons, over the mesh, and never store or print it.
@@ -47,8 +49,11 @@ struct route_options {
     std::size_t max_waiting = 4096;
     std::chrono::milliseconds wait_timeout = std::chrono::seconds(60);
     /// @}
-    /// The label of the metrics of generated tokens.
+    /// Its name, which labels its metrics. It cannot change.
     std::string app;
+    access_rules access;
+    /// The app has only reserved the port, and gets no requests.
+    bool is_pending = false;
 };
 
 /// Stops exporting the metrics of an app that is gone.
@@ -57,6 +62,8 @@ void remove_app_metrics(const std::string& app);
 void check_route_key(const std::string& key);
 /// Returns false if peerd was built without Boost. It then relays each connection as one long request.
 bool relay_reads_http() noexcept;
+/// Returns false if it was built without Boost or nghttp2. It then does that with HTTP/2.
+bool relay_reads_http2() noexcept;
 
 struct replica_load {
     std::string id;
@@ -74,13 +81,15 @@ struct port_load {
     std::uint64_t failures = 0;            ///< requests that the relay answered with 502 or 503, or had to cut off
     double request_seconds = 0;            ///< integral of in_flight + waiting; its slope is the mean concurrency
     std::chrono::milliseconds idle_for{};  ///< since the last request ended, or else since `listen`; 0 while there is one
+    bool is_opaque = false;                ///< the program is known to speak TLS, or another protocol than HTTP
     std::vector<replica_load> replicas;    ///< including removed ones that still have requests
 };
 
-/// An app's listening port. Thread-safe, and no call waits for I/O. Destroying it resets the requests in progress.
+/// An app's part of a listening port. Thread-safe, and no call waits for I/O. Destroying it resets the requests in progress.
 class app_port {
 public:
-    app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand);
+    app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand,
+             const route_options& options);
     ~app_port();
     app_port(const app_port&) = delete;
     app_port& operator=(const app_port&) = delete;
@@ -93,29 +102,37 @@ public:
     void set_replicas(const std::vector<replica_address>& replicas);
     /// While true, requests get status 503 instead of waiting if no replica is reachable. For an app that cannot start.
     void set_refusing(bool is_refusing);
-    /// Stops listening, and closes each connection after its request. It has drained when `load` shows nothing in flight or waiting.
+    /// Stops listening unless other apps use the port, and closes each connection after its request. It has drained when `load` shows nothing in flight or waiting.
     void close();
     port_load load() const;
 
 private:
     std::shared_ptr<relaying::engine> m_engine;
     relaying::router* m_router = nullptr;
-    relaying::listener* m_listener = nullptr;  // null after `close`
+    relaying::shared_port* m_port = nullptr;
     std::string m_address;
 };
+
+enum class program_protocol : std::uint8_t { http1, http2, tls, other };
+
+/// As a health check's path, it asks gRPC's health service, about the service after a "?" or else the whole server.
+inline constexpr std::string_view grpc_health_path = "/grpc.health.v1.Health/Check";
 
 struct health_check {
     std::uint16_t port = 0;  ///< at 127.0.0.1
     std::string path;        ///< GET must give a status of 200 to 399; empty: accepting a connection is enough
     std::string token;       ///< sent as a bearer token unless empty
     std::chrono::milliseconds timeout = std::chrono::seconds(2);
+    std::optional<program_protocol> protocol = program_protocol::http1;  ///< nothing: find it out
+    bool prefers_grpc = false;  ///< a program that speaks only HTTP/2 gets gRPC's check instead of `path`
 };
 
 struct health_result {
     std::string complaint;  ///< empty if the replica is healthy
     bool has_connected = false;
-    bool has_timed_out = false;  ///< after it has connected
-    int status = 0;              ///< of a response that was not healthy
+    bool has_timed_out = false;                  ///< after it has connected
+    int status = 0;                              ///< of a response that was not healthy, also for gRPC's statuses
+    std::optional<program_protocol> protocol{};  ///< of its response
 };
 
 /// One for each daemon. Thread-safe, and no call waits for I/O. Its thread starts with its first socket.
@@ -126,12 +143,13 @@ public:
     app_relay(const app_relay&) = delete;
     app_relay& operator=(const app_relay&) = delete;
 
-    /// Listens at "IP:PORT". `on_demand` is called when a request finds no replica with capacity and no other is waiting, and when a
+    /// Listens at "IP:PORT", or joins the apps that do. `on_demand` is called when a request finds no replica with capacity and no other is waiting, and when a
     /// replica is ejected. It runs with the relay locked, so it should only set an event. Throws std::runtime_error.
-    std::unique_ptr<app_port> listen(const std::string& address, std::function<void()> on_demand);
+    std::unique_ptr<app_port> listen(const std::string& address, std::function<void()> on_demand, const route_options& options = {});
 
-    /// Lets the ports of all daemons reach the replica that listens at 127.0.0.1:`port`. The id has 1 to 255 bytes.
-    void offer(const std::string& id, std::uint16_t port);
+    /// Lets the ports of all daemons reach the replica that listens at 127.0.0.1:`port`. The id has 1 to 255 bytes. `token`: the one that
+    /// its program knows. `is_opaque`: it does not speak HTTP in clear.
+    void offer(const std::string& id, std::uint16_t port, const std::string& token = {}, bool is_opaque = false);
     /// Drains it: every daemon stops giving it requests, even if its list still names it, and none is lost. `offer` undoes this.
     void withdraw(const std::string& id);
     /// Returns the connections to it from all daemons. After `withdraw`, only those with a request in progress stay.

@@ -13,8 +13,12 @@ constexpr covey::util::backoff redial_backoff{4ms, 32ms};
 
 }  // namespace
 
-replica_channel::replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<queue> waiting)
-    : channel(owner), m_port(port), m_queue(std::move(waiting)), m_entry(m_queue->insert(m_queue->end(), &owner)) {}
+replica_channel::replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<target> replica)
+    : channel(owner),
+      m_port(port),
+      m_target(std::move(replica)),
+      m_queue(&m_target->waiting),
+      m_entry(m_queue->insert(m_queue->end(), &owner)) {}
 
 bool replica_channel::is_established() {
     if (!m_entry) return true;

@@ -12,18 +12,25 @@ class replica_channel final : public channel {
 public:
     /// The owners of the channels to one replica that are not established yet. Only the first dials.
     using queue = std::list<activity*>;
+    /// What the channels to one replica share.
+    struct target {
+        replica_facts facts;
+        queue waiting;
+    };
 
     /// Call `is_established` at each step until it returns true.
-    replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<queue> waiting = std::make_shared<queue>());
+    replica_channel(activity& owner, std::uint16_t port, std::shared_ptr<target> replica = std::make_shared<target>());
     ~replica_channel() override { leave_queue(); }
 
     bool is_established() override;
+    const replica_facts* facts() const noexcept override { return &m_target->facts; }
 
 private:
     void leave_queue() noexcept;
 
     std::uint16_t m_port;
-    std::shared_ptr<queue> m_queue;
+    std::shared_ptr<target> m_target;
+    queue* m_queue;
     std::optional<queue::iterator> m_entry;
     unsigned m_attempts = 0;
     clock::time_point m_next_attempt;

@@ -12,14 +12,10 @@ namespace peerd::relaying {
 
 namespace {
 
-std::string as_written(std::string_view text) { return std::string(text); }
-std::string query_decoded(std::string_view text) { return covey::util::percent_decoded(text, ' ').value_or(std::string(text)); }
-
-/// Returns the value of `name` in a list of NAME=VALUE.
-std::string value_in(std::string_view list, char separator, std::string_view name, std::string (*decode)(std::string_view)) {
-    while (!list.empty()) {
-        std::string_view pair = trimmed(take_until(list, separator));
-        if (decode(take_until(pair, '=')) == name) return decode(pair);
+std::string cookie_value(std::string_view cookies, std::string_view name) {
+    while (!cookies.empty()) {
+        std::string_view pair = trimmed(take_until(cookies, ';'));
+        if (take_until(pair, '=') == name) return std::string(pair);
     }
     return {};
 }
@@ -53,19 +49,19 @@ std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_vi
     const std::string_view path = take_until(query, '?');
     std::string value;
     if (m_source == source::header) value = header_value(head, m_name, ", ");
-    if (m_source == source::cookie) value = value_in(header_value(head, "cookie", ";"), ';', m_name, as_written);
-    if (m_source == source::client) value = client;
+    if (m_source == source::cookie) value = cookie_value(header_value(head, "cookie", ";"), m_name);
     if (m_source == source::path) value = covey::util::percent_decoded(path).value_or(std::string(path));
-    if (m_source == source::query) value = value_in(query, '&', m_name, query_decoded);
+    if (m_source == source::query) value = query_value(query, m_name);
+    if (m_source == source::client || (head.empty() && !m_name.empty())) value = client;
     if (value.empty()) return std::nullopt;
     return route_hash(value);
 }
 
-route_wish route_key::wish_of(std::string_view body) const {
+route_wish route_key::wish_of(std::string_view body, std::string_view model) const {
     route_wish wish;
     if (m_source == source::prompt) {
-        wish.prefixes = prompt_prefixes(body);
-    } else if (const std::string_view model = requested_model(body); !model.empty()) {
+        wish.prefixes = prompt_prefixes(body, model);
+    } else if (!model.empty()) {
         wish.key = route_hash(model);
     }
     return wish;

@@ -27,12 +27,14 @@ public:
     /// Takes route_options::key. Throws std::runtime_error.
     explicit route_key(std::string_view text);
 
-    /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`.
+    /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`, and its client stands in for
+    /// a header, cookie or query.
     std::optional<std::uint64_t> of(std::string_view head, std::string_view client) const;
     /// Returns true if the choice depends on the body of a request to a language model instead.
     bool reads_body() const noexcept { return m_source == source::model || m_source == source::prompt; }
-    /// Takes the beginning of that body.
-    route_wish wish_of(std::string_view body) const;
+    bool reads_prompt() const noexcept { return m_source == source::prompt; }
+    /// Takes the beginning of that body, and the model that it names anywhere.
+    route_wish wish_of(std::string_view body, std::string_view model) const;
 
 private:
     enum class source : std::uint8_t { none, header, cookie, query, path, client, model, prompt };

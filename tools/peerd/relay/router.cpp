@@ -6,17 +6,17 @@
 
 namespace peerd::relaying {
 
-router::ticket::ticket(router& routes, activity& owner, std::optional<std::uint64_t> key) noexcept
+router::ticket::ticket(router& routes, activity& owner, std::optional<std::uint64_t> key)
     : m_router(routes), m_owner(owner), m_wish{key, std::nullopt, {}} {
     routes.integrate_load();
-    ++routes.m_tickets;
+    m_entry = routes.m_owners.insert(routes.m_owners.end(), &owner);
     ++routes.m_total_requests;
 }
 
 router::ticket::~ticket() {
     release();
     m_router.integrate_load();
-    --m_router.m_tickets;
+    m_router.m_owners.erase(m_entry);
 }
 
 void router::ticket::acquire() {
@@ -39,8 +39,14 @@ void router::ticket::release() noexcept {
     if (!m_router.m_queue.empty() || !m_router.m_removed.empty()) m_router.wake();
 }
 
-router::router(reactor& loop, offer_table& offers, std::function<void()> on_demand)
-    : activity(loop), m_offers(offers), m_on_demand(std::move(on_demand)), m_last_change(loop.now()) {}
+router::router(reactor& loop, offer_table& offers, std::function<void()> on_demand, const route_options& options)
+    : activity(loop),
+      m_offers(offers),
+      m_on_demand(std::move(on_demand)),
+      m_options(options),
+      m_key(options.key),
+      m_metrics(options.app),
+      m_last_change(loop.now()) {}
 
 void router::set_options(const route_options& options) {
     m_key = route_key(options.key);
@@ -67,6 +73,7 @@ void router::set_replicas(const std::vector<replica_address>& replicas) {
         upstream& replica = loop().spawn<upstream>(m_offers, *address, *this);
         m_listed.push_back({&replica, route_hash(id), false});
         replica.set_secret(address->hop.secret);
+        m_is_opaque = replica.is_opaque();
     }
     wake();
 }
@@ -76,27 +83,23 @@ void router::set_refusing(bool is_refusing) noexcept {
     wake();
 }
 
-void router::close() noexcept {
-    m_is_closed = true;
-    for (activity* each : m_clients) each->wake();
-}
-
 void router::shut_down() noexcept {
-    for (activity* each : m_clients) each->finish();
+    for (activity* each : m_owners) each->finish();
     for (const listed_replica& each : m_listed) each.replica->finish();
     for (upstream* each : m_removed) each->finish();
     finish();
 }
 
 port_load router::load() {
-    if (m_tickets != 0) integrate_load();
-    port_load result{.in_flight = m_tickets - m_queue.size(),
+    if (!m_owners.empty()) integrate_load();
+    port_load result{.in_flight = m_owners.size() - m_queue.size(),
                      .waiting = m_queue.size(),
                      .requests = m_total_requests,
                      .retries = m_counts.retries,
                      .failures = m_counts.failures,
                      .request_seconds = m_request_seconds,
                      .idle_for = std::chrono::duration_cast<std::chrono::milliseconds>(loop().now() - m_last_change),
+                     .is_opaque = m_is_opaque.value_or(false),
                      .replicas = {}};
     const auto add = [&](const upstream& each) {
         result.replicas.push_back({each.id(), each.in_flight(), each.total_requests(), !each.is_usable()});
@@ -108,6 +111,12 @@ port_load router::load() {
 
 bool router::has_usable_replica() const noexcept {
     return std::any_of(m_listed.begin(), m_listed.end(), [](const listed_replica& each) { return each.replica->is_usable(); });
+}
+
+bool router::may_be_opaque() const noexcept {
+    if (m_listed.empty()) return m_is_opaque.value_or(true);
+    return std::any_of(m_listed.begin(), m_listed.end(),
+                       [](const listed_replica& each) { return each.replica->is_opaque().value_or(true); });
 }
 
 void router::step() {
@@ -158,7 +167,7 @@ bool router::assign(ticket& request) {
 
 void router::integrate_load() noexcept {
     const std::chrono::duration<double> passed = loop().now() - std::exchange(m_last_change, loop().now());
-    m_request_seconds += passed.count() * static_cast<double>(m_tickets);
+    m_request_seconds += passed.count() * static_cast<double>(m_owners.size());
 }
 
 }  // namespace peerd::relaying

@@ -1,10 +1,9 @@
-// Assigns the requests of one port to its replicas, and queues those that must wait.
+// Assigns the requests of one app at one port to its replicas, and queues those that must wait.
 #pragma once
 
+#include <peerd/relay/request_metrics.hpp>
 #include <peerd/relay/route_policy.hpp>
 #include <peerd/relay/upstream.hpp>
-
-#include <unordered_set>
 
 namespace peerd::relaying {
 
@@ -13,7 +12,7 @@ public:
     /// One request, which counts as load while this exists.
     class ticket {
     public:
-        ticket(router& routes, activity& owner, std::optional<std::uint64_t> key) noexcept;
+        ticket(router& routes, activity& owner, std::optional<std::uint64_t> key);
         ~ticket();
         ticket(const ticket&) = delete;
         ticket& operator=(const ticket&) = delete;
@@ -37,6 +36,7 @@ public:
         std::optional<std::list<ticket*>::iterator> m_queued;
         upstream* m_replica = nullptr;
         upstream::request_entry m_request;
+        std::list<activity*>::iterator m_entry;
     };
 
     struct counters {
@@ -45,16 +45,16 @@ public:
         std::size_t replay_bytes = 0;  ///< that all requests hold now in order to be retried
     };
 
-    router(reactor& loop, offer_table& offers, std::function<void()> on_demand);
+    router(reactor& loop, offer_table& offers, std::function<void()> on_demand, const route_options& options);
 
     /// See app_port. @{
     void set_options(const route_options& options);
     void set_replicas(const std::vector<replica_address>& replicas);
     void set_refusing(bool is_refusing) noexcept;
-    void close() noexcept;
+    void close() noexcept { m_is_closed = true; }
     port_load load();
     /// @}
-    /// Finishes its connections, its replicas and itself.
+    /// Finishes the owners of its requests, its replicas and itself.
     void shut_down() noexcept;
 
     const route_options& options() const noexcept { return m_options; }
@@ -62,7 +62,10 @@ public:
     bool is_closed() const noexcept { return m_is_closed; }
     bool has_usable_replica() const noexcept;
     counters& counts() noexcept { return m_counts; }
-    std::unordered_set<activity*>& clients() noexcept { return m_clients; }
+    request_metrics& metrics() noexcept { return m_metrics; }
+    /// Returns false if its replicas, or the last ones that it had, are known to speak HTTP.
+    bool may_be_opaque() const noexcept;
+    void note_replica(const replica_facts& facts) noexcept { m_is_opaque = facts.is_opaque; }
 
 private:
     struct listed_replica {
@@ -88,9 +91,10 @@ private:
     std::vector<route_candidate> m_candidates;
     std::vector<upstream*> m_candidate_replicas;
     std::list<ticket*> m_queue;
-    std::unordered_set<activity*> m_clients;
+    std::list<activity*> m_owners;  // of all tickets
+    request_metrics m_metrics;
+    std::optional<bool> m_is_opaque;  // of the replica that was seen last
     counters m_counts;
-    std::size_t m_tickets = 0;
     std::uint64_t m_total_requests = 0;
     double m_request_seconds = 0;
     clock::time_point m_last_change;

@@ -66,7 +66,8 @@ void token_meter::read_between_strings(char next) {
         m_is_in_string = true;
         m_string.clear();
     } else if (next == ':') {
-        m_value = m_string == "completion_tokens" ? value::count : names_generated_text(m_string) ? value::text : value::other;
+        const bool is_text = m_has_deltas ? m_string == "delta" : names_generated_text(m_string);
+        m_value = m_string == (m_has_deltas ? "output_tokens" : "completion_tokens") ? value::count : is_text ? value::text : value::other;
         m_string.clear();
         if (m_value == value::count) m_reported = 0;
     } else if (m_value == value::count && next >= '0' && next <= '9') {

@@ -21,13 +21,14 @@ struct token_metrics {
 };
 
 /// Reads one response in constant space. Each event of a stream that has generated text counts as a token, unless the response
-/// reports more in `completion_tokens`.
+/// reports more in `completion_tokens` or `output_tokens`.
 class token_meter {
 public:
     using time_point = std::chrono::steady_clock::time_point;
 
-    token_meter(token_metrics metrics, bool is_stream, time_point arrival) noexcept
-        : m_metrics(std::move(metrics)), m_arrival(arrival), m_is_stream(is_stream) {}
+    /// `has_deltas`: only that member is new text, as in the Responses API, whose last events repeat all of it.
+    token_meter(token_metrics metrics, bool is_stream, bool has_deltas, time_point arrival) noexcept
+        : m_metrics(std::move(metrics)), m_arrival(arrival), m_is_stream(is_stream), m_has_deltas(has_deltas) {}
     /// Records the rate of a stream, also of one that was cut off.
     ~token_meter();
     token_meter(const token_meter&) = delete;
@@ -50,6 +51,7 @@ private:
     std::uint64_t m_tokens = 0;  // added to the metric so far
     value m_value = value::other;
     bool m_is_stream;
+    bool m_has_deltas;
     bool m_is_in_string = false;
     bool m_is_escaped = false;
     bool m_line_has_text = false;

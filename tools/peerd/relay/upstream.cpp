@@ -6,9 +6,9 @@ namespace peerd::relaying {
 
 namespace {
 
-/// Below the keep-alive time of common servers, so that none closes a connection just as a request is sent on it.
+/// Below the keep-alive time of common servers.
 constexpr auto idle_upstream_timeout = 1s;
-constexpr auto proof_of_keep_alive = 250ms;
+constexpr auto idle_session_timeout = 10s;
 constexpr auto starvation_time = 100ms;
 constexpr std::size_t max_idle_upstreams = 1024;
 constexpr auto trial_interval = 250ms;
@@ -29,6 +29,7 @@ upstream::upstream(reactor& loop, offer_table& offers, const replica_address& ad
     if (!m_hop.address.empty()) return;
     m_port = m_offer.emplace(offers, m_id, *this).port();
     m_is_ejected = m_port == 0;
+    if (const replica_facts* const facts = m_offer->facts()) m_is_opaque = facts->is_opaque;
 }
 
 void upstream::set_secret(const std::string& secret) {
@@ -69,10 +70,20 @@ std::unique_ptr<channel> upstream::connect(activity& owner) {
     return connection;
 }
 
+std::unique_ptr<channel> upstream::open_stream(activity& owner) {
+    for (shared_connection& each : m_sessions) {
+        each.last_used = loop().now();
+        if (std::unique_ptr<channel> stream = each.session->open(owner)) return stream;
+    }
+    shared_connection added{connect(*this), nullptr, loop().now()};
+    added.session = http2_session::dial(*this, *added.transport);
+    return m_sessions.emplace_back(std::move(added)).session->open(owner);
+}
+
 std::unique_ptr<channel> upstream::reuse(activity& owner, bool can_retry) {
     if (m_idle.empty()) return nullptr;
-    m_keeps_alive |= loop().now() >= m_idle.front().expiry - idle_upstream_timeout + proof_of_keep_alive;
-    if (!m_keeps_alive && !can_retry) {
+    m_keep_alive.note_open(loop().now() - m_idle.front().since);
+    if (!can_retry && !m_keep_alive.is_safe(loop().now() - m_idle.back().since, loop().now())) {
         m_idle.resize(1);  // enough for the proof
         return nullptr;
     }
@@ -83,13 +94,14 @@ std::unique_ptr<channel> upstream::reuse(activity& owner, bool can_retry) {
 }
 
 void upstream::keep(std::unique_ptr<channel> connection, bool was_reused) {
-    m_keeps_alive |= was_reused;
+    if (was_reused) m_keep_alive.note_reused();
     while (connection->transfer() && is_clean(*connection)) {}
     if (connection->is_withdrawn()) eject();
+    if (!is_clean(*connection)) note_stale_connection();
     if (!is_usable() || !is_clean(*connection) || m_idle.size() >= max_idle_upstreams || should_free_thread()) return;
     connection->set_owner(*this);
-    m_idle.push_back({std::move(connection), loop().now() + idle_upstream_timeout});
-    wake_by(m_idle.front().expiry);
+    m_idle.push_back({std::move(connection), loop().now()});
+    wake_by(m_idle.front().since + idle_upstream_timeout);
 }
 
 void upstream::add_new_connection() {
@@ -121,6 +133,7 @@ void upstream::step() {
         close_idle();
     }
     if (m_keys) exchange_heartbeats();
+    advance_sessions();
     check_idle();
     if (m_is_ejected && (!m_offer || m_port != 0)) try_to_readmit();
     if (is_usable() != was_usable) m_observer.wake();
@@ -130,14 +143,31 @@ void upstream::check_idle() {
     std::erase_if(m_idle, [this](const idle_connection& each) {
         while (each.connection->transfer() && is_clean(*each.connection)) {}
         if (each.connection->is_withdrawn()) eject();
-        if (!is_clean(*each.connection)) return true;
-        const bool has_expired = loop().now() >= each.expiry;
-        m_keeps_alive |= has_expired;
-        return has_expired;
+        const clock::duration idle = loop().now() - each.since;
+        is_clean(*each.connection) ? m_keep_alive.note_open(idle) : m_keep_alive.note_closed(idle, loop().now());
+        return !is_clean(*each.connection) || idle >= idle_upstream_timeout;
     });
     if (!is_usable()) close_idle();
     if (!m_idle.empty() && should_free_thread()) m_idle.erase(m_idle.begin());
-    if (!m_idle.empty()) wake_by(m_idle.front().expiry);
+    if (!m_idle.empty()) wake_by(m_idle.front().since + idle_upstream_timeout);
+}
+
+void upstream::advance_sessions() {
+    std::erase_if(m_sessions, [this](shared_connection& each) {
+        repeat([&each] { return each.session->advance(); });
+        if (each.transport->is_withdrawn()) eject();
+        if (each.session->streams() != 0) {
+            each.last_used = loop().now();
+            return false;
+        }
+        if (!each.session->has_ended() && is_usable() && loop().now() < each.last_used + idle_session_timeout) {
+            wake_by(each.last_used + idle_session_timeout);
+            return false;
+        }
+        each.session->close();
+        each.session->advance();
+        return true;
+    });
 }
 
 void upstream::try_to_readmit() {

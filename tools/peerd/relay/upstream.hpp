@@ -2,6 +2,8 @@
 #pragma once
 
 #include <peerd/relay/hop_channel.hpp>
+#include <peerd/relay/http2_session.hpp>
+#include <peerd/relay/keep_alive_policy.hpp>
 #include <peerd/relay/offers.hpp>
 #include <peerd/relay/relay.hpp>
 
@@ -33,11 +35,12 @@ public:
     void remove_request(request_entry entry) noexcept { m_requests.erase(entry); }
     std::size_t in_flight() const noexcept { return m_requests.size(); }
     std::uint64_t total_requests() const noexcept { return m_total_requests; }
-    std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size(); }
+    std::size_t connections() const noexcept override { return m_requests.size() + m_idle.size() + m_sessions.size(); }
 
     std::unique_ptr<channel> connect(activity& owner);
-    /// Returns an idle connection, or null. Simple programs close after each response without saying so, so a request that cannot
-    /// be retried gets one only after the replica has been seen to keep a connection open.
+    /// Returns a stream of an HTTP/2 connection, which it dials unless it has one with room.
+    std::unique_ptr<channel> open_stream(activity& owner);
+    /// Returns an idle connection, or null. A request that cannot be retried gets one only if keep_alive_policy allows that.
     std::unique_ptr<channel> reuse(activity& owner, bool can_retry);
     /// Takes a connection whose request has been answered.
     void keep(std::unique_ptr<channel> connection, bool was_reused);
@@ -47,18 +50,33 @@ public:
     /// @}
     void close_idle() noexcept {
         m_idle.clear();
-        m_keeps_alive = false;
+        m_keep_alive.forget_proof();
     }
+    /// Call it when a reused connection has ended without a response.
+    void note_stale_connection() noexcept { m_keep_alive.note_closed({}, loop().now()); }
+
+    /// What its connections have shown; nothing while that is unknown. @{
+    std::optional<bool> is_opaque() const noexcept { return m_is_opaque; }
+    void set_opaque(bool is_opaque) noexcept { m_is_opaque = is_opaque; }
+    std::optional<bool> speaks_http2() const noexcept { return m_speaks_http2; }
+    void set_speaks_http2(bool does) noexcept { m_speaks_http2 = does; }
+    /// @}
 
 private:
     struct idle_connection {
         std::unique_ptr<channel> connection;
-        clock::time_point expiry;
+        clock::time_point since;
+    };
+    struct shared_connection {
+        std::unique_ptr<channel> transport;
+        std::unique_ptr<http2_session> session;
+        clock::time_point last_used;
     };
 
     void step() override;
     void on_exception() noexcept override {}
     void check_idle();
+    void advance_sessions();
     bool should_free_thread();
     void try_to_readmit();
     void exchange_heartbeats();
@@ -71,7 +89,9 @@ private:
     std::vector<idle_connection> m_idle;  // the oldest first
     std::size_t m_new_connections = 0;
     clock::time_point m_last_progress;  // of those
-    bool m_keeps_alive = false;
+    keep_alive_policy m_keep_alive;
+    std::list<shared_connection> m_sessions;
+    std::optional<bool> m_is_opaque, m_speaks_http2;
     bool m_is_ejected = false;
     std::unique_ptr<channel> m_trial;
     clock::time_point m_trial_start;

@@ -1,0 +1,13 @@
+// Tells the programs on a machine how to reach each app: the file that COVEY_APPS_FILE names.
+#pragma once
+
+#include <peerd/apps/app_records.hpp>
+
+namespace peerd {
+
+/// Returns a line "NAME ADDRESS..." for each app, with the addresses that work from this machine and its own first. An address is
+/// "IP:PORT" or "https://IP:PORT#PIN+PIN". `records`: those with gateway_keys_prefix among them give the pins.
+std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons,
+                               daemon_id own);
+
+}  // namespace peerd

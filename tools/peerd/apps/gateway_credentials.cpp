@@ -1,0 +1,125 @@
+#include <peerd/apps/gateway_credentials.hpp>
+
+#include <covey/core/hash.hpp>
+
+#include <cerrno>
+#include <filesystem>
+#include <fstream>
+#include <set>
+#include <system_error>
+
+namespace peerd {
+
+namespace {
+
+std::optional<std::pair<std::string, std::string>> certificate_sources(const app_version& version) {
+    const gateway_settings own = decode_settings(version.options.extras).gateway;
+    if (!own.tls_cert) return std::nullopt;
+    return std::pair(*own.tls_cert, own.tls_key.value_or(*own.tls_cert));
+}
+
+std::string read_pem_file(const std::string& path) {
+    constexpr std::uintmax_t max_bytes = std::uintmax_t{1} << 20;
+    std::error_code failure;
+    const std::uintmax_t size = std::filesystem::file_size(path, failure);  // fails for a pipe, which would block
+    if (failure) throw std::system_error(failure, "cannot read " + path);
+    if (size > max_bytes) throw std::runtime_error(path + " is too large for a certificate or key");
+    std::ifstream file(path, std::ios::binary);
+    if (!file) throw std::system_error(errno, std::generic_category(), "cannot read " + path);
+    std::string text(size, '\0');
+    text.resize(static_cast<std::size_t>(file.read(text.data(), static_cast<std::streamsize>(size)).gcount()));
+    return text;
+}
+
+}  // namespace
+
+void check_gateway_settings(const gateway_settings& settings) {
+    if (!relay_reads_http() && settings != gateway_settings())
+        throw std::runtime_error("this peerd was built without Boost, which these options need (Debian 12: libboost1.81-dev)");
+}
+
+access_rules declared_rules(const app_version& version) {
+    gateway_settings own = decode_settings(version.options.extras).gateway;
+    access_rules rules;
+    rules.hosts = std::move(own.hosts);
+    rules.prefix = own.prefix.value_or("");
+    rules.models = std::move(own.models);
+    rules.needs_token = version.has_token();
+    rules.public_paths = std::move(own.public_paths);
+    rules.needs_tls = own.tls_cert.has_value();
+    return rules;
+}
+
+std::vector<std::string> gateway_secrets(const app_version& version) {
+    std::vector<std::string> names;
+    if (version.has_token()) names.emplace_back(token_secret);
+    if (const auto from = certificate_sources(version)) {
+        for (const std::string& each : {from->first, from->second}) {
+            if (each.starts_with(secret_source)) names.push_back(each.substr(secret_source.size()));
+        }
+    }
+    return names;
+}
+
+std::vector<std::string> gateway_credentials::record_keys(const std::vector<app_version>& versions) {
+    std::set<std::string> keys;
+    for (const app_version& each : versions) {
+        for (const std::string& name : gateway_secrets(each)) keys.insert(std::string(secrets_prefix) + name);
+    }
+    return {keys.begin(), keys.end()};
+}
+
+std::string gateway_credentials::read_source(const std::string& source, const secret_store& secrets) const {
+    return source.starts_with(secret_source) ? secrets.open(source.substr(secret_source.size()), m_sealed) : read_pem_file(source);
+}
+
+void gateway_credentials::reload(const sources& from, loaded_certificate& loaded, const secret_store& secrets) const {
+    try {
+        const std::string chain = read_source(from.first, secrets), key = read_source(from.second, secrets);
+        const std::uint64_t hash = covey::fnv1a(chain + key);
+        if (hash != loaded.text_hash) {
+            auto renewed = std::make_shared<const tls_certificate>(chain, key);
+            if (renewed->has_expired() && loaded.certificate) throw std::runtime_error("the new certificate has expired");
+            loaded.certificate = std::move(renewed);
+            loaded.text_hash = hash;
+        }
+        loaded.failure = loaded.certificate->has_expired() ? "the certificate has expired" : "";
+    } catch (const std::runtime_error& e) {
+        loaded.failure = e.what() + std::string(loaded.certificate ? "; the gateway keeps the certificate that it has" : "");
+    }
+}
+
+void gateway_credentials::refresh(const std::vector<app_version>& versions, std::optional<record_map> sealed, const secret_store& secrets) {
+    if (sealed) m_sealed = std::move(*sealed);
+    std::map<sources, loaded_certificate> earlier = std::exchange(m_certificates, {});
+    bool needs_token = false;
+    for (const app_version& each : versions) {
+        needs_token = needs_token || each.has_token();
+        const std::optional<sources> from = certificate_sources(each);
+        if (from && !m_certificates.contains(*from)) reload(*from, m_certificates[*from] = earlier[*from], secrets);
+    }
+    m_token_failure.clear();
+    if (!needs_token) return m_tokens.clear();
+    try {
+        m_tokens = tokens_in(secrets.open(token_secret, m_sealed));
+        if (m_tokens.empty()) m_token_failure = std::string("the secret ") + token_secret + " has only white space";
+    } catch (const std::runtime_error& e) {
+        m_token_failure = e.what();
+    }
+}
+
+access_rules gateway_credentials::rules_of(const app_version& version) const {
+    access_rules rules = declared_rules(version);
+    if (rules.needs_token) rules.tokens = m_tokens;
+    const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
+    if (found != m_certificates.end()) rules.certificate = found->second.certificate;
+    return rules;
+}
+
+std::string gateway_credentials::failure_of(const app_version& version) const {
+    const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
+    if (found != m_certificates.end() && !found->second.failure.empty()) return found->second.failure;
+    return version.has_token() ? m_token_failure : std::string();
+}
+
+}  // namespace peerd

@@ -1,0 +1,47 @@
+// The tokens and certificates of the apps whose gateway this daemon is.
+#pragma once
+
+#include <peerd/apps/secrets.hpp>
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/relay/relay.hpp>
+#include <peerd/relay/tls_certificate.hpp>
+
+namespace peerd {
+
+/// One that can no longer be read stays as it was, so neither a removed secret nor half of a renewal interrupts an app.
+class gateway_credentials {
+public:
+    /// Returns the keys of the records that `refresh` needs.
+    static std::vector<std::string> record_keys(const std::vector<app_version>& versions);
+    /// Reads those of these versions again, and forgets others. `sealed`: nothing if the records cannot be read. Blocks.
+    void refresh(const std::vector<app_version>& versions, std::optional<record_map> sealed, const secret_store& secrets);
+
+    access_rules rules_of(const app_version& version) const;
+    /// Returns why its token or certificate is not up to date, or an empty text.
+    std::string failure_of(const app_version& version) const;
+
+private:
+    using sources = std::pair<std::string, std::string>;  // of a certificate and its key
+    struct loaded_certificate {
+        std::shared_ptr<const tls_certificate> certificate;
+        std::uint64_t text_hash = 0;
+        std::string failure;
+    };
+
+    std::string read_source(const std::string& source, const secret_store& secrets) const;
+    void reload(const sources& from, loaded_certificate& loaded, const secret_store& secrets) const;
+
+    record_map m_sealed;
+    std::vector<std::string> m_tokens;
+    std::string m_token_failure;
+    std::map<sources, loaded_certificate> m_certificates;
+};
+
+/// Throws std::runtime_error if this peerd was built without what they need.
+void check_gateway_settings(const gateway_settings& settings);
+/// Returns the rules without tokens and certificate.
+access_rules declared_rules(const app_version& version);
+/// Returns the names of the secrets that its gateways read.
+std::vector<std::string> gateway_secrets(const app_version& version);
+
+}  // namespace peerd

@@ -1,0 +1,61 @@
+#include <peerd/apps/replica_health.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Checked without --health. A program that does not have it shows that it is alive by saying so.
+constexpr const char* implicit_health_path = "/v2/health/ready";
+constexpr std::chrono::milliseconds max_check_time = 5s;
+
+}  // namespace
+
+replica_health::replica_health(const replica_settings& settings) : m_needs_protocol(settings.needs_protocol) {
+    m_check.timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
+    m_check.protocol.reset();
+    if (!settings.health_path) {
+        m_mode = settings.is_watched ? mode::watched : mode::implicit;
+    } else if (!settings.health_path->empty()) {
+        m_mode = mode::path;
+        m_check.path = *settings.health_path;
+    } else if (settings.waits_for_loading || settings.needs_protocol) {
+        m_mode = mode::once;
+        m_waits_for_loading = settings.waits_for_loading;
+        if (!m_needs_protocol) m_check.timeout = 1s;
+    }
+    m_check.prefers_grpc = m_mode != mode::listen && m_mode != mode::path;
+    if (m_check.prefers_grpc) m_check.path = implicit_health_path;
+}
+
+/// Returns true for a failure that only shows that the program does not have the implicit path.
+bool replica_health::is_tolerated(const health_result& found) const noexcept {
+    if (m_mode == mode::path || !found.has_connected) return false;
+    if (m_mode == mode::watched) return found.status / 100 == 4 || found.status == 501;
+    if (found.has_timed_out) return m_mode == mode::once && !m_needs_protocol;
+    return found.status != 503 || !m_waits_for_loading;
+}
+
+replica_health::verdict replica_health::judge(health_result found) {
+    if (!m_check.protocol) m_check.protocol = found.protocol;
+    // One slow answer may come from a burst, which would withdraw all replicas at once.
+    const bool is_excused = m_last.complaint.empty() && found.has_timed_out;
+    if (found.complaint.empty()) m_lacks_route = false;
+    if (!found.complaint.empty() && is_tolerated(found)) {
+        m_lacks_route = true;
+        found.complaint.clear();
+        if (!m_check.protocol) m_check.protocol = program_protocol::http1;
+    }
+    m_last = std::move(found);
+    return m_last.complaint.empty() ? verdict::healthy : is_excused ? verdict::unchanged : verdict::unhealthy;
+}
+
+std::optional<replica_health::time> replica_health::period() const noexcept {
+    if (m_mode <= mode::once || (m_mode == mode::implicit && is_opaque())) return std::nullopt;
+    return m_mode == mode::implicit && m_lacks_route && m_last.complaint.empty() ? 15s : 1s;  // such a program logs each check as an error
+}
+
+}  // namespace peerd

@@ -1,0 +1,50 @@
+// Decides how a replica is checked, and what the results mean. No I/O.
+#pragma once
+
+#include <peerd/jobs/job_settings.hpp>
+#include <peerd/relay/relay.hpp>
+
+namespace peerd {
+
+class replica_health {
+public:
+    using time = std::chrono::milliseconds;
+    enum class verdict : std::uint8_t { healthy, unhealthy, unchanged };
+
+    replica_health() = default;
+    explicit replica_health(const replica_settings& settings);
+
+    /// The caller fills in the port and the token.
+    health_check& check() noexcept { return m_check; }
+    verdict judge(health_result found);
+    /// Returns the time between the checks of a replica that has been healthy, or nothing if it needs no more.
+    std::optional<time> period() const noexcept;
+
+    const health_result& last() const noexcept { return m_last; }
+    /// Returns true if the user has asked that a replica which fails its checks be replaced.
+    bool is_asked_for() const noexcept { return m_mode == mode::path || m_mode == mode::watched; }
+    /// Returns true if a replica that listens is started once its ready limit is over.
+    bool is_advisory() const noexcept { return m_mode == mode::once; }
+    bool has_own_path() const noexcept { return m_mode == mode::path; }
+    bool is_opaque() const noexcept { return m_check.protocol >= program_protocol::tls; }
+
+private:
+    enum class mode : std::uint8_t {
+        listen,    ///< accepting a connection is enough
+        once,      ///< the same, after one request that shows its protocol and whether it is loading
+        implicit,  ///< the others are repeated
+        watched,   ///< implicit, with --health-timeout
+        path,
+    };
+
+    bool is_tolerated(const health_result& found) const noexcept;
+
+    mode m_mode = mode::listen;
+    health_check m_check;
+    health_result m_last;
+    bool m_waits_for_loading = true;
+    bool m_needs_protocol = false;
+    bool m_lacks_route = false;
+};
+
+}  // namespace peerd

@@ -1,0 +1,66 @@
+// What the commands for apps know of a cluster.
+#pragma once
+
+#include <peerd/apps/app_host.hpp>
+#include <peerd/jobs/job_client.hpp>
+
+#include <covey/call/remote.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+/// Calls `older` if the daemon lacks the remote function that `newer` calls.
+template <class Newer, class Older>
+auto with_fallback(Newer newer, Older older) {
+    try {
+        return newer();
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::unknown_function) throw;
+    }
+    return older();
+}
+
+/// A view of the mesh's apps, and of the daemons that serve them.
+struct app_directory {
+    explicit app_directory(const mesh_options& mesh)
+        : looking(mesh, "peerd-app"), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
+        with_fallback([&] { apps = looking.call(covey::on(first), list_app_definitions); },
+                      [&] {
+                          for (const auto& each : looking.call(covey::on(first), list_apps)) apps[each.first] = definition_of(each.second);
+                      });
+    }
+
+    const app_definition& app(const std::string& name) const {
+        const auto found = apps.find(name);
+        if (found == apps.end()) throw std::runtime_error("there is no app " + name + "; `peerd app list` lists the apps");
+        return found->second;
+    }
+    /// Prefers the daemon that has already answered.
+    std::optional<covey::peer_id> find_gateway(const std::vector<gateway_address>& gateways) {
+        std::multimap<std::pair<bool, bool>, covey::peer_id> ranked;
+        for (const covey::member& m : daemons) {
+            if (std::any_of(gateways.begin(), gateways.end(), [&m](const auto& each) { return each.daemon == daemon_id_of(m); }))
+                ranked.emplace(std::pair(m.id() != first, m.state() != covey::member_state::alive), m.id());
+        }
+        if (ranked.empty()) return std::nullopt;
+        looking.wait_for(ranked.begin()->second);
+        return ranked.begin()->second;
+    }
+    covey::peer_id require_gateway(const std::vector<gateway_address>& gateways) {
+        if (const auto daemon = find_gateway(gateways)) return *daemon;
+        throw std::runtime_error("the app's machine, " + gateways.at(0).machine + ", is down; start it, or use peerd app remove");
+    }
+
+    observer looking;
+    covey::peer_id first;
+    std::vector<covey::member> daemons;
+    std::map<std::string, app_definition> apps;
+};
+
+/// `jobs`: the active ones, among which are its queued replicas.
+app_details details_of_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs);
+/// Calls `work`, which deploys the app through `gateway`. If that takes long, it says on standard error what the replicas are doing.
+void show_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name, const std::function<void()>& work);
+
+}  // namespace peerd

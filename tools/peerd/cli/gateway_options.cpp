@@ -1,0 +1,75 @@
+#include <peerd/cli/gateway_options.hpp>
+
+#include <peerd/apps/stored_formats.hpp>
+
+#include <algorithm>
+#include <filesystem>
+
+namespace peerd {
+
+namespace {
+
+bool is_word_without(std::string_view text, std::string_view excluded) {
+    const auto is_allowed = [excluded](char c) { return c > ' ' && c <= '~' && excluded.find(c) == excluded.npos; };
+    return !text.empty() && text.size() <= 255 && std::all_of(text.begin(), text.end(), is_allowed);
+}
+
+std::string normalize_host(std::string name) {
+    for (char& c : name) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+    if (name.ends_with('.')) name.pop_back();
+    const std::string_view own = std::string_view(name).substr(name.starts_with("*.") ? 2 : 0);
+    if (!is_word_without(own, "") || own.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789.-_") != own.npos)
+        throw CLI::ValidationError("give a name such as chat.example.org or *.example.org, without a scheme or port");
+    return name;
+}
+
+std::string normalize_prefix(std::string path) {
+    path.erase(path.find_last_not_of('/') + 1);
+    if (!path.starts_with('/') || !is_word_without(path, "?#*\\\"") || path.find("//") != path.npos || path.find("/..") != path.npos)
+        throw CLI::ValidationError("give a path such as /chat, in ASCII without spaces");
+    return path;
+}
+
+void check_public_path(const std::string& path) {
+    const std::string_view own = std::string_view(path).substr(0, path.size() - (path.ends_with("/*") ? 1 : 0));
+    if (!own.starts_with('/') || !is_word_without(own, "?#*\\") || own.find("..") != own.npos)
+        throw std::runtime_error("give a path such as /health, in ASCII without spaces or a query");
+}
+
+void check_model_name(const std::string& name) {
+    if (!is_word_without(name, "\"\\")) throw std::runtime_error("a model's name is ASCII without spaces, quotes and backslashes");
+}
+
+std::string normalize_pem_source(const std::string& source) {
+    if (source.empty() || source.starts_with("-----")) throw CLI::ValidationError("give a file, or secret:NAME");
+    if (!source.starts_with(secret_source)) return std::filesystem::absolute(source);  // a link may be renewed, so it is not resolved
+    const std::string problem = check_by(check_secret_name)(source.substr(secret_source.size()));
+    if (!problem.empty()) throw CLI::ValidationError(problem);
+    return source;
+}
+
+}  // namespace
+
+void add_gateway_options(CLI::App& command, gateway_settings& settings) {
+    const auto add_list = [&command](const char* name, const char* type, std::vector<std::string>& values, const char* help) {
+        return add_value(command, name, type, values, help)->allow_extra_args(false);
+    };
+    const auto add_text = [&command](const char* name, const char* type, std::optional<std::string>& value, const char* help) {
+        return command.add_option_function<std::string>(name, [&value](const std::string& text) { value = text; }, help)->type_name(type);
+    };
+    add_list("--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
+        ->check(check_by(check_public_path));
+    CLI::Option* const certificate = add_text("--tls-cert", "FILE|secret:NAME", settings.tls_cert,
+                                              "Serve HTTPS with this PEM certificate chain; a file is read on each gateway")
+                                         ->transform(normalize_pem_source);
+    add_text("--tls-key", "FILE|secret:NAME", settings.tls_key, "Its private key (default: in --tls-cert)")
+        ->transform(normalize_pem_source)
+        ->needs(certificate);
+    add_list("--host", "NAME", settings.hosts, "Take the port's requests for this host name; may be repeated")->transform(normalize_host);
+    add_text("--prefix", "PATH", settings.prefix, "Take the port's requests below this path, which the program does not see")
+        ->transform(normalize_prefix);
+    add_list("--model", "NAME", settings.models, "Take the port's requests for this model; may be repeated")
+        ->check(check_by(check_model_name));
+}
+
+}  // namespace peerd

@@ -1,0 +1,50 @@
+// Which requests of a port are an app's, and which of those may pass. No I/O.
+#pragma once
+
+#include <cstddef>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace peerd {
+
+class tls_certificate;
+
+struct access_rules {
+    /// An app gets the requests that match one of its hosts, its prefix and one of its models. Empty ones match all. @{
+    std::vector<std::string> hosts;  ///< in lower case; "*.NAME" stands for all names below
+    std::string prefix;              ///< "/A/B"; the program sees paths without it
+    std::vector<std::string> models;
+    /// @}
+
+    bool needs_token = false;
+    std::vector<std::string> tokens;  ///< each is accepted; empty while they cannot be read
+    std::vector<std::string> public_paths;
+    bool needs_tls = false;
+    std::shared_ptr<const tls_certificate> certificate;  ///< null while it cannot be read
+
+    bool has_selector() const noexcept { return !hosts.empty() || !prefix.empty() || !models.empty(); }
+    /// Returns true if some request would match both equally well.
+    bool overlaps(const access_rules& other) const;
+    /// Takes a Host header. Returns a number that is larger for a closer match.
+    std::optional<std::size_t> match_host(std::string_view authority) const;
+    /// Takes a path as the program would see it. One that a server might resolve to another place is never public.
+    bool is_public(std::string_view path) const;
+};
+
+namespace relaying {
+
+/// Returns true if the path is `folder` or below it.
+bool is_within(std::string_view path, std::string_view folder) noexcept;
+
+/// Returns the token that a request has as a word of any header or of its query, or in Basic authentication; or null.
+const std::string* find_token(std::string_view head, std::span<const std::string> tokens);
+/// Replaces a token in the headers that carry credentials. Programs echo others, which would reveal the new token to holders of the old.
+std::string with_other_token(std::string_view head, std::string_view from, std::string_view to);
+
+}  // namespace relaying
+
+}  // namespace peerd
