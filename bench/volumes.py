@@ -22,9 +22,9 @@ TOOLS = TOP / "build/tools"
 os.environ.update(COVEY_TEST_PEERD=str(BIN / "peerd"), COVEY_TEST_JOB="", COVEY_TEST_WEED=str(TOOLS / "seaweedfs/bin/weed"))
 sys.path += [str(TOP / "tests/peerd"), str(TOP / "tests/peerd/observe")]
 
-from harness import PEERD, peerd, run_case, skip, until  # noqa: E402
-from jobs import Row, append_rows  # noqa: E402
-from storage.manage import listing, start, use_s3  # noqa: E402
+from harness import PEERD, peerd, run_case, skip, until
+from jobs import Row, append_rows
+from storage.manage import listing, start, use_s3
 
 
 def seconds(*argv: str) -> float:
