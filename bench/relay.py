@@ -80,7 +80,7 @@ class Proxy:
         before = self.cpu_seconds()
         report = subprocess.check_output(["wrk", "-t1", f"-c{connections}", f"-d{seconds}", f"{self.scheme}://127.0.0.1:{self.port}/"], text=True)
         found = re.search(r"(\d+) requests in.*Requests/sec:\s*(\S+)", report, re.DOTALL)
-        if not found or "Socket errors" in report or "Non-2xx" in report:
+        if not found or found[1] == "0" or "Socket errors" in report or "Non-2xx" in report:
             raise RuntimeError(f"requests failed:\n{report}")
         self.cpu_us.append((self.cpu_seconds() - before) / int(found[1]) * 1e6)
         self.rates.append(float(found[2]))
