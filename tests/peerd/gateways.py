@@ -15,7 +15,8 @@ GUARDED = ["--secret", "COVEY_HTTP_TOKEN"]
 def start_daemon():
     need_state_directories()
     for name in ("key", "secrets.key"):
-        peerd("keygen", name)
+        if not Path(name).exists():
+            peerd("keygen", name)
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd(), no_proxy="*")
     daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--secrets-key", "secrets.key", "--job-lease", "60")
     os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]

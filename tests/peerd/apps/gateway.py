@@ -1,11 +1,13 @@
 """An app's port on a real daemon, with a server that knows nothing of covey: gateway.py CASE"""
 
+import contextlib
 import json
 import os
 import re
 import shutil
 import signal
 import socket
+import sqlite3
 import ssl
 import subprocess
 import sys
@@ -149,6 +151,21 @@ def scale():
     assert get(status_of("web")["url"])["text"] == "a" and status_of("web")["build"] == 1
 
 
+def damaged():
+    """A record that cannot be read hides no other app."""
+    daemon = start_daemon()
+    for name in ("good", "newer"):
+        deploy(name, *program(name))
+    assert daemon.stop() == 0
+    with contextlib.closing(sqlite3.connect("state/state.db")) as records, records:
+        assert records.execute("update records set value = ? where cast(key as text) = 'app/newer'", [b"covey-app 99\n"]).rowcount == 1
+    start_daemon()
+    until(lambda: status_of("newer")["failure"], lambda text: "upgrade peerd" in text)
+    assert get(status_of("good")["url"])["text"] == "good"
+    peerd("app", "remove", "newer")
+    assert len(json.loads(peerd("app", "list", "--json"))) == 1
+
+
 def ordinary():
     start_daemon()
     Path("loading").touch()
@@ -177,4 +194,4 @@ def busy():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (token, tls, own_tls, sharing, scale, ordinary, busy)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (token, tls, own_tls, sharing, scale, damaged, ordinary, busy)}[sys.argv[1]])

@@ -69,6 +69,7 @@ def upgrade():
         assert "too old for --ranks" in peerd(*ranks, "--ranks-per-host", "1", "true", code=1)
         if not HAS_RANKS:
             assert "too old for --ranks" in peerd(*ranks, "true", code=1)
+        assert "need a newer peerd" in peerd("deploy", "--address", daemon.address, "--name", "web", "--prefix", "/a", "true", code=1)
     sizes = peerd("run", "--address", old.address, "--ranks", "1:3", "sh", "-c", "[ $RANK != 0 ] || echo $WORLD_SIZE")
     assert sizes == ("3\n" if HAS_RANKS else "1\n")
 

@@ -60,7 +60,7 @@ def credentials():
         assert outcome(relay, [replica], opening) == 401
     relay("replicas")
     assert outcome(relay, [replica], b"\x16\x03\x01") == 401 and relay("load")["demands"] == 0
-    relay("offer", "b", replica.port, TOKEN, 1)  # it speaks TLS itself
+    relay("offer", "b", replica.port, TOKEN, 3)  # it speaks TLS itself
     relay("replicas", "b")
     connect(relay.port, b"\x16\x03\x01")
     take(replica).expect(b"\x16\x03\x01")
@@ -72,7 +72,7 @@ def credentials():
 
 def public():
     relay = Relay()
-    replica = add_app(relay, "web", f"token={TOKEN}", "public=/", "public=/health", "public=/static/*")
+    replica = add_app(relay, "web", f"token={TOKEN}", "public=/", "public=/health/", "public=/static/*")
     for path in ("/", "/?a", "/health", "/health?a=/x", "/health/deep", "/static/a%20b.js"):
         assert outcome(relay, [replica], request(target=path)) == "web", path
     for path in ("/x", "/healthy", "/Health", "//health", "/static", "/x?/health", "/health/../x", "/health/%2e%2E/x", "/health/..;/x",

@@ -57,7 +57,7 @@ private:
             const std::string id = next(words);
             const auto port = next<std::uint16_t>(words);
             const std::string token = next(words);
-            m_relay.offer(id, port, token, next<bool>(words));
+            m_relay.offer(id, port, {token, static_cast<peerd::program_protocol>(next<int>(words))});
         } else if (command == "app") {
             add_app(words);
         } else if (command == "withdraw") {

@@ -2,12 +2,14 @@
 
 import random
 import shutil
+import socket
+import struct
 import subprocess
 import sys
 from pathlib import Path
 
 from harness import cleanup, run_case, skip
-from wires import Relay, Replica, take
+from wires import OK, Relay, Replica, connect, request, take
 
 
 def paths():
@@ -25,7 +27,7 @@ def paths():
         server.head()
         server.send(b"HTTP/1.1 204 None\r\nConnection: close\r\n\r\n")
         assert first.wait() == 0
-        if is_chained:
+        if is_chained:  # the outer relay tries HTTP/2 too, and stays with it
             inner, relay, host = relay, Relay(), Relay()
             (host if has_hop else relay)("offer", "inner", inner.port)
             relay("replicas", f"inner,{host('hop')}" if has_hop else "inner")
@@ -95,5 +97,51 @@ def interruptions():
         assert client.wait() == 0 and Path("body").read_bytes() == b"last"
 
 
+def frame(kind, flags=0, stream=0, payload=b""):
+    return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
+
+
+def next_request(server):
+    """Returns the stream of the next request, once its last frame has arrived."""
+    while True:
+        header = server.read(9)
+        server.read(int.from_bytes(header[:3], "big"))
+        if header[3] in (0, 1) and header[4] & 1:
+            return int.from_bytes(header[5:], "big")
+
+
+def choices():
+    """No POST is lost to a program that speaks only HTTP/2, also when it refuses a stream. One with HTTP/1.1 gets that."""
+    settings, refused, status_204 = frame(4), struct.pack(">I", 7), b"\x89"
+    for is_known, host in ((False, None), (True, None), (True, Relay())):
+        relay, replica = Relay(), Replica("a")
+        if not relay("reads_http2") or not shutil.which("curl"):
+            skip("it needs curl, and a relay that was built with nghttp2")
+        (host or relay)("offer", "a", replica.port, "token", 2 * is_known)
+        relay("replicas", f"a,{host('hop')}" if host else "a")
+        client, server = connect(relay.port, request("POST", body=b"x")), take(replica)
+        if not is_known:
+            server.send(settings)
+            server, _ = take(replica), server
+        for reply in (lambda stream: frame(3, 0, stream, refused), lambda _: frame(7, 0, 0, struct.pack(">II", 1, 0))):
+            if server.socket.recv(3, socket.MSG_PEEK) == b"PRI":
+                server.read(24)
+                server.send(settings)
+            server.send(reply(next_request(server)))
+        last = take(replica)
+        last.read(24)
+        last.send(settings)
+        last.send(frame(1, 5, next_request(last), status_204))
+        assert client.status() == 204
+
+    relay, replica = Relay(), Replica("a")
+    relay("offer", "a", replica.port, "token", 1)
+    relay("replicas", "a")
+    caller, server = curl(relay, "-d", "x"), take(replica)
+    assert server.head().startswith(b"POST ")
+    server.send(OK)
+    assert caller.wait() == 0
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (translation, interruptions)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (translation, interruptions, choices)}[sys.argv[1]])

@@ -16,7 +16,7 @@ constexpr std::chrono::milliseconds max_check_time = 5s;
 
 replica_health::replica_health(const replica_settings& settings) : m_needs_protocol(settings.needs_protocol) {
     m_check.timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
-    m_check.protocol.reset();
+    m_check.protocol = program_protocol::unknown;
     if (!settings.health_path) {
         m_mode = settings.is_watched ? mode::watched : mode::implicit;
     } else if (!settings.health_path->empty()) {
@@ -40,17 +40,23 @@ bool replica_health::is_tolerated(const health_result& found) const noexcept {
 }
 
 replica_health::verdict replica_health::judge(health_result found) {
-    if (!m_check.protocol) m_check.protocol = found.protocol;
+    if (m_check.protocol == program_protocol::unknown) m_check.protocol = m_answered = found.protocol;
     // One slow answer may come from a burst, which would withdraw all replicas at once.
     const bool is_excused = m_last.complaint.empty() && found.has_timed_out;
     if (found.complaint.empty()) m_lacks_route = false;
     if (!found.complaint.empty() && is_tolerated(found)) {
         m_lacks_route = true;
         found.complaint.clear();
-        if (!m_check.protocol) m_check.protocol = program_protocol::http1;
+        if (m_check.protocol == program_protocol::unknown) m_check.protocol = program_protocol::http1;
     }
     m_last = std::move(found);
     return m_last.complaint.empty() ? verdict::healthy : is_excused ? verdict::unchanged : verdict::unhealthy;
+}
+
+replica_facts replica_health::facts() const {
+    if (!relay_reads_http()) return {m_check.token, program_protocol::other};
+    // gRPC's check tries nothing else, so the program may speak HTTP/1.1 too.
+    return {m_check.token, m_check.path.starts_with(grpc_health_path) ? program_protocol::unknown : m_answered};
 }
 
 std::optional<replica_health::time> replica_health::period() const noexcept {

@@ -26,6 +26,8 @@ public:
     /// Returns true if a replica that listens is started once its ready limit is over.
     bool is_advisory() const noexcept { return m_mode == mode::once; }
     bool has_own_path() const noexcept { return m_mode == mode::path; }
+    /// Returns what its gateways are told.
+    replica_facts facts() const;
     bool is_opaque() const noexcept { return m_check.protocol >= program_protocol::tls; }
 
 private:
@@ -44,6 +46,7 @@ private:
     health_result m_last;
     bool m_waits_for_loading = true;
     bool m_needs_protocol = false;
+    program_protocol m_answered = program_protocol::unknown;
     bool m_lacks_route = false;
 };
 

@@ -87,7 +87,9 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     std::shared_ptr<replica>& each = m_replicas[{spec.id, token}];
     if (each != nullptr && each->report.state != replica_state::ended) return each;
     each = std::make_shared<replica>();
-    const replica_settings& own = spec.settings.replica;
+    replica_settings own = spec.settings.replica;
+    own.needs_protocol |=
+        std::count(spec.settings.secrets.begin(), spec.settings.secrets.end(), token_secret) != 0;  // an older leader does not say
     each->report.id = spec.id;
     each->report.token = token;
     each->report.version = own.version.value_or(0);
@@ -210,8 +212,7 @@ void replica_host::enter(replica& each, replica_state state) {
     if (before == replica_state::ready) m_relay.withdraw(each.report.address());
     each.deadline = steady_ms();
     if (state == replica_state::ready) {
-        m_relay.offer(each.report.address(), each.health.check().port, each.health.check().token,
-                      each.health.is_opaque() || !relay_reads_http());
+        m_relay.offer(each.report.address(), each.health.check().port, each.health.facts());
         each.report.was_ready = true;
         each.deadline = time::max();
     } else if (state == replica_state::unhealthy) {

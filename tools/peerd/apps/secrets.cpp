@@ -87,7 +87,8 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     record_changes changes;
     changes[secret_key_of(name)] = seal_secret(state_service<secret_store>().keys().front(), name, value);
     const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
-    if (has_existed) co_await refresh_daemons(state_service<record_store>());  // gateways use the new value when this returns
+    if (has_existed || name == token_secret)
+        co_await refresh_daemons(state_service<record_store>());  // gateways use the new value when this returns
 }
 
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name) {

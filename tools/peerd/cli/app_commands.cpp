@@ -158,6 +158,9 @@ int run_deploy(const app_options& options, const CLI::App& command) {
         std::fputs("peerd: --public has no effect without --secret COVEY_HTTP_TOKEN, because all paths are public then\n", stderr);
         return misused;
     }
+    const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
+    if (std::ranges::any_of(options.job.environment, sets_token) && !app_version{options.build, {}}.has_token())
+        std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
     app_directory mesh(options.job.mesh);
     app_request request{options.name, options.listen, chosen_gateways(mesh, options), {}, options.allow_unauthenticated};
     covey::peer_id daemon = mesh.first;

@@ -21,7 +21,7 @@ void add_queued_replicas(app_details& details, const std::string& name, const st
 }
 
 /// Returns the states of the replicas that do not serve yet, and the app's last line of output.
-std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name) {
+std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name, std::int64_t since_ms) {
     constexpr auto timeout = std::chrono::seconds(2);
     app_details details = mesh.looking.call(covey::on(gateway, {.deadline = timeout}), tell_app_details, name);
     add_queued_replicas(details, name, list_submitted(mesh.looking, false));
@@ -39,6 +39,7 @@ std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, con
         std::erase_if(logs, [&each](const auto& log) { return !log.first.starts_with(each.id + "/"); });
     }
     if (text.empty()) return details.replicas.empty() ? "copying the build to the daemons" : "replacing replicas";
+    for (auto& [id, pieces] : logs) std::erase_if(pieces, [since_ms](const log_piece& each) { return each.time_ms < since_ms; });
     std::string output = format_logs(logs);
     output.erase(output.find_last_not_of("\r\n") + 1);
     return output.empty() ? text : text + "; its last line: " + output.substr(output.find_last_of("\r\n") + 1, 160);
@@ -61,13 +62,14 @@ app_details details_of_app(app_directory& mesh, const std::string& name, const s
 
 void show_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name, const std::function<void()>& work) {
     using namespace std::chrono_literals;
+    const std::int64_t since_ms = wall_clock_ms();  // replicas reuse the logs of earlier ones
     std::future<void> result = std::async(std::launch::async, work);
     const std::chrono::milliseconds began = steady_ms();
     std::chrono::milliseconds shown_at = began;
     std::string shown;
     while (result.wait_for(3s) != std::future_status::ready) {
         try {
-            const std::string text = describe_deployment(mesh, gateway, name);
+            const std::string text = describe_deployment(mesh, gateway, name, since_ms);
             if (std::exchange(shown, text) == text && steady_ms() - shown_at < 30s) continue;
             shown_at = steady_ms();
             std::fprintf(stderr, "peerd: app %s, after %d s: %s\n", name.c_str(), static_cast<int>((shown_at - began) / 1s),

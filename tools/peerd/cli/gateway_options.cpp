@@ -37,7 +37,8 @@ void check_public_path(const std::string& path) {
 }
 
 void check_model_name(const std::string& name) {
-    if (!is_word_without(name, "\"\\")) throw std::runtime_error("a model's name is ASCII without spaces, quotes and backslashes");
+    if (!is_word_without(name, "\"\\,"))
+        throw std::runtime_error("a model's name is ASCII without spaces, commas, quotes and backslashes; repeat --model for several");
 }
 
 std::string normalize_pem_source(const std::string& source) {

@@ -51,6 +51,8 @@ int run_secret_remove(const secret_options& options) {
     for (const std::string& user : users)
         std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
                      options.name.c_str());
+    if (!users.empty() && options.name == token_secret)
+        std::fputs("peerd: warning: running gateways still accept the token; to revoke it, set another\n", stderr);
     return worked;
 }
 

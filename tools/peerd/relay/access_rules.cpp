@@ -75,8 +75,8 @@ bool access_rules::is_public(std::string_view path) const {
     if (plain.find("..") != plain.npos || plain.find_first_of("%\\") != plain.npos || covey::http::detail::has_control(plain)) return false;
     return std::any_of(public_paths.begin(), public_paths.end(), [path](std::string_view each) {
         if (each == "/") return path == each;
-        if (each.ends_with("/*")) each.remove_suffix(1);
-        return each.ends_with('/') ? path.starts_with(each) : relaying::is_within(path, each);
+        if (each.ends_with("/*")) return path.starts_with(each.substr(0, each.size() - 1));
+        return relaying::is_within(path, each.substr(0, each.size() - (each.ends_with('/') ? 1 : 0)));
     });
 }
 

@@ -2,19 +2,13 @@
 #pragma once
 
 #include <peerd/relay/reactor.hpp>
+#include <peerd/relay/replica_facts.hpp>
 
 #include <covey/core/bytes.hpp>
 
-#include <string>
 #include <string_view>
 
 namespace peerd::relaying {
-
-/// What a replica's daemon knows about it, and tells the gateways that connect.
-struct replica_facts {
-    std::string token;       ///< the one that its program was started with
-    bool is_opaque = false;  ///< it speaks TLS, or another protocol than HTTP
-};
 
 /// Never blocks, and wakes its owner when `transfer` may make progress.
 class channel {

@@ -45,7 +45,11 @@ void client_connection::step() {
     const clock::time_point deadline = m_last_progress + (m_phase == phase::closing && !has_backlog ? closing_timeout : client_timeout);
     if (loop().now() < deadline) return wake_by(deadline);
     if (has_backlog || m_exchange || m_phase == phase::closing) return finish();
-    m_http2 ? m_http2->close() : enter(phase::closing);
+    if (const std::unique_ptr<http2_session> idle = std::move(m_http2)) {
+        idle->close();
+        idle->advance();
+    }
+    enter(phase::closing);
     wake();
 }
 

@@ -48,7 +48,8 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
     if (m_request) {
         m_facts = *m_request->head();
         m_facts.is_grpc = m_facts.is_grpc && origin.is_http2;
-        m_prefers_http2 = m_facts.is_grpc || (origin.is_http2 && !origin.is_tls);  // a client without TLS must know that it works
+        m_is_http2 = origin.is_http2;
+        m_is_tls = origin.is_tls;
         // A program that leaves the body unread would take it for a further request, which nobody has checked.
         m_asks_to_close = m_admitted.is_anonymous && m_facts.has_body;
         m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close);
@@ -127,8 +128,17 @@ bool exchange::reach_replica() {
     return has_moved;
 }
 
+/// HTTP/1.1 is preferred, because more programs speak it, and speak it well.
+bool exchange::needs_stream(const upstream& replica) const noexcept {
+    if (!m_request || !relay_reads_http2()) return false;
+    if (m_facts.is_grpc) return true;
+    const bool may_be_duplex = m_is_http2 && m_facts.has_body && !m_facts.has_length;
+    // A client that uses HTTP/2 in clear has been told that the program speaks it.
+    return (may_be_duplex || !replica.speaks_http1()) && replica.speaks_http2().value_or(may_be_duplex || (m_is_http2 && !m_is_tls));
+}
+
 void exchange::connect_to(upstream& replica) {
-    m_is_stream = m_request && relay_reads_http2() && (m_facts.is_grpc || replica.speaks_http2().value_or(m_prefers_http2));
+    m_is_stream = needs_stream(replica);
     if (m_is_stream) m_connection = replica.open_stream(m_owner);
     if (m_request && !m_is_stream) m_connection = replica.reuse(m_owner, m_is_repeatable && !m_facts.has_body && m_retries == 0);
     m_is_reused = m_connection != nullptr && !m_is_stream;
@@ -141,7 +151,8 @@ void exchange::connect_to(upstream& replica) {
 
 void exchange::on_connection_failure(upstream& replica) {
     const channel::refusal why = m_connection->why_refused();
-    const bool lacks_http2 = why == channel::refusal::other_protocol || (why == channel::refusal::silence && !m_facts.is_grpc);
+    const bool lacks_http2 =
+        why == channel::refusal::other_protocol || (why == channel::refusal::silence && !m_facts.is_grpc && replica.speaks_http2() != true);
     if (lacks_http2) replica.set_speaks_http2(false);
     if (lacks_http2 && m_facts.is_grpc) return fail(502, "the app does not speak HTTP/2 in clear, which gRPC needs");
     if (!lacks_http2 && m_connection->has_failed()) replica.eject();
@@ -151,9 +162,10 @@ void exchange::on_connection_failure(upstream& replica) {
 
 void exchange::on_connected(upstream& replica) {
     if (const replica_facts* const facts = m_connection->facts()) {
-        replica.set_opaque(facts->is_opaque);
+        replica.learn(*facts);
+        if (!m_is_stream && needs_stream(replica)) return abort_connection();
         m_router.note_replica(*facts);
-        if (!m_request && m_admitted.is_anonymous && !facts->is_opaque) return fail(401, missing_token);
+        if (!m_request && m_admitted.is_anonymous && !facts->is_opaque()) return fail(401, missing_token);
         // While a token is rotated, a program that checks it knows only the one that it was started with.
         if (!m_admitted.token.empty() && !facts->token.empty() && facts->token != m_admitted.token) {
             const std::size_t head_bytes = m_replay.find("\r\n\r\n") + 4;
@@ -163,7 +175,8 @@ void exchange::on_connected(upstream& replica) {
         }
     }
     if (m_request) m_response = message_reader::for_response(m_facts.is_head);
-    m_can_retry = m_is_repeatable || m_is_stream;  // HTTP/2 can refuse a request without running it
+    // A program with HTTP/2 can refuse a request without running it.
+    m_can_retry = m_is_repeatable || m_is_stream || (m_request && !replica.speaks_http1());
     m_is_connected = true;
 }
 
@@ -221,9 +234,9 @@ bool exchange::forward_response() {
 
 bool exchange::read_response_head() {
     const std::string_view input = m_connection->input();
-    if (!m_is_stream && is_http2_greeting(input) && relay_reads_http2()) {
+    if (!m_is_stream && is_http2_greeting(input) && !m_ticket.replica()->speaks_http1() && relay_reads_http2()) {
         m_ticket.replica()->set_speaks_http2(true);
-        on_replica_failure();
+        on_replica_failure(true);
         return true;
     }
     const std::string_view head = input.substr(0, m_response->read_head(input));
@@ -261,6 +274,7 @@ bool exchange::read_response_head() {
 
 void exchange::begin_response(std::string_view head, const message_head& response) {
     m_status = response.status;
+    if (!m_is_stream) m_ticket.replica()->set_speaks_http1();
     // A careless program leaves a body unread, answers HEAD with one, or closes after an error without saying so. The next client must
     // not get the consequences.
     const bool has_read_body = !m_facts.has_body || (m_facts.expects_body && response.status < 300 && m_request->is_complete());
@@ -325,12 +339,13 @@ bool exchange::check_end() {
     return true;
 }
 
-void exchange::on_replica_failure() {
+void exchange::on_replica_failure(bool is_unprocessed) {
     // Many servers take a half-close for a disconnect, and close too.
     if (m_client.has_ended() && m_connection->has_ended() && !m_connection->is_cut()) return end(outcome::close);
     m_ticket.replica()->close_idle();
     if (m_is_reused) m_ticket.replica()->note_stale_connection();
-    const bool is_safe = m_is_repeatable || (m_can_retry && m_connection->why_refused() == channel::refusal::unprocessed);
+    const bool is_safe =
+        m_is_repeatable || (m_can_retry && (is_unprocessed || m_connection->why_refused() == channel::refusal::unprocessed));
     if (!is_safe || m_retries == max_retries) return fail(502, "the app did not finish its response; see peerd app logs");
     ++m_retries;
     ++m_router.counts().retries;

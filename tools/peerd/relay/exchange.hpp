@@ -29,6 +29,7 @@ public:
 private:
     bool read_prompt();
     bool reach_replica();
+    bool needs_stream(const upstream& replica) const noexcept;
     void connect_to(upstream& replica);
     void on_connection_failure(upstream& replica);
     void on_connected(upstream& replica);
@@ -39,7 +40,7 @@ private:
     void measure_tokens(std::string_view response_head);
     void deliver_response();
     bool check_end();
-    void on_replica_failure();
+    void on_replica_failure(bool is_unprocessed = false);
 
     void become_tunnel(bool is_both_ways) noexcept;
     void count() noexcept;
@@ -81,7 +82,8 @@ private:
     bool m_is_response_api = false;  // one for OpenAI's /v1/responses
     bool m_is_repeatable = false;    // it may run twice
     bool m_can_retry = false;        // m_replay has all that was sent
-    bool m_prefers_http2 = false;
+    bool m_is_http2 = false;         // the request
+    bool m_is_tls = false;
     bool m_is_stream = false;  // m_connection is one of HTTP/2
     bool m_asks_to_close = false;
     bool m_is_connected = false;

@@ -87,12 +87,11 @@ bool health_probe::advance() {
 void health_probe::read_response() {
     const std::string_view input = m_connection->input();
     if (m_tried == program_protocol::tls) {
-        report(request_name() + " found a program that speaks TLS", is_tls_record(input) ? std::optional(m_tried) : std::nullopt);
+        report(request_name() + " found a program that speaks TLS", is_tls_record(input) ? m_tried : program_protocol::unknown);
         finish();
     } else if (m_tried == program_protocol::http1 && (is_tls_record(input) || input[0] == 0)) {
         const bool is_tunnelled = input[0] == 0 && !relay_reads_http2();
-        report(request_name() + " got a response that is not HTTP/1.1",
-               is_tunnelled ? std::optional(program_protocol::other) : std::nullopt);
+        report(request_name() + " got a response that is not HTTP/1.1", is_tunnelled ? program_protocol::other : program_protocol::unknown);
         finish();
     } else {
         m_is_grpc ? read_grpc_response() : read_status();
@@ -141,7 +140,7 @@ void health_probe::read_grpc_response() {
     report(concat({request_name(), " got status ", m_grpc_status.substr(0, 8)}), m_tried, m_grpc_status == "14" ? 503 : 501);
 }
 
-void health_probe::report(std::string complaint, std::optional<program_protocol> protocol, int status) {
+void health_probe::report(std::string complaint, program_protocol protocol, int status) {
     if (!m_result) return;
     m_result->found.complaint = std::move(complaint);
     m_result->found.protocol = protocol;

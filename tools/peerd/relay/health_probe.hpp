@@ -29,7 +29,7 @@ private:
     void read_response();
     void read_status();
     void read_grpc_response();
-    void report(std::string complaint, std::optional<program_protocol> protocol = {}, int status = 0);
+    void report(std::string complaint, program_protocol protocol = program_protocol::unknown, int status = 0);
 
     health_check m_check;
     std::shared_ptr<probe_result> m_result;  // null once reported

@@ -84,7 +84,7 @@ void hop_channel::on_frame(hop_frame kind, std::string_view payload) {
         case hop_frame::open: m_wanted_replica = payload; break;
         case hop_frame::opened:
             m_is_opened = true;
-            if (!payload.empty()) m_facts = {std::string(payload.substr(1)), payload[0] == '1'};
+            if (!payload.empty()) m_facts = {std::string(payload.substr(1)), static_cast<program_protocol>(payload[0])};
             break;
         case hop_frame::cut: fail(); break;
         case hop_frame::withdrawn: m_is_withdrawn = true; break;

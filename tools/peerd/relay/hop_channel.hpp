@@ -17,7 +17,7 @@ enum class hop_frame : std::uint8_t {
     data = 0,
     end = 1,        ///< the sender's side has half-closed
     open = 2,       ///< from the dialling daemon, with a replica's id
-    opened = 3,     ///< the replica has accepted the connection; with "0" or "1" for replica_facts::is_opaque, and its token
+    opened = 3,     ///< the replica has accepted the connection; with its program_protocol in one byte, and its token
     cut = 4,        ///< the replica has reset it
     withdrawn = 5,  ///< close this connection after the request in progress
     heartbeat = 6,  ///< the accepting daemon returns it
@@ -36,7 +36,7 @@ public:
     bool is_authenticated() const noexcept { return m_tls.status() == covey::net::tls_session::state::open; }
     /// Frames wait for the handshake.
     void send_frame(hop_frame kind, std::string_view payload = {});
-    void send_opened(const replica_facts& facts) { send_frame(hop_frame::opened, (facts.is_opaque ? "1" : "0") + facts.token); }
+    void send_opened(const replica_facts& facts) { send_frame(hop_frame::opened, static_cast<char>(facts.protocol) + facts.token); }
     /// Returns the id from the `open` frame, or an empty string.
     const std::string& wanted_replica() const noexcept { return m_wanted_replica; }
     /// Returns true if a heartbeat has arrived since the last call.

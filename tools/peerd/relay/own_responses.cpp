@@ -14,15 +14,16 @@ struct own_status {
 };
 
 const own_status& describe_status(int status) noexcept {
-    static constexpr std::array<own_status, 9> all{{{400, 13, "Bad Request"},
-                                                    {200, 0, "OK"},
-                                                    {401, 16, "Unauthorized", "WWW-Authenticate: Bearer\r\n"},
-                                                    {404, 12, "Not Found"},
-                                                    {413, 8, "Content Too Large"},
-                                                    {421, 13, "Misdirected Request"},
-                                                    {431, 8, "Request Header Fields Too Large"},
-                                                    {502, 14, "Bad Gateway"},
-                                                    {503, 14, "Service Unavailable", "Retry-After: 1\r\n"}}};
+    static constexpr std::array<own_status, 9> all{
+        {{400, 13, "Bad Request"},
+         {200, 0, "OK"},
+         {401, 16, "Unauthorized", "WWW-Authenticate: Bearer\r\nAccess-Control-Allow-Origin: *\r\n"},
+         {404, 12, "Not Found"},
+         {413, 8, "Content Too Large"},
+         {421, 13, "Misdirected Request"},
+         {431, 8, "Request Header Fields Too Large"},
+         {502, 14, "Bad Gateway"},
+         {503, 14, "Service Unavailable", "Retry-After: 1\r\n"}}};
     const auto found = std::find_if(all.begin(), all.end(), [status](const own_status& each) { return each.http == status; });
     return found != all.end() ? *found : all[0];
 }

@@ -111,9 +111,9 @@ std::unique_ptr<app_port> app_relay::listen(const std::string& address, std::fun
     return std::make_unique<app_port>(m_engine, address, std::move(on_demand), options);
 }
 
-void app_relay::offer(const std::string& id, std::uint16_t port, const std::string& token, bool is_opaque) {
+void app_relay::offer(const std::string& id, std::uint16_t port, replica_facts facts) {
     const relay_lock lock(m_engine->loop);
-    m_engine->offers.set(id, port, {token, is_opaque});
+    m_engine->offers.set(id, port, std::move(facts));
 }
 
 void app_relay::withdraw(const std::string& id) { offer(id, 0); }
@@ -139,7 +139,8 @@ covey::task<health_result> app_relay::probe(health_check check) {
     // HTTP/1.1 comes first, because a server logs each of the others as an error.
     std::optional<health_result> first;
     for (const program_protocol tried : {program_protocol::http1, program_protocol::http2, program_protocol::tls}) {
-        if (check.protocol.value_or(tried) != tried || (tried == program_protocol::http2 && !relay_reads_http2())) continue;
+        if (check.protocol != program_protocol::unknown && check.protocol != tried) continue;
+        if (tried == program_protocol::http2 && !relay_reads_http2()) continue;
         const auto result = std::make_shared<relaying::probe_result>();
         {
             const relay_lock lock(m_engine->loop);

@@ -10,6 +10,7 @@
 #pragma once
 
 #include <peerd/relay/access_rules.hpp>
+#include <peerd/relay/replica_facts.hpp>
 
 #include <covey/task/task.hpp>
 
@@ -113,8 +114,6 @@ private:
     std::string m_address;
 };
 
-enum class program_protocol : std::uint8_t { http1, http2, tls, other };
-
 /// As a health check's path, it asks gRPC's health service, about the service after a "?" or else the whole server.
 inline constexpr std::string_view grpc_health_path = "/grpc.health.v1.Health/Check";
 
@@ -123,16 +122,16 @@ struct health_check {
     std::string path;        ///< GET must give a status of 200 to 399; empty: accepting a connection is enough
     std::string token;       ///< sent as a bearer token unless empty
     std::chrono::milliseconds timeout = std::chrono::seconds(2);
-    std::optional<program_protocol> protocol = program_protocol::http1;  ///< nothing: find it out
-    bool prefers_grpc = false;  ///< a program that speaks only HTTP/2 gets gRPC's check instead of `path`
+    program_protocol protocol = program_protocol::http1;  ///< unknown: find it out
+    bool prefers_grpc = false;                            ///< a program that speaks only HTTP/2 gets gRPC's check instead of `path`
 };
 
 struct health_result {
     std::string complaint;  ///< empty if the replica is healthy
     bool has_connected = false;
-    bool has_timed_out = false;                  ///< after it has connected
-    int status = 0;                              ///< of a response that was not healthy, also for gRPC's statuses
-    std::optional<program_protocol> protocol{};  ///< of its response
+    bool has_timed_out = false;                             ///< after it has connected
+    int status = 0;                                         ///< of a response that was not healthy, also for gRPC's statuses
+    program_protocol protocol = program_protocol::unknown;  ///< of its response
 };
 
 /// One for each daemon. Thread-safe, and no call waits for I/O. Its thread starts with its first socket.
@@ -147,9 +146,8 @@ public:
     /// replica is ejected. It runs with the relay locked, so it should only set an event. Throws std::runtime_error.
     std::unique_ptr<app_port> listen(const std::string& address, std::function<void()> on_demand, const route_options& options = {});
 
-    /// Lets the ports of all daemons reach the replica that listens at 127.0.0.1:`port`. The id has 1 to 255 bytes. `token`: the one that
-    /// its program knows. `is_opaque`: it does not speak HTTP in clear.
-    void offer(const std::string& id, std::uint16_t port, const std::string& token = {}, bool is_opaque = false);
+    /// Lets the ports of all daemons reach the replica that listens at 127.0.0.1:`port`. The id has 1 to 255 bytes.
+    void offer(const std::string& id, std::uint16_t port, replica_facts facts = {});
     /// Drains it: every daemon stops giving it requests, even if its list still names it, and none is lost. `offer` undoes this.
     void withdraw(const std::string& id);
     /// Returns the connections to it from all daemons. After `withdraw`, only those with a request in progress stay.

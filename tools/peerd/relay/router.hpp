@@ -65,7 +65,7 @@ public:
     request_metrics& metrics() noexcept { return m_metrics; }
     /// Returns false if its replicas, or the last ones that it had, are known to speak HTTP.
     bool may_be_opaque() const noexcept;
-    void note_replica(const replica_facts& facts) noexcept { m_is_opaque = facts.is_opaque; }
+    void note_replica(const replica_facts& facts) noexcept { m_is_opaque = facts.is_opaque(); }
 
 private:
     struct listed_replica {

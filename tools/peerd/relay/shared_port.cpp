@@ -39,7 +39,8 @@ struct shared_port::request {
         }
         const std::string_view own_path = path.substr(passed.prefix.size());
         passed.is_anonymous = true;
-        if (head.empty() ? app.may_be_opaque() : rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
+        const bool needs_http = rules.needs_tls || rules.has_selector() || !rules.public_paths.empty();
+        if (head.empty() ? !needs_http && app.may_be_opaque() : rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
         if (rules.tokens.empty()) return refuse(503, "the gateway cannot read the app's token; see peerd app list");
         if (std::string answer = preflight_response(head); !answer.empty()) return {.response = std::move(answer), .status = 204};
         return refuse(401, missing_token);
@@ -164,7 +165,7 @@ admission shared_port::choose_by_model(const request& asked, std::optional<std::
         if (models.empty()) fallback = each;
     }
     if (fallback != nullptr) return asked.decide(*fallback);
-    return asked.refuse(404, wanted.empty() ? "the request names no model; /v1/models lists them" : no_such_model);
+    return asked.refuse(404, wanted.empty() ? "the request names no model, or is compressed; /v1/models lists the models" : no_such_model);
 }
 
 /// It starts no replica. `wanted`: one model, or empty for the list.

@@ -29,7 +29,13 @@ upstream::upstream(reactor& loop, offer_table& offers, const replica_address& ad
     if (!m_hop.address.empty()) return;
     m_port = m_offer.emplace(offers, m_id, *this).port();
     m_is_ejected = m_port == 0;
-    if (const replica_facts* const facts = m_offer->facts()) m_is_opaque = facts->is_opaque;
+    if (const replica_facts* const facts = m_offer->facts()) learn(*facts);
+}
+
+void upstream::learn(const replica_facts& facts) noexcept {
+    m_is_opaque = facts.is_opaque();
+    m_speaks_http1 |= facts.protocol == program_protocol::http1;
+    if (facts.protocol == program_protocol::http2 && !m_speaks_http2.has_value()) m_speaks_http2 = true;
 }
 
 void upstream::set_secret(const std::string& secret) {

@@ -57,9 +57,11 @@ public:
 
     /// What its connections have shown; nothing while that is unknown. @{
     std::optional<bool> is_opaque() const noexcept { return m_is_opaque; }
-    void set_opaque(bool is_opaque) noexcept { m_is_opaque = is_opaque; }
+    bool speaks_http1() const noexcept { return m_speaks_http1; }
+    void set_speaks_http1() noexcept { m_speaks_http1 = true; }
     std::optional<bool> speaks_http2() const noexcept { return m_speaks_http2; }
     void set_speaks_http2(bool does) noexcept { m_speaks_http2 = does; }
+    void learn(const replica_facts& facts) noexcept;
     /// @}
 
 private:
@@ -92,6 +94,7 @@ private:
     keep_alive_policy m_keep_alive;
     std::list<shared_connection> m_sessions;
     std::optional<bool> m_is_opaque, m_speaks_http2;
+    bool m_speaks_http1 = false;
     bool m_is_ejected = false;
     std::unique_ptr<channel> m_trial;
     clock::time_point m_trial_start;
