@@ -3,8 +3,9 @@
 #include <covey/durable/error.hpp>
 #include <covey/storage/error.hpp>
 
-#include <openssl/rand.h>
+#include <openssl/crypto.h>
 #include <openssl/sha.h>
+#include <unistd.h>
 
 #include <charconv>
 
@@ -26,14 +27,13 @@ std::string sha256(bytes_view data) {
         nullptr) {
         throw storage::storage_error("OpenSSL does not provide SHA-256");
     }
+    OPENSSL_thread_stop();  // this thread may outlive OpenSSL's cleanup at exit
     return digest;
 }
 
 std::string random_bytes(std::size_t count) {
     std::string bytes(count, '\0');
-    if (RAND_bytes(reinterpret_cast<unsigned char*>(bytes.data()), static_cast<int>(count)) != 1) {
-        throw storage::storage_error("OpenSSL cannot generate random bytes");
-    }
+    if (::getentropy(bytes.data(), count) != 0) throw storage::storage_error("the system has no random numbers");
     return bytes;
 }
 
