@@ -3,7 +3,7 @@
 
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/records.hpp>
-#include <covey/call/on_every.hpp>
+#include <covey/impl/crash_relay.hpp>
 #include <covey/impl/fatal_signals.hpp>
 #include <covey/impl/launcher_socket.hpp>
 #include <covey/impl/stack_trace.hpp>
@@ -17,28 +17,10 @@
 
 namespace covey::detail {
 
-/// A peer may report its own crash, and a main peer that of any worker.
-inline void receive_crash_report(context& ctx, crash_report report) {
-    call_service& calls = calls_of(*running_context());
-    const std::shared_ptr<const mesh::view> view = calls.members();
-    const member* const sender = view->find(ctx.caller());
-    if (sender != nullptr && (sender->id() == report.peer || sender->role() == member_role::main)) calls.on_crash_report(std::move(report));
-}
-
-inline task<void> send_crash_report(std::vector<peer_id> peers, crash_report report) {
-    co_await on_every({.deadline = crash_log::report_timeout}, peers, control_fn<receive_crash_report>(), report);
-}
-
 /// A worker reports its crash to its callers at once, because a core dump can take long. It also tells its launcher, which adds the exit
 /// status and tells the main peer, which tells all members.
 class crash_monitor {
 public:
-    /// Introduces a peer to its launcher. Call it before the peer joins, because its first call may end the process.
-    static void announce(peer& self, const launcher_socket& launcher) {
-        service_of<call_service>(self).records().crashes.has_launcher.store(static_cast<bool>(launcher));
-        launcher.send({launcher_message::type::started, {.peer = self.id()}});
-    }
-
     /// `self` and `signals` must outlive this. A crash that `signals` caught earlier is reported too.
     crash_monitor(peer& self, fatal_signals& signals, launcher_socket launcher, bool enforces_deadlines)
         : m_calls(service_of<call_service>(self)),
@@ -69,22 +51,12 @@ private:
             try {
                 if (::poll(events.data(), events.size(), m_enforces_deadlines ? check_interval_ms : -1) == 0) check_deadlines();
                 if ((events[1].revents & ~POLLIN) != 0) events[1].fd = -1;
-                if ((events[1].revents & POLLIN) != 0) relay_report();
+                if ((events[1].revents & POLLIN) != 0) relay_crash_report(m_calls, m_launcher);
                 if (events[0].revents != 0 && m_signals.caught() != nullptr) report_fault(*m_signals.caught());
             } catch (const std::exception&) {
                 // Out of memory. Calls then fail or are retried without a cause.
             }
         }
-    }
-
-    void relay_report() {
-        std::optional<launcher_message> message = m_launcher.receive();
-        const service_host::shutdown_guard guard(m_calls.services());
-        if (!message || message->kind != launcher_message::type::crashed || !guard) return;
-        m_calls.on_crash_report(message->report);
-        std::vector<peer_id> others = m_calls.in_reach();
-        std::erase_if(others, [&](peer_id id) { return id == m_self.id() || id == message->report.peer; });
-        m_calls.services().spawn_control(send_crash_report(std::move(others), std::move(message->report)));
     }
 
     void report_fault(const fatal_signals::fault& fault) {

@@ -234,6 +234,7 @@ COVEY_INLINE task<mesh::view> peer::view_at(endpoint of) {
 }
 
 COVEY_INLINE void peer::start_leave(unique_function<void()> done, farewell how) {
+    m_state->tell_launcher(detail::launcher_message::type::leaving);
     if (how == farewell::give_up) return m_state->membership->leave(std::move(done));
     // Also where everything else was asked to stop.
     task_context context = m_state->root;
@@ -242,6 +243,7 @@ COVEY_INLINE void peer::start_leave(unique_function<void()> done, farewell how) 
 }
 
 COVEY_INLINE void peer::start_leave(unique_function<void()> done, duration limit) {
+    m_state->tell_launcher(detail::launcher_message::type::leaving);
     task_context context = m_state->calls->services().control_context();
     context.stop = {};
     m_state->calls->run_detached(m_state->leave_in_time(std::move(done), limit), context);

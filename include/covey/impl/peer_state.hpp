@@ -3,12 +3,15 @@
 
 #include <covey/call/build.hpp>
 #include <covey/call/chrome_trace.hpp>
+#include <covey/call/companion.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/advertised_address.hpp>
+#include <covey/impl/companion_variables.hpp>
+#include <covey/impl/crash_relay.hpp>
 #include <covey/impl/report_ready.hpp>
 #include <covey/impl/timed_drain.hpp>
 #include <covey/mesh/detail/change_list.hpp>
@@ -181,6 +184,8 @@ struct peer::state final : net::link_events {
     /// Once the peer has this state: what others call here from now on finds it there.
     void begin() {
         try {
+            if (owned) calls->services().get<companion_settings>()->variables = detail::companion_variables(config, bound, advertised);
+            if (config.reports_to_launcher) link_to_launcher();
             if (config.on_start != nullptr) {
                 if (config.reports_to_launcher) detail::report_ready(advertised);  // so that the job's peers run their hooks in parallel
                 config.on_start(*root.peer);
@@ -188,6 +193,7 @@ struct peer::state final : net::link_events {
             ready.store(true, std::memory_order_release);
             membership->start();
         } catch (...) {
+            tell_launcher(detail::launcher_message::type::failed_to_start);
             close();
             finish();
             throw;
@@ -197,6 +203,16 @@ struct peer::state final : net::link_events {
         if (config.reports_to_launcher) detail::report_ready(advertised);
         const std::string alias = advertised != bound ? " and advertises " + to_string(advertised) : std::string();
         env.log(log_level::info, detail::concat({"peer ", to_string(id), " (", config.name, ") listens on ", to_string(bound), alias}));
+    }
+
+    /// covey::run has taken the socket already.
+    void link_to_launcher() {
+        if (std::getenv(detail::launcher_socket::variable) == nullptr) return;
+        detail::launcher_socket socket = detail::launcher_socket::inherit();
+        if (socket) launcher.emplace(*calls, std::move(socket), config.role == member_role::main);
+    }
+    void tell_launcher(detail::launcher_message::type kind) const {
+        if (launcher) launcher->send(kind);
     }
 
     /// Null: there is none. It decides about the id and the role of this peer.
@@ -326,6 +342,12 @@ struct peer::state final : net::link_events {
 
     // ---- membership
 
+    /// Returns true if this peer expects the other serving peers to run its program.
+    bool shares_work() const {
+        const auto marks_companion = [](const auto& label) { return label.first == companion_label; };
+        return config.role != member_role::observer && std::none_of(config.labels.begin(), config.labels.end(), marks_companion);
+    }
+
     void on_membership(const membership_event& event) {
         using what = membership_event::what;
         const member& m = event.subject;
@@ -360,7 +382,7 @@ struct peer::state final : net::link_events {
                 is_main_of_this_build = is_this_build;
             }
         }
-        if (ready.load(std::memory_order_acquire) && config.role != member_role::observer) calls->records().left_out.on_member(env, m);
+        if (ready.load(std::memory_order_acquire) && shares_work()) calls->records().left_out.on_member(env, m);
         if (ready.load(std::memory_order_acquire)) work->on_members_changed();
         if (ready.load(std::memory_order_acquire)) reach->on_members_changed();
         env.log(log_level::info, detail::concat({"member ", to_string(m.id()), " (", m.name(), ") ", to_string(event.kind)}));
@@ -431,6 +453,7 @@ struct peer::state final : net::link_events {
 
     /// After close(): waits for running tasks, then closes the services.
     void finish() {
+        launcher.reset();
         while (owned && !root.peer->drain(std::chrono::seconds(5))) {
             env.log(log_level::warning, "shutdown is waiting for running functions that ignore their stop request");
         }
@@ -526,6 +549,7 @@ struct peer::state final : net::link_events {
     detail::key_seal* seal = nullptr;  // owned by the driver; null: no key
     std::optional<mesh::driver> membership;
     std::optional<net::link_table> links;
+    std::optional<detail::embedded_launcher_link> launcher;
 };
 
 }  // namespace covey

@@ -360,7 +360,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         signals.emplace();
         self.emplace(std::move(config), [&launcher, &scaling, serves](peer& made) {
             made.services().get<job_membership>()->follows_main = serves;
-            crash_monitor::announce(made, launcher);
+            announce_to_launcher(service_of<call_service>(made), launcher);
             if (scaling.types) made.set_node_types(*scaling.types);
         });
         self->services().get<scaling_agent>()->start(scaling, !serves);

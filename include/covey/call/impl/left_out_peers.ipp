@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/build.hpp>
+#include <covey/call/companion.hpp>
 #include <covey/call/detail/left_out_peers.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -17,6 +18,7 @@ COVEY_INLINE void left_out_peers::on_member(environment& env, const member& othe
         std::erase_if(m_deferred, [&other](const member& each) { return each.id() == other.id(); });
         return;
     }
+    if (other.label(companion_label)) return;
     if (other.role() == member_role::observer || (!has_same_functions && other.role() != member_role::serve)) return;
     bool is_last = false;
     {

@@ -1,6 +1,7 @@
 // How the calls of a peer wait for crash reports and for replacements.
 #pragma once
 
+#include <covey/call/companion.hpp>
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
 #include <covey/task/schedule.hpp>
@@ -36,6 +37,7 @@ COVEY_INLINE bool call_service::close_after_crash_report(const std::shared_ptr<c
         const std::shared_ptr<const mesh::view> view = members();
         const member* const other = view->find(channel->link().peer());
         if (other == nullptr || other->role() != member_role::serve || other->label(detail::gpu_process_label)) return false;
+        if (other->label(companion_label)) return false;
         bool has_user_calls = false;
         channel->for_each_waiting(channel->slots(), [&has_user_calls](const function_entry& function, time_point, bool) {
             has_user_calls = has_user_calls || !function.is_control.load(std::memory_order_relaxed);
