@@ -179,6 +179,7 @@
 #include <covey/object/impl/neighbour.ipp>
 #include <covey/object/impl/object_state.ipp>
 #include <covey/object/impl/objects.ipp>
+#include <covey/object/impl/private_copy.ipp>
 #include <covey/object/impl/range.ipp>
 #include <covey/object/impl/recipe.ipp>
 #include <covey/object/impl/residents.ipp>

@@ -3,6 +3,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
 #include <covey/object/detail/segment.hpp>
+#include <covey/object/detail/segment_files.hpp>
 
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -39,9 +40,11 @@ COVEY_INLINE segment::segment(std::size_t bytes) : m_size(bytes) {
     }
     m_data = static_cast<std::byte*>(at);
     m_inode = about.st_ino;
+    segment_files::of_process().add({m_data, m_size}, m_descriptor);
 }
 
 COVEY_INLINE segment::~segment() {
+    segment_files::of_process().remove(m_data);
     ::munmap(m_data, m_size);
     ::close(m_descriptor);
 }
@@ -70,11 +73,17 @@ COVEY_INLINE mapped_segment::mapped_segment(int descriptor, std::size_t bytes) :
     void* at = MAP_FAILED;
     if (sealed >= 0 && (sealed & needed) == needed && ::fstat(descriptor, &about) == 0 && static_cast<std::size_t>(about.st_size) >= bytes)
         at = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, descriptor, 0);
-    ::close(descriptor);
-    if (at == MAP_FAILED) throw error(errc::protocol_error, "cannot safely map another process's object memory");
+    if (at == MAP_FAILED) {
+        ::close(descriptor);
+        throw error(errc::protocol_error, "cannot safely map another process's object memory");
+    }
     m_data = static_cast<const std::byte*>(at);
+    segment_files::of_process().add({m_data, m_size}, descriptor);
 }
 
-COVEY_INLINE mapped_segment::~mapped_segment() { ::munmap(const_cast<std::byte*>(m_data), m_size); }
+COVEY_INLINE mapped_segment::~mapped_segment() {
+    if (const int descriptor = segment_files::of_process().remove(m_data); descriptor >= 0) ::close(descriptor);
+    ::munmap(const_cast<std::byte*>(m_data), m_size);
+}
 
 }  // namespace covey::detail
