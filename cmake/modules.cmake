@@ -54,6 +54,7 @@ covey_module(train    component PUBLIC_ONLY NEEDS storage)
 covey_module(libtorch component PUBLIC_ONLY NEEDS storage train)
 covey_module(tune     component PUBLIC_ONLY NEEDS storage process train)
 covey_module(rl       component PUBLIC_ONLY)
+covey_module(python   component PUBLIC_ONLY NEEDS process)
 covey_module(sim      component)
 # The files directly below covey/ and in covey/impl, which put the modules together.
 covey_module(peer     lean      SMALL)

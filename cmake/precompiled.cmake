@@ -1,5 +1,8 @@
 # As target_precompile_headers, in a way that a compiler cache can handle.
 function(covey_precompile_headers target)
+  if(CMAKE_DISABLE_PRECOMPILE_HEADERS)
+    return()
+  endif()
   target_precompile_headers(${target} ${ARGN})
   if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
     return()

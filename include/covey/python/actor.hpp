@@ -1,0 +1,76 @@
+// python::actor: an instance of a Python class, in a process of its own.
+#pragma once
+
+#include <covey/actor/actor.hpp>
+#include <covey/actor/actor_options.hpp>
+#include <covey/python/call.hpp>
+
+#include <optional>
+
+namespace covey::python {
+
+namespace detail {
+class proxy;
+task<reply> call_proxy(covey::actor<proxy> to, call_options options, request what);
+}  // namespace detail
+
+/// A handle of a Python object that runs one method at a time. It can be copied and sent to other peers, and the object lives as an
+/// ordinary actor does. Thread-safe as a shared_ptr is.
+class actor {
+public:
+    /// Refers to nothing.
+    actor() noexcept = default;
+    /// For the library.
+    explicit actor(covey::actor<detail::proxy> proxy) noexcept : m_proxy(std::move(proxy)) {}
+
+    /// `co_await model.call<array<float>>("embed", texts)`. Calls that are in flight together run in any order. Throws as python::call,
+    /// and errc::actor_lost if the process or its host is lost and the actor has no restart left. @{
+    template <result R = void, class... Args>
+    task<R> call(const call_options& options, std::string_view method, Args&&... args) const {  // NOLINT(*-missing-std-forward)
+        static_assert(require_safe_arguments<Args...>());
+        return detail::read_result<R>(detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...)),
+                                      std::string(method));
+    }
+    template <result R = void, class... Args>
+    task<R> call(std::string_view method, Args&&... args) const {
+        return call<R>(call_options{}, method, std::forward<Args>(args)...);
+    }
+    /// @}
+
+    /// Finishes the earlier calls, deletes the object and ends its process.
+    task<void> stop() const { return m_proxy.stop(); }
+    /// Returns the peer that it lives on, as far as this one knows.
+    peer_id where() const noexcept { return m_proxy.where(); }
+
+    /// Makes it serializable.
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(m_proxy);
+    }
+
+private:
+    covey::actor<detail::proxy> m_proxy;
+};
+
+namespace detail {
+task<actor> spawn_proxy(actor_options options, request create);
+}
+
+/// `python::actor model = co_await python::spawn_actor({.restarts = 3}, "models.Encoder", path)`: imports a class and constructs it. With
+/// `restarts`, it is constructed again after a crash or the loss of its host, and interrupted calls are repeated. Throws as python::call
+/// and covey::spawn_actor, which refuses `replicas`. @{
+template <class... Args>
+task<actor> spawn_actor(const actor_options& options, std::string_view type, Args&&... args) {  // NOLINT(*-missing-std-forward)
+    static_assert(require_safe_arguments<Args...>());
+    return detail::spawn_proxy(options, detail::request_of(detail::action::create, type, args...));
+}
+template <class... Args>
+task<actor> spawn_actor(std::string_view type, Args&&... args) {
+    return python::spawn_actor(actor_options{}, type, std::forward<Args>(args)...);
+}
+/// @}
+
+/// Returns the actor that `python::spawn_actor` has made with this name, if there is one.
+task<std::optional<actor>> find(std::string name);
+
+}  // namespace covey::python

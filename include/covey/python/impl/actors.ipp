@@ -1,0 +1,135 @@
+// A Python actor is an ordinary actor, its proxy, that holds a companion. Names, restarts and lifetime are the proxy's.
+#include <covey/actor/names.hpp>
+#include <covey/actor/spawn_actor.hpp>
+#include <covey/python/actor.hpp>
+#include <covey/python/impl/companions.hpp>
+#include <covey/task/event.hpp>
+
+namespace covey::python::detail {
+
+struct python_process_lost : std::runtime_error {
+    using runtime_error::runtime_error;
+};
+
+/// Starts a process for the object. Its reply names that process. The process ends with `*started`.
+inline task<reply> create_here(request what, companion_ptr* started) {
+    const std::shared_ptr<companions> all = service_host::of(co_await get_context()).get<companions>();
+    const program python;
+    try {
+        *started = co_await all->start(python);
+    } catch (const unavailable& e) {
+        co_return reply_of(status::refused, e.what());
+    }
+    task<reply> creating = (*started)->call(std::move(what));
+    co_return co_await std::move(creating);
+}
+
+/// The same for a proxy on another host, as long as the stream is open.
+inline stream<reply> create_for_caller(request what) {
+    companion_ptr started;
+    task<reply> creating = create_here(std::move(what), &started);
+    reply answer = co_await std::move(creating);
+    co_yield moved(answer);
+    event never_set;
+    co_await never_set.wait();
+}
+
+class proxy {
+public:
+    /// `may_use_others`: if this host cannot run the class, another may.
+    proxy(request create, bool may_use_others) : m_create(std::move(create)), m_may_use_others(may_use_others) {}
+
+    task<void> on_start() {
+        call_service& calls = service_host::of(co_await get_context()).calls();
+        reply answer = co_await create_here(m_create, &m_companion);
+        std::vector<peer_id> others;
+        if (m_may_use_others) others = calls.in_reach();
+        std::erase(others, calls.self());
+        for (; answer.is == status::refused && !others.empty(); others.pop_back()) {
+            m_companion.reset();
+            m_elsewhere = remote_stream(on(others.back()), fn<create_for_caller>, m_create);
+            try {
+                std::optional<reply> first = co_await m_elsewhere.next();
+                if (first && first->is != status::refused) answer = std::move(*first);
+            } catch (const error& e) {
+                if (!is_loss(e)) throw;
+            }
+        }
+        if (answer.is == status::refused) throw error(errc::unknown_function, "no peer can run " + m_create.name + ": " + answer.text);
+        if (answer.is == status::process_lost || answer.is == status::input_lost) throw python_process_lost(answer.text);
+        check(answer);
+        m_process = answer.by;
+    }
+
+    /// Throws only for a lost process, so that nothing else restarts the actor.
+    task<reply> call(request what) {
+        task<reply> calling = m_companion != nullptr ? m_companion->call(std::move(what)) : call_serve(on(m_process), std::move(what));
+        reply answer;
+        try {
+            answer = co_await std::move(calling);
+        } catch (const error& e) {
+            answer = reply_of(is_loss(e) ? status::process_lost : status::raised, e.what());
+            answer.type = "covey::error";
+        }
+        if (answer.is == status::process_lost) throw python_process_lost(answer.text);
+        co_return answer;
+    }
+
+    task<void> on_stop() {
+        request drop;
+        drop.what = action::drop;
+        try {
+            if (m_process) co_await call_serve(on(m_process, {.deadline = std::chrono::seconds(5)}), drop);
+        } catch (const error&) {
+            // The process ends anyway.
+        }
+        m_companion.reset();
+        m_elsewhere = {};
+    }
+
+private:
+    request m_create;
+    bool m_may_use_others;
+    peer_id m_process;
+    companion_ptr m_companion;
+    stream<reply> m_elsewhere;
+};
+
+task<actor> spawn_proxy(actor_options options, request create) {
+    const bool is_placed = options.target || options.gpus != 0 || options.cores != 0 || options.memory_mib != 0 ||
+                           !options.resources.empty() || !options.where.empty();
+    options.fails_on_exception = options.restarts != 0;
+    try {
+        co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed));
+    } catch (const remote_error& e) {
+        const std::size_t refusal = e.message().find("no peer can run ");
+        if (refusal != std::string::npos) throw error(errc::unknown_function, e.message().substr(refusal), e.peer());
+        if (threw<python_process_lost>(e)) throw error(errc::actor_lost, create.name + ": " + e.message(), e.peer());
+        throw;
+    }
+}
+
+task<reply> call_proxy(covey::actor<proxy> to, call_options options, request what) {
+    bool was_repeated = false;
+    for (attempts tries(1);;) {
+        reply answer;
+        try {
+            answer = co_await to.call_with<&proxy::call>(options, what);
+        } catch (const remote_error& e) {
+            if (!threw<python_process_lost>(e)) throw;
+            // As with any actor, a call that may have caused a crash is delivered once more.
+            if (std::exchange(was_repeated, true)) throw error(errc::actor_lost, what.name + ": " + e.message(), e.peer());
+            continue;
+        }
+        const bool is_settled = co_await tries.settle(&what, &answer);
+        if (is_settled) co_return answer;
+    }
+}
+
+}  // namespace covey::python::detail
+
+covey::task<std::optional<covey::python::actor>> covey::python::find(std::string name) {
+    std::optional<covey::actor<detail::proxy>> found = co_await covey::find<detail::proxy>(std::move(name));
+    if (!found) co_return std::nullopt;
+    co_return actor(std::move(*found));
+}

@@ -1,0 +1,39 @@
+// The steps that every call between the languages takes.
+#pragma once
+
+#include <covey/python/detail/protocol.hpp>
+
+namespace covey::python::detail {
+
+inline reply reply_of(status is, std::string text, peer_id by = {}) {
+    reply made;
+    made.is = is;
+    made.text = std::move(text);
+    made.by = by;
+    return made;
+}
+
+/// Returns true if the error says that the other process has gone.
+inline bool is_loss(const error& e) noexcept {
+    return e.code() == errc::link_lost || e.code() == errc::peer_lost || e.code() == errc::unreachable || e.code() == errc::unknown_peer;
+}
+
+/// Fetches the shared arrays. Throws as object::get.
+task<void> fetch_arrays(message* all);
+/// Calls `serve` on a peer.
+task<reply> call_serve(call_options options, request what);
+
+/// Decides after each attempt of a call whether it needs another. Arrays are lost with the process that made them.
+class attempts {
+public:
+    explicit attempts(int retries) noexcept : m_retries(retries) {}
+
+    /// Fetches the result, or repairs the request and returns false. Throws if the retries are used up.
+    task<bool> settle(request* what, reply* answer);
+
+private:
+    int m_retries;
+    bool m_has_copied_arrays = false;
+};
+
+}  // namespace covey::python::detail

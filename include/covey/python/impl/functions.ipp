@@ -1,0 +1,79 @@
+// A call goes to a peer of the caller's build, as any other does, and that peer passes it to a companion.
+#include <covey/call/remote.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/python/detail/candidates.hpp>
+#include <covey/python/impl/companions.hpp>
+
+namespace covey::python::detail {
+
+namespace {
+
+task<reply> use_companion(peer_id self, std::uint64_t gpus, program which, request what) {
+    const std::shared_ptr<companions> all = service_host::of(co_await get_context()).get<companions>();
+    companion_ptr chosen = all->take_idle(which, gpus);
+    try {
+        if (chosen == nullptr) chosen = co_await all->start(which);
+    } catch (const unavailable& e) {
+        co_return reply_of(status::refused, e.what(), self);
+    }
+    task<reply> calling = chosen->call(std::move(what));
+    reply answer = co_await std::move(calling);  // a cancellation ends the process, which would otherwise stay busy
+    if (answer.is != status::process_lost) all->put_idle(which, gpus, std::move(chosen));
+    answer.by = self;
+    co_return answer;
+}
+
+}  // namespace
+
+task<reply> pass_to_companion(context& about, program which, request what) {
+    return use_companion(about.self(), about.gpus(), std::move(which), std::move(what));
+}
+
+namespace {
+
+/// Without a program, the peers run it themselves.
+task<reply> call_capable(candidates peers, std::optional<program> which, request what) {
+    call_service& calls = service_host::of(co_await get_context()).calls();
+    for (attempts tries(peers.options().retries_of(true));;) {
+        task<reply> calling = which ? remote(peers.options(), fn<pass_to_companion>, *which, what) : call_serve(peers.options(), what);
+        reply answer;
+        try {
+            answer = co_await std::move(calling);
+        } catch (const error& e) {
+            if (e.code() == errc::no_such_resources && !peers.reasons().empty()) break;
+            if (which || e.code() != errc::unknown_function || !e.peer()) throw;
+            answer = reply_of(status::refused, "the program exports nothing", e.peer());
+        }
+        if (answer.is == status::refused) {
+            if (!peers.exclude(calls, answer.by, answer.text, which.has_value())) break;
+            continue;
+        }
+        const bool is_settled = co_await tries.settle(&what, &answer);
+        if (is_settled) co_return answer;
+    }
+    throw error(errc::unknown_function, "no peer can run " + what.name + ": " + peers.reasons());
+}
+
+task<reply> call_any_member(candidates peers, request what) {
+    const std::shared_ptr<const mesh::view> view = service_host::of(co_await get_context()).calls().members();
+    std::vector<peer_id> others;
+    for (const member& each : view->members) {
+        if (!each.label(python_label) && each.role() != member_role::observer) others.push_back(each.id());
+    }
+    if (others.empty()) throw error(errc::unknown_function, "cannot call " + what.name + ": the job has no C++ peer; name the program");
+    peers.restrict_to(std::move(others));
+    task<reply> calling = call_capable(std::move(peers), std::nullopt, std::move(what));
+    co_return co_await std::move(calling);
+}
+
+}  // namespace
+
+task<reply> call_in_companion(const call_options& options, program which, request what) {
+    call_options with_core = options;
+    if (with_core.cores == 0 && with_core.reservation == 0) with_core.cores = 1;  // the peer's own worker only waits meanwhile
+    return call_capable(candidates(with_core), std::move(which), std::move(what));
+}
+
+task<reply> call_in_member(const call_options& options, request what) { return call_any_member(candidates(options), std::move(what)); }
+
+}  // namespace covey::python::detail
