@@ -1,0 +1,45 @@
+"""Runs Python functions and classes on local workers or on a cluster. See docs/python.md in covey's repository."""
+
+from . import _bootstrap
+
+_bootstrap.become_worker_if_asked()
+
+# ruff: noqa: E402
+from . import _session
+from ._actors import ActorClass, ActorHandle, get_actor, stop
+from ._errors import CppError, Error, RemoteTraceback
+from ._executor import Executor
+from ._future import Future
+from ._native import version as __version__
+from ._objects import Ref, get, put
+from ._programs import Program
+from ._remote import RemoteFunction, RemoteGenerator, remote
+from ._session import gpus, init, shutdown, workers
+from ._streams import Stream
+
+__all__ = [
+    "ActorClass",
+    "ActorHandle",
+    "CppError",
+    "Error",
+    "Executor",
+    "Future",
+    "Program",
+    "Ref",
+    "RemoteFunction",
+    "RemoteGenerator",
+    "RemoteTraceback",
+    "Stream",
+    "__version__",
+    "get",
+    "get_actor",
+    "gpus",
+    "init",
+    "put",
+    "remote",
+    "shutdown",
+    "stop",
+    "workers",
+]
+
+_session.join_job_if_launched()

@@ -1,0 +1,50 @@
+"""Turns a function and its arguments into a call."""
+
+import pickle
+from collections.abc import Callable
+from typing import Any
+
+from . import _native, _pickling
+from ._code import Published
+from ._future import Future
+from ._objects import Ref
+from ._options import Options
+from ._pickling import PROTOCOL, Links
+from ._protocol import ATOMS
+from ._session import Session
+
+_are_atoms = ATOMS.issuperset
+
+
+class _ValueOf:
+    """An object that is an argument by itself arrives as its value."""
+
+    def __init__(self, ref: Ref[Any]) -> None:
+        self._ref = ref
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        _pickling.links_of_pickle("an object")[2].append(self._ref._blob)
+        return Ref.get, (self._ref,)
+
+
+def dump_call(target: Any, args: tuple[Any, ...], kwargs: dict[str, Any], retry_on: tuple[Any, ...] = ()) -> tuple[bytes, Links | None]:
+    """`target` is a function, a class or the name of a method. None stands for a function that is published."""
+    if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
+        return pickle.dumps((target, args, None, ()), PROTOCOL), None
+    args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
+    kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
+    links: Links = [], [], []
+    return _pickling.dump((target, args, kwargs, retry_on), links), links
+
+
+def submit(
+    session: Session,
+    options: Options,
+    group: _native.Group | None,
+    function: Callable[..., Any] | Published,
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+) -> Future[Any]:
+    code = session.code.code_of(function)
+    data, links = dump_call(function if code is None else None, args, kwargs, options.retry_on)
+    return Future(session.native.call(options.native, group, code, session.code.modules(), data, links), session)

@@ -1,0 +1,96 @@
+"""covey's exceptions, and how those of tasks reach their callers."""
+
+import traceback
+from typing import Any
+
+from . import _native, _pickling
+from ._protocol import Payload
+
+# In the order of covey::errc.
+_CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknown_function build_mismatch bad_message message_too_large
+    protocol_error auth_failed wrong_cluster insecure_bind address_in_use bad_address overloaded shut_down no_peer bad_argument no_gpu
+    gpu_failed gpu_context_lost group_broken out_of_memory object_lost actor_lost deadlock_suspected name_taken
+    no_such_resources""".split()
+
+
+class Error(RuntimeError):
+    """An operation of covey has failed. `code` is the name of a `covey::errc`, such as "timed_out" or "actor_lost"."""
+
+    def __init__(self, message: str, code: str = "failed") -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class CppError(Exception):
+    """A C++ function has thrown an exception of the class `type_name`."""
+
+    def __init__(self, message: str, type_name: str = "") -> None:
+        super().__init__(message)
+        self.type_name = type_name
+
+
+class RemoteTraceback(Exception):
+    """The `__cause__` of a task's exception. Its text is the traceback in the worker."""
+
+
+def error_of(number: int, message: str) -> Error:
+    return Error(message, _CODES[number] if number < len(_CODES) else "failed")
+
+
+def format_traceback(exception: BaseException) -> str:
+    """Leaves out the frames of covey that lead to the user's code."""
+    frames = exception.__traceback__
+    while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals.get("__package__") == __package__:
+        frames = frames.tb_next
+    return "".join(traceback.format_exception(type(exception), exception, frames)).rstrip()
+
+
+def _rebuild(kind: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]) -> BaseException:
+    exception = kind.__new__(kind)
+    exception.args = args
+    exception.__dict__.update(attributes)
+    return exception
+
+
+class _Parts:
+    """Pickles an exception without calling its constructor, which often takes other arguments than it stores."""
+
+    def __init__(self, exception: BaseException, is_complete: bool) -> None:
+        self._parts = (type(exception), exception.args, vars(exception)) if is_complete else (type(exception), (str(exception),), {})
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _rebuild, self._parts
+
+
+def _pickle_faithfully(exception: BaseException) -> Payload:
+    """Returns the first form that arrives with the same type and text, or else the first that arrives at all."""
+    arriving: list[Payload] = []
+    for form in (lambda: exception, lambda: _Parts(exception, True), lambda: _Parts(exception, False)):
+        try:
+            payload = _pickling.dump_result(form())  # type: ignore[no-untyped-call, unused-ignore]
+            copy = _pickling.load(payload)
+            if type(copy) is type(exception):
+                arriving.append(payload)
+                if str(copy) == str(exception):
+                    return payload
+        except Exception:  # noqa: BLE001, S112
+            continue
+    return arriving[0] if arriving else (b"", None)
+
+
+def dump_exception(exception: BaseException) -> Payload:
+    data, handles = _pickle_faithfully(exception)
+    return _pickling.dump_result((data, format_traceback(exception)))[0], handles
+
+
+def load_exception(payload: Payload) -> BaseException:
+    data, text = _pickling.load(payload)
+    try:
+        exception: BaseException = _pickling.load((data, payload[1]))
+    except Exception:  # noqa: BLE001
+        exception = Error("a task has raised an exception that cannot be loaded here: " + text.rpartition("\n")[2])
+    exception.__cause__ = RemoteTraceback(f'\n"""\n{text}\n"""')
+    return exception
+
+
+_native.set_error_factory(error_of)

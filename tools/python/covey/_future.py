@@ -1,0 +1,172 @@
+"""The future of a call."""
+
+import concurrent.futures
+import threading
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import _native, _pickling
+from ._errors import error_of, load_exception
+from ._protocol import CANCELLED, ENDED, RAISED, RAISED_RETRYABLE, RETURNED
+
+if TYPE_CHECKING:
+    from ._session import Session
+
+T = TypeVar("T")
+# The value, and the exception. Both are None after a cancellation.
+Outcome = tuple[Any, BaseException | None]
+
+END = object()  # the value after a generator's last item
+_BASE_STATE = frozenset(vars(concurrent.futures.Future()))
+_attach_lock = threading.Lock()
+
+
+def _same(value: T) -> T:
+    return value
+
+
+class Future(concurrent.futures.Future[T]):
+    """A `concurrent.futures.Future` that can also be awaited, and passed to other calls in place of its result.
+
+    Dropping it does not cancel the call. `cancel` succeeds until the call has been sent to a worker.
+    """
+
+    # The runtime has the state. The base class gets its own, with a lock and an update from another thread, only when something
+    # looks at it, such as `add_done_callback` or `concurrent.futures.wait`. That would otherwise be most of the cost of a call.
+    _outcome: Outcome | None = None
+    _is_attached = False
+
+    def __init__(self, call: _native.Call, session: "Session") -> None:
+        self._call = call
+        self._session = session
+
+    def result(self, timeout: float | None = None) -> T:
+        value, exception = self._wait(timeout)
+        if exception is None:
+            return value  # type: ignore[no-any-return]
+        try:
+            raise exception
+        finally:
+            del self, exception  # the traceback would keep them in a cycle
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        return self._wait(timeout)[1]
+
+    def done(self) -> bool:
+        is_done = self._call.poll()
+        if is_done and self._is_attached:
+            self._settle()
+        return is_done
+
+    def running(self) -> bool:
+        return self._call.is_running()
+
+    def cancelled(self) -> bool:
+        return self._call.is_cancelled()
+
+    def cancel(self) -> bool:
+        is_cancelled = self._call.cancel()
+        if is_cancelled and self._is_attached:
+            self._settle()
+        return is_cancelled
+
+    def __await__(self) -> Generator[Any, None, T]:
+        import asyncio
+
+        return asyncio.wrap_future(self).__await__()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        inputs = _pickling.links_of_pickle("a future")[1]
+        if inputs is None:
+            raise TypeError("a future can be an argument of a call, but not a result or an object; use its result()")
+        if not self._call.reserve():
+            return _same, (self.result(),)
+        inputs.append(self._call)
+        return _pickling.read_input, (len(inputs) - 1,)
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            if name not in _BASE_STATE:
+                raise AttributeError(f"'Future' object has no attribute {name!r}")
+            self._attach()
+            return self.__dict__[name]
+
+    def _wait(self, timeout: float | None) -> Outcome:
+        if self._outcome is None and not self._call.wait(timeout, True):
+            raise concurrent.futures.TimeoutError
+        outcome = self._outcome or self._load()
+        if self._is_attached:
+            self._settle()
+        if outcome[0] is None and self._call.is_cancelled():
+            raise concurrent.futures.CancelledError
+        return outcome
+
+    def _load(self) -> Outcome:
+        """The call is done. Of several threads, the first to finish decides."""
+        ended = self._call.result()
+        if ended is None:
+            assert self._outcome is not None
+            return self._outcome
+        status, has_printed, code, payload = ended
+        if has_printed:
+            self._session.print_output()
+        loaded: Outcome
+        try:
+            if status == RETURNED:
+                loaded = self._load_value(payload), None
+            elif status in (RAISED, RAISED_RETRYABLE):
+                loaded = None, load_exception(payload)
+            elif status in (ENDED, CANCELLED):
+                loaded = END if status == ENDED else None, None
+            else:
+                loaded = None, error_of(code, bytes(payload[0]).decode(errors="replace"))
+        except Exception as error:  # noqa: BLE001
+            loaded = None, error
+        outcome: Outcome = self.__dict__.setdefault("_outcome", loaded)
+        if type(payload[0]) is not bytes and outcome[1] is None:
+            self._call.release()  # a large value is not kept twice
+        return outcome
+
+    def _load_value(self, payload: Any) -> Any:
+        return _pickling.load(payload)
+
+    def _attach(self) -> None:
+        self._call.poll()
+        with _attach_lock:
+            if self._is_attached:
+                return
+            self.__dict__.update(vars(concurrent.futures.Future()))
+            self._is_attached = True
+        if not self._session.subscribe(self, self._call):
+            self._settle()
+
+    def _settle(self) -> None:
+        """Gives the base class the outcome of the call, which is done."""
+        outcome = self._outcome or self._load()
+        base, token = concurrent.futures.Future, object()
+        if self.__dict__.setdefault("_settled_by", token) is not token:
+            with self._condition:
+                self._condition.wait_for(lambda: base.done(self))
+        elif self._call.is_cancelled():
+            with self._condition:
+                callbacks, self._done_callbacks = self._done_callbacks, []  # type: ignore[has-type, var-annotated, unused-ignore]
+                base.cancel(self)
+                base.set_running_or_notify_cancel(self)
+            for callback in callbacks:
+                self.add_done_callback(callback)
+        elif outcome[1] is None:
+            self.set_result(outcome[0])
+        else:
+            self.set_exception(outcome[1])
+
+
+def finish(call: _native.Call, session: "Session") -> Any:
+    """Waits for a short operation of the runtime, during which a task keeps its worker. Returns its payload, or None for nothing."""
+    call.wait(None, False)
+    ended = call.result()
+    assert ended is not None
+    if ended[0] == RETURNED:
+        return ended[3]
+    Future(call, session).result()
+    return None

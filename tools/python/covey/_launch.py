@@ -1,0 +1,100 @@
+"""Starts workers with peerd, and lets this process take the place of the job's main process.
+
+The launcher starts, replaces and ends the workers. Its main process is a stand-in that hands its variables and descriptors to this one,
+and then lives as long as their socket. So the job ends with this process, however that ends.
+"""
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+
+from ._bootstrap import WORKER
+from ._errors import Error
+
+_PACKAGE = os.path.dirname(os.path.abspath(__file__))
+_OWN_FILES = "/proc/self/fd/"
+_MAX_DESCRIPTORS = 16
+_END_TIMEOUT_S = 10
+
+_PROGRAM = f"""\
+import os, sys
+if os.environ["COVEY_ROLE"] == "main":
+    import _socket
+    variables = [each for each in os.environ.items() if each[0].startswith("COVEY_")]
+    files = [int(value.rpartition("/")[2]) for name, value in variables if name.endswith("_FD") or value.startswith("{_OWN_FILES}")]
+    rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, b"".join(each.to_bytes(4, sys.byteorder) for each in files))
+    channel = _socket.socket(fileno=0)
+    channel.sendmsg([os.fsencode("\\0".join(map("=".join, variables)))], [rights])
+    for each in files:
+        os.close(each)
+    os.read(0, 1)
+    os._exit(0)
+{WORKER}"""
+
+# What a launcher says about one process, and neither its children nor a job within it must inherit.
+PEER_VARIABLES = ["COVEY_" + each for each in "ROLE JOIN CLUSTER BIND ADVERTISE NAME PEERS READY_FD LAUNCHER_FD SCALING_FILE".split()]
+
+
+def _environment(changes: Mapping[str, str]) -> dict[str, str]:
+    kept = {name: value for name, value in os.environ.items() if not (name.startswith("COVEY_") and value.startswith(_OWN_FILES))}
+    for name in [*PEER_VARIABLES, "COVEY_THREADS", "COVEY_PAUSE_FILE"]:
+        kept.pop(name, None)
+    if kept.get("COVEY_GPUS") != "0":
+        kept.pop("COVEY_GPUS", None)  # the launcher shares them out
+    return kept | dict(changes)
+
+
+class Launcher:
+    """A running `peerd run`. `variables` are those of the job's main peer."""
+
+    def __init__(self, workers: int | None, remote_options: Sequence[str], variables: Mapping[str, str]) -> None:
+        """Without `remote_options`, the workers run on this host."""
+        arguments = ["--isolate"] + (["-n", str(workers + 1)] if workers is not None else [])
+        if remote_options:
+            settings = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
+            command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", _PROGRAM, ""]
+        else:
+            command = [f"{_PACKAGE}/bin/peerd-run", *arguments, sys.executable, "-c", _PROGRAM, sys.path[0], os.path.dirname(_PACKAGE)]
+        self._socket, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._key_files: list[int] = []
+        with other:
+            # In its own session, so that Ctrl-C interrupts only this process, which may go on.
+            self._process = subprocess.Popen(command, stdin=other, env=_environment(variables), start_new_session=True)
+        try:
+            self.variables = self._receive()
+        except BaseException:
+            self._process.terminate()
+            self.close(waits=True)
+            raise
+
+    def _receive(self) -> dict[str, str]:
+        self._socket.settimeout(None)
+        text, files, _, _ = socket.recv_fds(self._socket, 1 << 17, _MAX_DESCRIPTORS)
+        if not text:
+            raise Error(f"cannot start the workers: peerd has ended with the code {self._process.wait()}, and has printed why")
+        variables = dict(each.split("=", 1) for each in os.fsdecode(text).split("\0"))
+        names = [name for name, value in variables.items() if name.endswith("_FD") or value.startswith(_OWN_FILES)]
+        for name, file in zip(names, files, strict=True):
+            os.set_inheritable(file, False)
+            variables[name] = str(file) if name.endswith("_FD") else f"{_OWN_FILES}{file}"
+            if not name.endswith("_FD"):  # the peer closes the others
+                self._key_files.append(file)
+        if "COVEY_MEMORY_MIB" not in os.environ:
+            variables.pop("COVEY_MEMORY_MIB", None)  # this process puts objects for all workers
+        return variables
+
+    def has_ended(self) -> bool:
+        return self._process.poll() is not None
+
+    def close(self, waits: bool) -> None:
+        self._socket.close()
+        while self._key_files:
+            os.close(self._key_files.pop())
+        try:
+            if waits:
+                self._process.wait(_END_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self._process.kill()  # its guard kills the workers
+            self._process.wait()

@@ -1,0 +1,138 @@
+"""Makes sure that a worker has imported the same code as its caller.
+
+Pickles refer to imported functions and classes by name. So the caller sends a fingerprint of each of its modules, and the worker compares
+those that it has loaded too.
+"""
+
+import importlib
+import importlib.util
+import os
+import sys
+import threading
+import time
+from typing import Any
+
+# The caller's own folders in sys.path, and its fingerprints by module.
+Listing = tuple[list[str], dict[str, str]]
+
+_EDITED = "edited after its import"
+_started = time.time()
+_lock = threading.RLock()
+_imported_at: dict[str, float] = {}
+_changed: set[str] = set()  # since the last look
+_seen: set[str] = set()
+_count = 0
+_generation = 0
+_fingerprints: dict[str, str] = {}
+_paths: list[str] = []
+
+
+class Mismatch(Exception):
+    """This process has other code than the caller."""
+
+
+class _ImportWatcher:
+    """Finds nothing, and notes each import and reload."""
+
+    @staticmethod
+    def find_spec(name: str, path: Any = None, target: Any = None) -> None:
+        if name not in sys.modules or target is not None:
+            _imported_at[name] = time.time()
+            _changed.add(name)
+
+
+def _hash_file(path: str) -> str:
+    with open(path, "rb") as file:
+        return importlib.util.source_hash(file.read()).hex()  # type: ignore[attr-defined, no-any-return, unused-ignore]
+
+
+def _installed_version(name: str, origin: str, attributes: dict[str, Any]) -> str:
+    version = attributes.get("__version__")
+    if isinstance(version, str):
+        return version
+    prefix = name.lower() + "-"
+    folder = origin[: origin.rindex("-packages/") + len("-packages")]
+    found = sorted(each for each in os.listdir(folder) if each.lower().startswith(prefix) and each.endswith(".dist-info"))
+    return found[0][len(prefix) : -len(".dist-info")] if found else _hash_file(origin)
+
+
+def _fingerprint(name: str) -> str | None:
+    """Returns the version of an installed package, or the hash of another module's file. None: the module is not compared."""
+    package = name.partition(".")[0]
+    if package in sys.stdlib_module_names or package in (__package__, "__main__", "__mp_main__"):
+        return None
+    try:
+        attributes = object.__getattribute__(sys.modules[name], "__dict__")  # which does not load a lazy module
+        origin = attributes["__spec__"].origin
+        if attributes["__spec__"].name != name or package in ("sitecustomize", "usercustomize") or package.startswith("__editable__"):
+            return None
+        if "-packages/" in origin:
+            return "version " + _installed_version(name, origin, attributes) if name == package else None
+        if _imported_at.get(name, _started) < os.stat(origin).st_mtime <= time.time():
+            return _EDITED
+        return "hash " + _hash_file(origin)
+    except (AttributeError, KeyError, OSError, TypeError):
+        return None
+
+
+def _own_paths() -> list[str]:
+    prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
+    paths = [os.path.abspath(each) for each in sys.path if isinstance(each, str)]
+    return [each for each in paths if not each.startswith(prefixes) and not each.endswith("-packages")]
+
+
+def generation() -> int:
+    """Returns a number that changes with the listing."""
+    global _count, _generation, _paths
+    if not _changed and len(sys.modules) == _count:
+        return _generation
+    with _lock:
+        names = set(sys.modules.copy())
+        before = dict(_fingerprints), _paths
+        for name in (names ^ _seen) | {_changed.pop() for _ in range(len(_changed))}:
+            _fingerprints.pop(name, None)
+            if (found := _fingerprint(name)) is not None:
+                _fingerprints[name] = found
+        _seen.clear()
+        _seen.update(names)
+        _paths = _own_paths()
+        _generation += before != (_fingerprints, _paths)
+        _count = len(names)
+        return _generation
+
+
+def listing() -> Listing:
+    with _lock:
+        generation()
+        return _paths, dict(sorted(_fingerprints.items()))
+
+
+def fingerprint_of(name: str) -> str:
+    generation()
+    return _fingerprints.get(name) or _fingerprints.get(name.partition(".")[0], "")
+
+
+def adopt_paths(theirs: Listing) -> None:
+    """Lets this process import from the caller's folders, where it has them, after its own first one."""
+    sys.path[1:1] = [each for each in theirs[0] if each not in sys.path and os.path.exists(each)]
+    importlib.invalidate_caches()
+
+
+def compare(theirs: Listing, may_reload: bool) -> bool:
+    """Raises Mismatch. Reloads a module if the caller has done so, and then returns True."""
+    has_reloaded = False
+    for name, own in listing()[1].items():
+        wanted = theirs[1].get(name)
+        if wanted is None or (wanted == own and own != _EDITED):
+            continue
+        if wanted == _EDITED:
+            raise Mismatch(f"the module {name} was edited after the caller had imported it; reload it with importlib.reload")
+        origin = getattr(getattr(sys.modules.get(name), "__spec__", None), "origin", "")
+        if not may_reload or not os.path.isfile(origin) or wanted != "hash " + _hash_file(origin):
+            raise Mismatch(f"its module {name} ({origin}, {own}) differs from the caller's ({wanted}); give both the same code")
+        importlib.reload(sys.modules[name])
+        has_reloaded = True
+    return has_reloaded
+
+
+sys.meta_path.insert(0, _ImportWatcher)  # type: ignore[arg-type, unused-ignore]

@@ -1,0 +1,117 @@
+"""Immutable values that the processes of a host read in the same memory."""
+
+import concurrent.futures
+import pickle
+import struct
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from typing import Any, Generic, TypeVar, overload
+
+import cloudpickle
+
+from . import _native, _pickling, _session, _tensors
+from ._future import Future, finish
+
+T = TypeVar("T")
+
+# An object holds the number of its parts, each part's offset and size, and the parts: a pickle, and then its buffers.
+_ALIGNMENT = 64
+
+
+class Ref(Generic[T]):
+    """Refers to a value from `put`, which lives as long as any reference in any process.
+
+    As an argument of a call it arrives as the value. Inside another value it stays a reference.
+    """
+
+    def __init__(self, blob: _native.Blob, handles: list[Any], session: _session.Session) -> None:
+        self._blob = blob
+        self._handles = handles  # those in the value
+        self._session = session
+
+    def get(self) -> T:
+        """Returns the value. Its NumPy arrays and Arrow buffers are read-only, and its tensors copy the pages that are written."""
+        whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type, unused-ignore]
+        (count,) = struct.unpack_from("<Q", whole)
+        table = struct.unpack_from(f"<{2 * count}Q", whole, 8)
+        parts = [whole[offset : offset + size] for offset, size in zip(table[::2], table[1::2], strict=True)]
+        return _pickling.load((parts[0], self._handles or None), buffers=parts[1:])  # type: ignore[no-any-return]
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _read_ref, ([_pickling.write_handle(each, "a covey.Ref") for each in (self._blob, *self._handles)],)
+
+    def __copy__(self) -> "Ref[T]":
+        return self
+
+    def __deepcopy__(self, memo: object) -> "Ref[T]":
+        return self
+
+    def __repr__(self) -> str:
+        return f"<covey.Ref of {self._blob.size} bytes>"
+
+
+def _read_ref(indices: list[int]) -> Ref[Any]:
+    blob, *handles = map(_pickling.read_handle, indices)
+    return Ref(blob, handles, _session.kept())
+
+
+def fetch(blob: _native.Blob, session: _session.Session) -> _native.Memory:
+    while (memory := blob.memory()) is None:
+        call = blob.fetch()
+        finish(call, session)
+        blob.keep(call)
+    return memory
+
+
+def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int, replicas: int = 0) -> _native.Blob:
+    """Makes an object of buffers at offsets."""
+    blob: _native.Blob = finish(session.native.put(list(parts), size, replicas), session)[1][0]
+    return blob
+
+
+class _SharingPickler(cloudpickle.Pickler):  # type: ignore[misc, unused-ignore]
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._storages: dict[Any, Any] = {}
+
+    def reducer_override(self, value: Any) -> Any:
+        return _tensors.reduce(value, self._storages) or super().reducer_override(value)
+
+
+def put(value: T, *, replicas: int = 0) -> Ref[T]:
+    """Copies a value into shared memory. With `replicas`, so many other peers keep a copy, and it outlives this process."""
+    if not 0 <= replicas <= 3:
+        raise ValueError(f"replicas must be from 0 to 3, not {replicas!r}")
+    session = _session.kept()
+    handles: list[Any] = []
+    buffers: list[pickle.PickleBuffer] = []
+    pickler = _SharingPickler if "torch" in sys.modules else cloudpickle.Pickler
+    data = _pickling.dump(value, (handles, None, []), pickler, buffer_callback=buffers.append)
+    parts = [memoryview(data), *(each.raw() for each in buffers)]
+    table: list[int] = []
+    end = 8 + 16 * len(parts)
+    for part in parts:
+        table += [-(-end // _ALIGNMENT) * _ALIGNMENT, part.nbytes]
+        end = table[-2] + table[-1]
+    header = struct.pack(f"<{1 + len(table)}Q", len(parts), *table)
+    return Ref(store(session, [(0, header), *zip(table[::2], parts, strict=True)], end, replicas), handles, session)
+
+
+@overload
+def get(what: Ref[T] | concurrent.futures.Future[T], timeout: float | None = None) -> T: ...
+@overload
+def get(what: Iterable[Ref[T] | concurrent.futures.Future[T]], timeout: float | None = None) -> list[T]: ...
+def get(what: Any, timeout: float | None = None) -> Any:
+    """Returns the value of an object or a future, or a list of the values of several. `timeout` limits the wait for all futures."""
+    if isinstance(what, Ref):
+        return what.get()
+    if isinstance(what, concurrent.futures.Future):
+        return what.result(timeout)
+    if isinstance(what, (str, bytes)) or not isinstance(what, Iterable):
+        raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
+    items = list(what)
+    if timeout is None:
+        return [each.result() if type(each) is Future else get(each) for each in items]
+    deadline = time.monotonic() + timeout
+    return [get(each, deadline - time.monotonic()) for each in items]

@@ -1,0 +1,15 @@
+"""The numbers that Python shares with native/messages.hpp and covey/python/detail/protocol.hpp."""
+
+from typing import Any
+
+CALL, CREATE, CALL_METHOD, OPEN, OPEN_METHOD, NEXT, DROP, FOREIGN = range(8)
+RETURNED, RAISED, RAISED_RETRYABLE, REFUSED, ENDED, CANCELLED, FAILED = range(7)
+
+CPP_CALL_FUNCTION, CPP_CREATE, CPP_CALL_METHOD, CPP_DROP = range(1, 5)
+CPP_RETURNED, CPP_RAISED, CPP_REFUSED = range(3)
+
+# A pickle, as bytes or a buffer, and the handles in it.
+Payload = tuple[Any, list[Any] | None]
+
+# Values that the standard pickler writes as cloudpickle does, and that cannot change.
+ATOMS = frozenset({type(None), bool, int, float, complex, str, bytes})

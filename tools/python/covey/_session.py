@@ -1,0 +1,313 @@
+"""This process's peer and workers: how they start, and how they end."""
+
+import atexit
+import contextlib
+import itertools
+import os
+import sys
+import threading
+import time
+import warnings
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+import cloudpickle
+
+from . import _native
+from ._code import Publisher
+from ._errors import Error
+
+if TYPE_CHECKING:
+    from ._future import Future
+    from ._launch import Launcher
+
+# Pickles are valid only between equal versions of these. Peers share work only if it is equal.
+VERSION = f"{sys.implementation.cache_tag} covey-{_native.version} cloudpickle-{cloudpickle.__version__}"
+Path = str | os.PathLike[str]
+Settings = Mapping[str, Any]  # the keyword arguments of `init` that are not None
+_JOIN_TIMEOUT_S = 30
+_ACTOR_END_TIMEOUT_S = 10
+
+
+class Session:
+    """A peer, with the thread that receives its news."""
+
+    def __init__(self, native: _native.Session, launcher: "Launcher | None" = None, expected_peers: int = 0) -> None:
+        self.native = native
+        self.code = Publisher(native)
+        self.actor_calls = _native.Group(0)
+        self.executors: list[_native.Group] = []
+        self.is_kept = False  # after its last executor
+        self.settings: Settings = {}
+        self.expected_peers = expected_peers  # 0 once they have joined
+        self.launcher = launcher
+        self._subscribed: dict[int, Future[Any]] = {}
+        self._tokens = itertools.count()
+        self._output_lock = threading.RLock()
+        self._thread = threading.Thread(target=self._receive, name="covey-news", daemon=True)
+        self._thread.start()
+
+    def subscribe(self, future: "Future[Any]", call: _native.Call) -> bool:
+        """Returns False if the call is done. Otherwise the session's thread settles the future."""
+        token = next(self._tokens)
+        self._subscribed[token] = future
+        if call.subscribe(token):
+            return True
+        del self._subscribed[token]
+        return False
+
+    def settle_finished(self) -> None:
+        for future in list(self._subscribed.values()):
+            future.done()
+
+    def print_output(self) -> None:
+        with self._output_lock:
+            for number, text in self.native.take_output():
+                with contextlib.suppress(OSError, ValueError, AttributeError):  # the file is closed
+                    file = sys.stdout if number == 1 else sys.stderr
+                    file.write(text)
+                    file.flush()
+
+    def _receive(self) -> None:
+        while (tokens := self.native.wait_for_news()) is not None:
+            self.print_output()
+            for token in tokens:
+                with contextlib.suppress(SystemExit, KeyboardInterrupt):  # from a callback
+                    self._subscribed.pop(token).done()
+
+    def wait_for_workers(self) -> None:
+        deadline = time.monotonic() + _JOIN_TIMEOUT_S
+        while len(members := [each for each in self.native.members() if each[1]]) < self.expected_peers:
+            if self.launcher is not None and self.launcher.has_ended():
+                raise Error("cannot start the workers: peerd has ended, and has printed why")
+            if time.monotonic() > deadline:
+                warnings.warn(f"only {len(members) - 1} of {self.expected_peers - 1} workers have joined within 30 s", stacklevel=2)
+                break
+            time.sleep(0.002)
+        others = "; ".join(f"{name} has {version}" for name, version, _ in members if version != VERSION)
+        if self.expected_peers > 1 and not any(is_worker for _, _, is_worker in members):
+            reason = f"this process has {VERSION}, and {others}" if others else "none has joined with this process's COVEY_BUILD_TAG"
+            raise Error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
+        if others:
+            warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
+        self.expected_peers = 0
+
+    def close(self, waits: bool = True) -> None:
+        try:
+            self.native.close()
+            if waits and threading.current_thread() is not self._thread:
+                self._thread.join()
+        finally:
+            if self.launcher is not None:
+                self.launcher.close(waits)
+
+
+_lock = threading.RLock()
+_current: Session | None = None
+_is_worker = False
+_is_exiting = False
+
+
+def joined(pairs: Mapping[str, object]) -> str:
+    return ",".join(f"{name}={value}" for name, value in pairs.items())
+
+
+@contextlib.contextmanager
+def peer_environment(variables: Mapping[str, str], tag_suffix: str = "") -> Iterator[None]:
+    """Sets the variables from which a peer starts. Afterwards, those of a job are hidden from child processes."""
+    from ._launch import PEER_VARIABLES
+
+    settings = {**os.environ, **variables}
+    changes = {
+        **variables,
+        "COVEY_BUILD_TAG": f"{VERSION} {settings.get('COVEY_BUILD_TAG', '')}{tag_suffix}",
+        "COVEY_LABELS": ",".join(filter(None, [settings.get("COVEY_LABELS"), f"python={VERSION}"])),
+    }
+    before = {name: os.environ.get(name) for name in changes} | dict.fromkeys(PEER_VARIABLES)
+    os.environ.update(changes)
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value
+
+
+def _start(workers: int | None, settings: Settings) -> Session:
+    from ._launch import PEER_VARIABLES, Launcher
+
+    given = dict(settings)
+    variables = dict(given.pop("env", {}))
+    variables |= {f"COVEY_{name.upper()}": joined(given.pop(name)) for name in ("resources", "labels") if name in given}
+    if given and "address" not in given:
+        raise ValueError(f"{min(given)} is for workers on a cluster, and needs address")
+    if workers is None and not given:
+        threads = os.environ.get("COVEY_THREADS", "")
+        workers = int(threads) if threads.isdigit() else _native.available_cpus()
+    options = [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), os.fspath(value))]
+    launcher = Launcher(workers, options, variables)
+    try:
+        for name in PEER_VARIABLES:
+            os.environ.pop(name, None)  # of a job that consists of this process alone
+        with peer_environment({"COVEY_KEY_FILE": "", **launcher.variables}):
+            native = _native.Session.start_main()
+    except BaseException:
+        launcher.close(waits=False)
+        raise
+    session = Session(native, launcher, int(launcher.variables["COVEY_PEERS"]))
+    session.settings = settings
+    return session
+
+
+def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
+    """Returns the running session, or starts one. The workers that a launcher has started take the place of those that are asked for."""
+    global _current
+    if workers is not None and workers <= 0:
+        raise ValueError("the number of workers must be greater than 0")
+    _native.refuse_if_forked()
+    with _lock:
+        if _is_exiting:
+            raise RuntimeError("cannot schedule new futures after interpreter shutdown")
+        if _current is None:
+            _current = _start(workers, settings)
+        elif settings and _current.launcher is not None and settings != _current.settings:
+            raise Error("workers with other settings are running; shut their executor down or call covey.shutdown() first", "bad_argument")
+        session = _current
+        try:
+            if session.expected_peers:
+                session.wait_for_workers()
+        except BaseException:
+            if session.launcher is not None:
+                _current = None
+                session.close(waits=False)
+            raise
+        session.is_kept |= keep
+        return session
+
+
+def kept() -> Session:
+    """Returns the session for functions, actors and objects, which have no `with` block to end it."""
+    session = _current
+    return session if session is not None and session.is_kept and not session.expected_peers else acquire(None, {}, keep=True)
+
+
+def add_executor(workers: int | None, settings: Settings) -> tuple[Session, _native.Group]:
+    with _lock:
+        session = acquire(workers, settings, keep=False)
+        is_limited = workers is not None and (session.launcher is None or workers < len(workers_of(session)))
+        session.executors.append(_native.Group(workers or 0 if is_limited else 0))
+        return session, session.executors[-1]
+
+
+def remove_executor(session: Session, group: _native.Group, waits: bool) -> None:
+    global _current
+    with _lock:
+        if group in session.executors:
+            session.executors.remove(group)
+        if session.executors or session.is_kept or session is not _current:
+            return
+        _current = None
+    session.close(waits)
+
+
+def workers_of(session: Session) -> list[str]:
+    return sorted(name for name, _, is_worker in session.native.members() if is_worker)
+
+
+def settings_of(**given: Any) -> Settings:
+    return {name: value for name, value in given.items() if value is not None}
+
+
+def init(
+    workers: int | None = None,
+    *,
+    address: str | None = None,
+    key_file: Path | None = None,
+    pip: Path | None = None,
+    conda: Path | None = None,
+    image: Path | None = None,
+    working_dir: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    resources: Mapping[str, int] | None = None,
+    labels: Mapping[str, str] | None = None,
+) -> None:
+    """Starts workers, which otherwise start on first use: one for each CPU, or with `address` one on each host of that cluster.
+
+    `address` to `working_dir` are the options of `peerd run`. Each worker gets `env`, and offers `resources` and `labels`.
+    Under `peerd run -n` or `peerd submit -n`, the job's workers are used instead.
+    """
+    settings = settings_of(address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir)
+    session = acquire(workers, {**settings, **settings_of(env=env, resources=resources, labels=labels)}, keep=True)
+    if session.launcher is not None and workers is not None and workers + 1 != int(session.launcher.variables["COVEY_PEERS"]):
+        raise Error("another number of workers is running; call covey.shutdown() first", "bad_argument")
+
+
+def shutdown() -> None:
+    """Ends the workers that this process has started, with their actors and objects. Unfinished calls fail."""
+    global _current
+    _native.refuse_if_forked()
+    with _lock:
+        session = _current
+        if session is None or session.launcher is None:
+            return
+        _current = None
+    session.close()
+
+
+def workers() -> list[str]:
+    """Returns the names of the workers that are alive, and starts them if there are none yet."""
+    return workers_of(kept())
+
+
+def gpus() -> list[int]:
+    """Returns the indices of the visible GPUs that the running task or actor holds."""
+    held = _native.gpus_of_job()
+    return [index for index in range(held.bit_length()) if held >> index & 1]
+
+
+def set_worker(session: Session) -> None:
+    global _current, _is_worker
+    session.is_kept = True
+    _current, _is_worker = session, True
+
+
+def join_job_if_launched() -> None:
+    """A launcher starts the job's other processes only when this one listens."""
+    global _current
+    text = os.environ.get("COVEY_PEERS", "")
+    peers = int(text) if text.isdigit() else 0
+    if peers > 1 or (peers == 1 and os.environ.get("COVEY_NODE_TYPES")):
+        with peer_environment({}):
+            _current = Session(_native.Session.start_main(), None, peers)
+        _current.is_kept = True
+
+
+def _finish_at_exit() -> None:
+    global _current, _is_exiting
+    if _is_worker or _native.is_forked():
+        return
+    session, has_failed = _current, hasattr(sys, "last_value")
+    try:
+        if session is not None and not has_failed:
+            for group in list(session.executors):
+                group.wait(None)
+            if not session.actor_calls.wait(_ACTOR_END_TIMEOUT_S):
+                print("covey: warning: the program ends while calls of actors are unfinished", file=sys.stderr)
+    finally:
+        _is_exiting, _current = True, None
+        if session is not None:
+            session.close(waits=not has_failed)
+
+
+def _forget_in_child() -> None:
+    global _lock
+    _lock = threading.RLock()
+    _native.after_fork()
+    if _current is not None and _current.launcher is not None:
+        _current.launcher.close(waits=False)  # or the job would outlive the parent
+
+
+atexit.register(_finish_at_exit)
+os.register_at_fork(after_in_child=_forget_in_child)

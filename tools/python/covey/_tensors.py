@@ -1,0 +1,57 @@
+"""Puts PyTorch's CPU tensors into objects. Its own pickles copy them."""
+
+import pickle
+import sys
+from typing import Any
+
+from . import _native
+
+
+def memory_under(buffer: Any) -> tuple[_native.Memory, int] | None:
+    """Returns the runtime's memory that an array or view is part of, if any, and the address of the view's first byte."""
+    owner = buffer
+    while owner is not None and not isinstance(owner, _native.Memory):
+        owner = owner.obj if isinstance(owner, memoryview) else getattr(owner, "base", None)
+    return None if owner is None else (owner, _native.address_of(buffer))
+
+
+class _Storage:
+    """Tensors that share a storage share one of these, and so share memory when they are loaded."""
+
+    def __init__(self, storage: Any) -> None:
+        self._storage = storage
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        import ctypes
+
+        data = (ctypes.c_char * self._storage.nbytes()).from_address(self._storage.data_ptr())
+        data.owner = self._storage  # type: ignore[attr-defined]
+        return _load_storage, (pickle.PickleBuffer(data),)
+
+
+def _load_storage(data: memoryview) -> Any:
+    import torch
+
+    found = memory_under(data)
+    assert found is not None
+    # PyTorch has no read-only tensors, and a write would crash a reader or change the object.
+    writable = found[0].copy_on_write(found[1] - found[0].address, data.nbytes)
+    return torch.frombuffer(writable, dtype=torch.uint8).untyped_storage()
+
+
+def _load_tensor(storage: Any, dtype: Any, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> Any:
+    import torch
+
+    return torch.empty(0, dtype=dtype).set_(storage, offset, shape, strides).requires_grad_(requires_grad)
+
+
+def reduce(value: Any, storages: dict[tuple[int, int], _Storage]) -> tuple[Any, ...] | None:
+    """Returns None for anything but a plain, dense CPU tensor. A parameter's pickle contains such a tensor."""
+    torch = sys.modules["torch"]
+    if type(value) is not getattr(torch, "Tensor", None) or vars(value) or value.device.type != "cpu" or value.layout != torch.strided:
+        return None
+    if value.is_quantized or value.is_nested or value.is_conj() or value.is_neg() or value.numel() == 0:
+        return None
+    storage = value.untyped_storage()
+    shared = storages.setdefault((storage.data_ptr(), storage.nbytes()), _Storage(storage))
+    return _load_tensor, (shared, value.dtype, value.storage_offset(), tuple(value.shape), value.stride(), value.requires_grad)
