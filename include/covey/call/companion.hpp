@@ -3,16 +3,12 @@
 
 #include <covey/call/service.hpp>
 #include <covey/core/error.hpp>
+#include <covey/mesh/companion_label.hpp>
 
 #include <map>
 #include <string>
-#include <string_view>
 
 namespace covey {
-
-/// The label of a *companion*: a serving peer that another peer has started on its own host, and calls by its id. Members do not warn
-/// that it runs another program, and expect no launcher to report its crash.
-inline constexpr std::string_view companion_label = "companion_of";
 
 /// A peer service: `host.get<companion_settings>()`. It does not change after the peer has started.
 struct companion_settings {

@@ -9,6 +9,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
+#include <covey/mesh/companion_label.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
@@ -124,9 +125,10 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     const auto unknown = std::count_if(view->members.begin(), view->members.end(), [](const member& m) { return !m.is_described(); });
     const std::size_t lost = view->members_at_most - view->members.size();
     std::size_t missed = lost + static_cast<std::size_t>(unknown);
-    // Among the lost ones are none that are there for GPUs only, so they do not count on this side either.
-    const auto seen = std::count_if(view->members.begin(), view->members.end(),
-                                    [](const member& m) { return m.threads() != 0 || m.role() == member_role::main; });
+    // Among the lost ones are no companions and none that are there for GPUs only, so they do not count on this side either.
+    const auto seen = std::count_if(view->members.begin(), view->members.end(), [](const member& m) {
+        return (m.threads() != 0 || m.role() == member_role::main) && !m.label(companion_label);
+    });
     const bool sees_half = static_cast<std::size_t>(seen) >= lost;
     const std::lock_guard lock(m_mutex);
     if (view->number < m_view.load(std::memory_order_relaxed)) return;

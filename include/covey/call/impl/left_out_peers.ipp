@@ -1,10 +1,10 @@
 #pragma once
 
 #include <covey/call/build.hpp>
-#include <covey/call/companion.hpp>
 #include <covey/call/detail/left_out_peers.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/mesh/companion_label.hpp>
 
 #include <algorithm>
 

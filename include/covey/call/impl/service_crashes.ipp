@@ -1,9 +1,9 @@
 // How the calls of a peer wait for crash reports and for replacements.
 #pragma once
 
-#include <covey/call/companion.hpp>
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
+#include <covey/mesh/companion_label.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <algorithm>

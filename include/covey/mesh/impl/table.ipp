@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/mesh/companion_label.hpp>
 #include <covey/mesh/table.hpp>
 
 #include <algorithm>
@@ -306,6 +307,7 @@ COVEY_INLINE std::size_t table::died_since(time_point since) const noexcept {
     std::size_t count = 0;
     for (const std::uint32_t slot : m_retry) {
         const row& r = m_rows[slot];
+        if (r.label(companion_label)) continue;
         count += r.changed >= since && !r.is_replaced && (!r.is_described() || r.threads() != 0 || r.role() == member_role::main);
     }
     return count;
