@@ -28,8 +28,8 @@ public:
     template <result R = void, class... Args>
     task<R> call(const call_options& options, std::string_view method, Args&&... args) const {  // NOLINT(*-missing-std-forward)
         static_assert(require_safe_arguments<Args...>());
-        return detail::read_result<R>(detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...)),
-                                      std::string(method));
+        return detail::read_result<R>(
+            detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...)), std::string(method));
     }
     template <result R = void, class... Args>
     task<R> call(std::string_view method, Args&&... args) const {

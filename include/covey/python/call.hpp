@@ -28,7 +28,8 @@ request request_of(action what, std::string_view name, const Args&... args) {
 template <result R>
 R result_of(const reply& answer, [[maybe_unused]] std::string_view name) {
     check(answer);
-    if constexpr (!std::is_void_v<R>) return reader(answer.result.root, answer.result.arrays, "the result of " + std::string(name)).get<R>();
+    if constexpr (!std::is_void_v<R>)
+        return reader(answer.result.root, answer.result.arrays, "the result of " + std::string(name)).get<R>();
 }
 
 template <result R>

@@ -4,7 +4,6 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
-# ruff: noqa: E402
 from . import _session
 from ._actors import ActorClass, ActorHandle, get_actor, stop
 from ._errors import CppError, Error, RemoteTraceback

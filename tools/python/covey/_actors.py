@@ -2,26 +2,64 @@
 
 import functools
 import inspect
+import os
 import pickle
+import threading
+from collections.abc import Generator
 from typing import Any, Generic, TypeVar
 
 from . import _modules, _native, _pickling, _session
 from ._calls import dump_call
 from ._code import Wrapper, is_importable, look_up
-from ._future import Future, finish
+from ._errors import Error
+from ._future import Future, Outcome, finish
 from ._options import FOR_METHODS, Options
 from ._streams import Stream
 
 T = TypeVar("T")
 # Whether each method is a generator, by name.
 Methods = dict[str, bool]
+# An actor's class name, its methods, and a random identity that a restart keeps.
+Description = tuple[str, Methods, bytes]
 
-LIST_METHODS = ""  # the name by which an actor is asked for its class's name and Methods
+DESCRIBE = ""  # the name by which an actor is asked for its Description
 _DEFAULT = Options({}, FOR_METHODS, "a method")
 
 
+class _Running(threading.local):
+    """The actor that has this thread."""
+
+    instance: Any = None
+    number = 0
+    name: str | None = None
+    description: Description = "", {}, b""
+
+
+running = _Running()
+
+
+class _OwnCall(Future[Any]):
+    """An actor's call of itself, which starts only after the current method."""
+
+    identity = b""
+
+    def _refuse_to_wait(self) -> None:
+        if running.description[2] == self.identity and not self._call.is_done():
+            raise Error("an actor waits for a call of itself, which cannot start before this method ends", "deadlock_suspected")
+
+    def _wait(self, timeout: float | None) -> Outcome:
+        self._refuse_to_wait()
+        return super()._wait(timeout)
+
+    def __await__(self) -> Generator[Any, None, Any]:
+        self._refuse_to_wait()
+        return super().__await__()
+
+
 def is_generator(function: Any) -> bool:
-    return any(test(each) for each in (function, inspect.unwrap(function)) for test in (inspect.isgeneratorfunction, inspect.isasyncgenfunction))
+    return any(
+        test(each) for each in (function, inspect.unwrap(function)) for test in (inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+    )
 
 
 def methods_of(kind: type) -> Methods:
@@ -39,9 +77,15 @@ class ActorMethod:
         session = actor._session
         data, links = dump_call(self._name, args, kwargs)
         options, modules = self._options.native, session.code.modules()
-        if actor._methods.get(self._name):
+        _, methods, identity = actor._description
+        if methods.get(self._name):
             return Stream(session.native.generate(options, actor._native, modules, data, links), session)
-        return Future(session.native.call_method(options, session.actor_calls, actor._native, modules, data, links), session)
+        call = session.native.call_method(options, session.actor_calls, actor._native, modules, data, links)
+        if identity != running.description[2]:
+            return Future(call, session)
+        own = _OwnCall(call, session)
+        own.identity = identity
+        return own
 
     def options(self, *, timeout: float | None = None) -> "ActorMethod":
         return ActorMethod(self._actor, self._name, self._options.updated({"timeout": timeout}))
@@ -56,16 +100,16 @@ class ActorHandle(Generic[T]):
     It can be passed to tasks and actors. An actor without a name ends with its last handle.
     """
 
-    def __init__(self, native: _native.Actor, class_name: str, methods: Methods, session: _session.Session) -> None:
-        self._native, self._class_name, self._methods, self._session = native, class_name, methods, session
+    def __init__(self, native: _native.Actor, description: Description, session: _session.Session) -> None:
+        self._native, self._description, self._session = native, description, session
 
     def __getattr__(self, name: str) -> ActorMethod:
-        if name.startswith("_") and name != "__call__" or name not in self._methods:
+        if name.startswith("_") and name != "__call__" or name not in self._description[1]:
             raise AttributeError(f"the actor has no method {name!r}")
         return ActorMethod(self, name)
 
     def __dir__(self) -> list[str]:
-        return list(self._methods)
+        return list(self._description[1])
 
     def _wait_for_constructor(self) -> None:
         creation = self._native.creation
@@ -75,7 +119,7 @@ class ActorHandle(Generic[T]):
     def __reduce__(self) -> tuple[Any, ...]:
         _pickling.links_of_pickle("an actor")
         self._wait_for_constructor()
-        return _read_actor, (_pickling.write_handle(self._native, "an actor"), self._class_name, self._methods)
+        return _read_actor, (_pickling.write_handle(self._native, "an actor"), self._description)
 
     def __copy__(self) -> "ActorHandle[T]":
         return self
@@ -84,11 +128,11 @@ class ActorHandle(Generic[T]):
         return self
 
     def __repr__(self) -> str:
-        return f"<covey actor {self._class_name}>"
+        return f"<covey actor {self._description[0]}>"
 
 
-def _read_actor(index: int, class_name: str, methods: Methods) -> ActorHandle[Any]:
-    return ActorHandle(_pickling.read_handle(index), class_name, methods, _session.kept())
+def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
+    return ActorHandle(_pickling.read_handle(index), description, _session.kept())
 
 
 class ActorClass(Wrapper, Generic[T]):
@@ -116,10 +160,12 @@ class ActorClass(Wrapper, Generic[T]):
         """Starts an actor. Its calls raise what its constructor raises. With a name, this waits for the constructor."""
         session = _session.kept()
         data, links = dump_call(self._original, args, kwargs)
-        data = pickle.dumps((_modules.listing(), data), _pickling.PROTOCOL)  # a restart may come after the end of this process
+        description = self.__wrapped__.__qualname__, methods_of(self.__wrapped__), os.urandom(16)
+        name = self._options.given.get("name")
+        data = pickle.dumps((_modules.listing(), name, description, data), _pickling.PROTOCOL)  # a restart may outlive this process
         native = session.native.spawn(self._options.native, data, links)
-        actor: ActorHandle[T] = ActorHandle(native, self.__wrapped__.__qualname__, methods_of(self.__wrapped__), session)
-        if self._options.given.get("name"):
+        actor: ActorHandle[T] = ActorHandle(native, description, session)
+        if name:
             actor._wait_for_constructor()
         return actor
 
@@ -140,9 +186,10 @@ def get_actor(name: str) -> ActorHandle[Any]:
     found = finish(call, session)
     if found is None:
         raise LookupError(f"no actor has the name {name!r}")
-    unknown: ActorHandle[Any] = ActorHandle(found[1][0], name, {}, session)
-    class_name, methods = ActorMethod(unknown, LIST_METHODS).remote().result()
-    return ActorHandle(unknown._native, class_name, methods, session)
+    unknown: ActorHandle[Any] = ActorHandle(found[1][0], (name, {}, b"?"), session)
+    if running.name == name:
+        return ActorHandle(unknown._native, running.description, session)
+    return ActorHandle(unknown._native, ActorMethod(unknown, DESCRIBE).remote().result(), session)
 
 
 def stop(actor: ActorHandle[Any]) -> None:

@@ -154,4 +154,4 @@ class Publisher:
 
     def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:
         identity = os.urandom(8) if handles else importlib.util.source_hash(data)
-        return self._session.publish(int.from_bytes(identity, "little") & ~1 | 2 | reusable, data, handles)  # type: ignore[arg-type, unused-ignore]
+        return self._session.publish(int.from_bytes(identity, "little") & ~1 | 2 | reusable, data, handles)  # type: ignore[arg-type]

@@ -13,6 +13,8 @@ from . import _native, _objects, _session, _tensors
 from ._future import Future
 
 _ELEMENTS = ("float32", "float64", *(f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)))
+_ABSTRACT = (collections.abc.Mapping, collections.abc.Sequence, collections.abc.Set, collections.abc.Collection)
+_CONTAINERS = (list, tuple, set, frozenset, dict, *_ABSTRACT)
 _MAX_COPIED_BYTES = 64 << 10
 _MAX_DEPTH = 200
 _NAMES: dict[Any, str] = {type(None): "None", bool: "a bool", int: "an int", float: "a float", str: "a str", bytes: "bytes"}
@@ -115,7 +117,7 @@ def hints_of(owner: Any) -> dict[str, Any]:
         variables = getattr(owner, "__globals__", None) or vars(sys.modules.get(getattr(owner, "__module__", ""), types))
         for name, annotation in getattr(owner, "__annotations__", {}).items():
             try:
-                hints |= typing.get_type_hints(types.SimpleNamespace(__annotations__={name: annotation}), variables)  # type: ignore[arg-type, unused-ignore]
+                hints |= typing.get_type_hints(types.SimpleNamespace(__annotations__={name: annotation}), variables)
             except (NameError, AttributeError, TypeError):
                 continue
         return hints
@@ -152,7 +154,7 @@ def _container(value: Any, kind: Any, parts: tuple[Any, ...], path: Path) -> Any
             raise path.mismatch("a map", value)
         key_type, item_type = parts if len(parts) == 2 else (Any, Any)
         return {from_cpp(key, key_type, path.at(key)): from_cpp(each, item_type, path.at(key)) for key, each in value.items()}
-    is_abstract = kind.__module__ == "collections.abc"
+    is_abstract = kind in _ABSTRACT
     if is_abstract and hasattr(value, "dtype"):
         return value
     if not isinstance(value, (list, tuple)):
@@ -172,9 +174,6 @@ def _array(value: Any, kind: Any, parts: tuple[Any, ...], path: Path) -> Any:
     if not isinstance(value, kind) or not issubclass(value.dtype.type, element):
         raise path.mismatch("a python::array" + (f" of {element.__name__}" if element is not numpy.generic else ""), value)
     return value
-
-
-_CONTAINERS = (list, tuple, set, frozenset, dict, *(getattr(collections.abc, each) for each in "Mapping Sequence Set Collection".split()))
 
 
 def from_cpp(value: Any, annotation: Any, path: Path) -> Any:

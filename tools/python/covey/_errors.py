@@ -1,5 +1,6 @@
 """covey's exceptions, and how those of tasks reach their callers."""
 
+import re
 import traceback
 from typing import Any
 
@@ -10,7 +11,7 @@ from ._protocol import Payload
 _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknown_function build_mismatch bad_message message_too_large
     protocol_error auth_failed wrong_cluster insecure_bind address_in_use bad_address overloaded shut_down no_peer bad_argument no_gpu
     gpu_failed gpu_context_lost group_broken out_of_memory object_lost actor_lost deadlock_suspected name_taken
-    no_such_resources""".split()
+    no_such_resources""".split()  # noqa: SIM905
 
 
 class Error(RuntimeError):
@@ -33,7 +34,14 @@ class RemoteTraceback(Exception):
     """The `__cause__` of a task's exception. Its text is the traceback in the worker."""
 
 
+Error.__module__ = CppError.__module__ = RemoteTraceback.__module__ = "covey"
+
+
 def error_of(number: int, message: str) -> Error:
+    if "pycovey" in message:  # the runtime names its own functions, whose C++ names say nothing here
+        message = re.sub(
+            r"[^\s,]*pycovey[^\s,]*?(?=[,;:]?(?:\s|$))", lambda name: "the actor" if "instance" in name[0] else "the task", message
+        )
     return Error(message, _CODES[number] if number < len(_CODES) else "failed")
 
 
@@ -67,7 +75,7 @@ def _pickle_faithfully(exception: BaseException) -> Payload:
     arriving: list[Payload] = []
     for form in (lambda: exception, lambda: _Parts(exception, True), lambda: _Parts(exception, False)):
         try:
-            payload = _pickling.dump_result(form())  # type: ignore[no-untyped-call, unused-ignore]
+            payload = _pickling.dump_result(form())  # type: ignore[no-untyped-call]
             copy = _pickling.load(payload)
             if type(copy) is type(exception):
                 arriving.append(payload)

@@ -59,14 +59,16 @@ class Executor(concurrent.futures.Executor):
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
         self._options = _options.DEFAULT.updated({"retries": retries})
-        settings = _session.settings_of(address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir, env=env)
+        settings = _session.settings_of(
+            address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir, env=env
+        )
         self._session, self._group = _session.add_executor(max_workers, settings)
         self._max_workers = max_workers or len(_session.workers_of(self._session)) or 1  # Dask reads it
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._session, self._group)
         self._finalizer.atexit = False
 
-    def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:  # type: ignore[override, unused-ignore]
+    def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:
         """Starts a call. Futures and objects among the arguments stand for their values, as with `@covey.remote`."""
         if self._is_shut_down:
             raise RuntimeError("cannot schedule new futures after shutdown")
@@ -87,10 +89,11 @@ class Executor(concurrent.futures.Executor):
             raise ValueError("chunksize must be >= 1")
         if self._is_shut_down:
             raise RuntimeError("cannot schedule new futures after shutdown")
-        function: Any = self._session.code.for_map(fn if chunksize == 1 else functools.partial(_run_chunk, fn))
+        function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
+        function = self._session.code.for_map(function)
         if chunksize == 1:
             return super().map(function, *iterables, timeout=timeout, **options)
-        chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)  # noqa: B905
+        chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)
         return (result for chunk in chunks for result in chunk)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -105,7 +108,7 @@ class Executor(concurrent.futures.Executor):
         _close(self._session, self._group)
         self._finalizer.detach()
 
-    def __exit__(self, kind: type[BaseException] | None, *rest: Any) -> None:  # type: ignore[override, unused-ignore]
+    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is None or not issubclass(kind, KeyboardInterrupt) or _native.is_forked():
             self.shutdown()
             return

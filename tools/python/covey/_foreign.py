@@ -4,7 +4,7 @@ import functools
 import inspect
 import pkgutil
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Any
 
 from . import _convert, _modules, _native
@@ -29,7 +29,8 @@ def _parameters(function: Any, is_bound: bool) -> tuple[inspect.Signature, dict[
 
 def _convert_arguments(function: Any, name: str, args: list[Any]) -> list[Any]:
     is_bound = inspect.ismethod(function)
-    known = _parameters(function.__func__ if is_bound else function, is_bound) if inspect.isroutine(function) or inspect.isclass(function) else None
+    plain: Any = function.__func__ if is_bound else function
+    known = _parameters(plain, is_bound) if isinstance(plain, Hashable) else None
     if known is None:
         return args
     signature, hints = known

@@ -18,6 +18,8 @@ Outcome = tuple[Any, BaseException | None]
 
 END = object()  # the value after a generator's last item
 _BASE_STATE = frozenset(vars(concurrent.futures.Future()))
+_SKIP_S = 0.005
+SKIP_COUNT = 256
 _attach_lock = threading.Lock()
 
 
@@ -35,6 +37,8 @@ class Future(concurrent.futures.Future[T]):
     # looks at it, such as `add_done_callback` or `concurrent.futures.wait`. That would otherwise be most of the cost of a call.
     _outcome: Outcome | None = None
     _is_attached = False
+    _condition: threading.Condition
+    _done_callbacks: list[Any]
 
     def __init__(self, call: _native.Call, session: "Session") -> None:
         self._call = call
@@ -150,7 +154,7 @@ class Future(concurrent.futures.Future[T]):
                 self._condition.wait_for(lambda: base.done(self))
         elif self._call.is_cancelled():
             with self._condition:
-                callbacks, self._done_callbacks = self._done_callbacks, []  # type: ignore[has-type, var-annotated, unused-ignore]
+                callbacks, self._done_callbacks = self._done_callbacks, []
                 base.cancel(self)
                 base.set_running_or_notify_cancel(self)
             for callback in callbacks:
@@ -159,6 +163,12 @@ class Future(concurrent.futures.Future[T]):
             self.set_result(outcome[0])
         else:
             self.set_exception(outcome[1])
+
+
+def skip_ahead(current: Future[Any], later: Any) -> None:
+    """Waits a moment for a later future of a batch, so that this thread does not wake up for each one."""
+    if not current._call.is_done() and type(later) is Future and later is not current:
+        later._call.wait(_SKIP_S, True)
 
 
 def finish(call: _native.Call, session: "Session") -> Any:

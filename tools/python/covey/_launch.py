@@ -34,7 +34,9 @@ if os.environ["COVEY_ROLE"] == "main":
 {WORKER}"""
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
-PEER_VARIABLES = ["COVEY_" + each for each in "ROLE JOIN CLUSTER BIND ADVERTISE NAME PEERS READY_FD LAUNCHER_FD SCALING_FILE".split()]
+PEER_VARIABLES = [
+    "COVEY_" + each for each in ("ROLE", "JOIN", "CLUSTER", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "SCALING_FILE")
+]
 
 
 def _environment(changes: Mapping[str, str]) -> dict[str, str]:
@@ -61,7 +63,7 @@ class Launcher:
         self._key_files: list[int] = []
         with other:
             # In its own session, so that Ctrl-C interrupts only this process, which may go on.
-            self._process = subprocess.Popen(command, stdin=other, env=_environment(variables), start_new_session=True)
+            self._process = subprocess.Popen(command, stdin=other.fileno(), env=_environment(variables), start_new_session=True)
         try:
             self.variables = self._receive()
         except BaseException:

@@ -43,7 +43,7 @@ class _ImportWatcher:
 
 def _hash_file(path: str) -> str:
     with open(path, "rb") as file:
-        return importlib.util.source_hash(file.read()).hex()  # type: ignore[attr-defined, no-any-return, unused-ignore]
+        return importlib.util.source_hash(file.read()).hex()  # type: ignore[attr-defined, no-any-return]
 
 
 def _installed_version(name: str, origin: str, attributes: dict[str, Any]) -> str:
@@ -109,7 +109,7 @@ def listing() -> Listing:
 
 def fingerprint_of(name: str) -> str:
     generation()
-    return _fingerprints.get(name) or _fingerprints.get(name.partition(".")[0], "")
+    return _fingerprints.get(name) or _fingerprints.get(name.partition(".")[0]) or ""
 
 
 def adopt_paths(theirs: Listing) -> None:
@@ -135,4 +135,4 @@ def compare(theirs: Listing, may_reload: bool) -> bool:
     return has_reloaded
 
 
-sys.meta_path.insert(0, _ImportWatcher)  # type: ignore[arg-type, unused-ignore]
+sys.meta_path.insert(0, _ImportWatcher)

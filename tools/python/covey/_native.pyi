@@ -1,11 +1,11 @@
 """The extension module, which native/module.cpp defines. No method calls Python code on another thread."""
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
-_Payload = tuple[Any, list[Any] | None]
-_Links = tuple[list[Any], list[Any] | None, list[Any]] | None
-_MakeArray = Callable[[str, list[int], Any, int], Any]
+_Payload: TypeAlias = tuple[Any, list[Any] | None]
+_Links: TypeAlias = tuple[list[Any], list[Any] | None, list[Any]] | None
+_MakeArray: TypeAlias = Callable[[str, list[int], Any, int], Any]
 
 version: str
 
@@ -59,6 +59,7 @@ class Call:
         """Returns whether it is done. If not, the calling task gives up its worker, because it may now wait in any way."""
     def subscribe(self, token: int, /) -> bool: ...
     def cancel(self) -> bool: ...
+    def is_done(self) -> bool: ...
     def is_cancelled(self) -> bool: ...
     def is_running(self) -> bool: ...
     def reserve(self) -> bool: ...

@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar, overload
 import cloudpickle
 
 from . import _native, _pickling, _session, _tensors
-from ._future import Future, finish
+from ._future import SKIP_COUNT, Future, finish, skip_ahead
 
 T = TypeVar("T")
 
@@ -32,7 +32,7 @@ class Ref(Generic[T]):
 
     def get(self) -> T:
         """Returns the value. Its NumPy arrays and Arrow buffers are read-only, and its tensors copy the pages that are written."""
-        whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type, unused-ignore]
+        whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type]
         (count,) = struct.unpack_from("<Q", whole)
         table = struct.unpack_from(f"<{2 * count}Q", whole, 8)
         parts = [whole[offset : offset + size] for offset, size in zip(table[::2], table[1::2], strict=True)]
@@ -70,7 +70,7 @@ def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int
     return blob
 
 
-class _SharingPickler(cloudpickle.Pickler):  # type: ignore[misc, unused-ignore]
+class _SharingPickler(cloudpickle.Pickler):  # type: ignore[misc]
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._storages: dict[Any, Any] = {}
@@ -98,6 +98,11 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
     return Ref(store(session, [(0, header), *zip(table[::2], parts, strict=True)], end, replicas), handles, session)
 
 
+def _result_in_batch(items: list[Any], index: int) -> Any:
+    skip_ahead(items[index], items[min(index + SKIP_COUNT, len(items) - 1)])
+    return items[index].result()
+
+
 @overload
 def get(what: Ref[T] | concurrent.futures.Future[T], timeout: float | None = None) -> T: ...
 @overload
@@ -112,6 +117,6 @@ def get(what: Any, timeout: float | None = None) -> Any:
         raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
     items = list(what)
     if timeout is None:
-        return [each.result() if type(each) is Future else get(each) for each in items]
+        return [_result_in_batch(items, index) if type(each) is Future else get(each) for index, each in enumerate(items)]
     deadline = time.monotonic() + timeout
     return [get(each, deadline - time.monotonic()) for each in items]

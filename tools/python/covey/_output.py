@@ -62,4 +62,4 @@ class _Forwarder(io.TextIOBase):
 
 
 def install() -> None:
-    sys.stdout, sys.stderr = _Forwarder(1, sys.stdout), _Forwarder(2, sys.stderr)  # type: ignore[assignment, unused-ignore]
+    sys.stdout, sys.stderr = _Forwarder(1, sys.stdout), _Forwarder(2, sys.stderr)  # type: ignore[assignment]

@@ -4,10 +4,10 @@ import collections
 import concurrent.futures
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sized
 from typing import Any
 
-from ._future import Future
+from ._future import SKIP_COUNT, Future, skip_ahead
 
 _MAX_IN_FLIGHT = 4096
 _REDRAW_S = 0.1
@@ -39,12 +39,13 @@ class _Bar:
 
 def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tuple[Iterable[Any], ...], label: str | None) -> list[Any]:
     """Returns all results. The first error cancels the calls that have not started. With a label it shows a bar."""
-    sizes = [len(each) for each in iterables if hasattr(each, "__len__")]
+    sizes = [len(each) for each in iterables if isinstance(each, Sized)]
     bar = None if label is None else _Bar(label, min(sizes) if len(sizes) == len(iterables) else None)
     results: list[Any] = []
     window: collections.deque[Future[Any]] = collections.deque()
 
     def take_oldest() -> None:
+        skip_ahead(window[0], window[min(SKIP_COUNT, len(window) - 1)])
         while bar is not None:
             if bar.is_due():
                 bar.draw(len(results) + sum(each.done() for each in window))
@@ -57,7 +58,7 @@ def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tu
         window.popleft()
 
     try:
-        for args in zip(*iterables):  # noqa: B905
+        for args in zip(*iterables):
             window.append(submit(args))
             if len(window) == _MAX_IN_FLIGHT:
                 take_oldest()

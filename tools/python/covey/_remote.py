@@ -20,9 +20,9 @@ class _Function(Wrapper):
     def __init__(self, function: Callable[..., Any], options: Options, original: "_Function | None" = None) -> None:
         functools.update_wrapper(self, function, updated=())
         self._options = options
-        self._original = original or self  # the one that has the name in the module
+        self._original: Any = original or self  # the one that has the name in the module
 
-    def options(self: Self, **options: Any) -> Self:
+    def options(self: Self, **options: Any) -> Self:  # noqa: PYI019
         """Returns the same function with other options; see `covey.remote`."""
         return type(self)(self.__wrapped__, self._options.updated(options), self._original)
 
@@ -70,9 +70,9 @@ class RemoteGenerator(_Function, Generic[T]):
 
 class _Decorator(Protocol):
     @overload
-    def __call__(self, target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc, overload-overlap, unused-ignore]
+    def __call__(self, target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc]
     @overload
-    def __call__(self, target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc, overload-overlap, unused-ignore]
+    def __call__(self, target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc]
     @overload
     def __call__(self, target: Callable[..., Coroutine[Any, Any, T]], /) -> RemoteFunction[T]: ...
     @overload
@@ -80,9 +80,9 @@ class _Decorator(Protocol):
 
 
 @overload
-def remote(target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc, overload-overlap, unused-ignore]
+def remote(target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc]
 @overload
-def remote(target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc, overload-overlap, unused-ignore]
+def remote(target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc]
 @overload
 def remote(target: Callable[..., Coroutine[Any, Any, T]], /) -> RemoteFunction[T]: ...
 @overload

@@ -25,7 +25,7 @@ class _Storage:
         import ctypes
 
         data = (ctypes.c_char * self._storage.nbytes()).from_address(self._storage.data_ptr())
-        data.owner = self._storage  # type: ignore[attr-defined]
+        data.owner = self._storage
         return _load_storage, (pickle.PickleBuffer(data),)
 
 

@@ -10,11 +10,26 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _modules, _native, _output, _pickling, _session
-from ._actors import LIST_METHODS, methods_of
+from ._actors import DESCRIBE, running
 from ._code import REUSABLE, Wrapper
 from ._errors import Error, dump_exception
 from ._future import finish
-from ._protocol import CALL, CALL_METHOD, CREATE, DROP, ENDED, FOREIGN, NEXT, OPEN, OPEN_METHOD, RAISED, RAISED_RETRYABLE, REFUSED, RETURNED, Payload
+from ._protocol import (
+    CALL,
+    CALL_METHOD,
+    CREATE,
+    DROP,
+    ENDED,
+    FOREIGN,
+    NEXT,
+    OPEN,
+    OPEN_METHOD,
+    RAISED,
+    RAISED_RETRYABLE,
+    REFUSED,
+    RETURNED,
+    Payload,
+)
 
 _MAX_CACHED = 256
 _MAX_CACHED_BYTES = 256 << 20
@@ -24,7 +39,7 @@ _cached: dict[int, Any] = {}  # by key: a function or a listing, or the pickle o
 _cached_bytes = 0
 _compared: dict[int, int] = {}  # by a listing's key, the generation of this process's modules that fits it
 _is_ready = threading.Event()
-_local = threading.local()  # an actor has a thread of its own
+_local = threading.local()
 
 
 class _Refusal(Exception):
@@ -62,24 +77,26 @@ def _compare(theirs: _modules.Listing, key: int, may_reload: bool) -> None:
     generation = _modules.generation()
     if _modules.compare(theirs, may_reload):
         _cached.clear()
+        _compared.clear()
     elif key:
         if len(_compared) >= _MAX_CACHED:
             _compared.clear()
         _compared[key] = generation
 
 
-def _load(lane: _native.Lane, function: int, theirs: _modules.Listing, key: int, payload: Payload, inputs: Any) -> Any:
-    """Returns the target, arguments and retry_on of a call. Raises _Refusal."""
+def _load(lane: _native.Lane, function: int, theirs: _modules.Listing, key: int, payload: Payload, inputs: Any) -> tuple[Any, Any]:
+    """Returns what is called, and the tuple of `dump_call`. Raises _Refusal."""
     try:
-        if _compared.get(key) != _modules.generation():
+        if key not in _compared:
             _compare(theirs, key, True)
         try:
             call = _pickling.load(payload, inputs)
-            return (_code(lane, function), *call[1:]) if function else call
+            return _code(lane, function) if function else call[0], call
         finally:
             if _compared.get(key) != _modules.generation():
                 _compare(theirs, key, False)
     except _modules.Mismatch as error:
+        _compared.pop(key, None)
         raise _Refusal(str(error)) from None
     except ImportError as error:
         raise _Refusal(f"{type(error).__name__}: {error}") from None
@@ -92,8 +109,8 @@ def _invoke(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[st
     return run_async(result) if type(result) is types.CoroutineType else result
 
 
-def _method(actor: Any, name: str) -> Any:
-    return getattr(actor, name) if name != LIST_METHODS else lambda: (type(actor).__qualname__, methods_of(type(actor)))
+def _method(name: str) -> Any:
+    return getattr(running.instance, name) if name != DESCRIBE else lambda: running.description
 
 
 def _next_item(target: int) -> tuple[int, Payload]:
@@ -109,8 +126,8 @@ def _next_item(target: int) -> tuple[int, Payload]:
 
 
 def _drop(target: int) -> None:
-    if getattr(_local, "actor_number", None) == target:
-        _local.actor = None
+    if running.number == target:
+        running.instance = None
     generator = _generators.pop(target, [None])[0]
     if hasattr(generator, "aclose"):
         run_async(generator.aclose())
@@ -131,13 +148,13 @@ def _run(lane: _native.Lane, action: int, target: int, function: int, key: int, 
         _drop(target)
         return RETURNED, (b"", None)
     if action == CREATE:
-        theirs, data = pickle.loads(payload[0])
+        theirs, running.name, running.description, data = pickle.loads(payload[0])
         payload = data, payload[1]
     else:
         theirs = _cached.get(key) or _code(lane, key)
-    callee, args, kwargs, retry_on = _load(lane, function, theirs, key, payload, inputs)
+    callee, (_, args, kwargs, retry_on) = _load(lane, function, theirs, key, payload, inputs)
     if action in (CALL_METHOD, OPEN_METHOD):
-        callee = _method(_local.actor, callee)
+        callee = _method(callee)
     try:
         result = _invoke(callee, args, kwargs)
     except retry_on as error:
@@ -146,7 +163,7 @@ def _run(lane: _native.Lane, action: int, target: int, function: int, key: int, 
     if action in (CALL, CALL_METHOD):
         return RETURNED, _pickling.dump_result(result)
     if action == CREATE:
-        _local.actor, _local.actor_number = result, target
+        running.instance, running.number = result, target
     else:
         assert action in (OPEN, OPEN_METHOD)
         _generators[target] = result if hasattr(result, "__anext__") else iter(result), theirs, key
@@ -162,7 +179,7 @@ def _answer(lane: _native.Lane, job: tuple[int, int, int, int, Any, Any]) -> Non
             lane.answer(RAISED, *dump_exception(Error(f"the actor's worker cannot run this: {refusal}", "build_mismatch")))
         else:
             lane.answer(REFUSED, str(refusal).encode(errors="replace"), None)
-    except BaseException as error:  # noqa: BLE001
+    except BaseException as error:
         if _native.is_forked():
             raise
         lane.answer(RAISED, *dump_exception(error))

@@ -52,9 +52,9 @@ struct result : outcome {
     result() = default;
     explicit result(outcome reply) : outcome(std::move(reply)) {}
 
-    covey::errc code{};                               ///< after `failed`
-    std::shared_ptr<const foreign::byte_view> view;   ///< of an object that was fetched
-    std::shared_ptr<const foreign::reply> from_cpp;   ///< of an exported function
+    covey::errc code{};                              ///< after `failed`
+    std::shared_ptr<const foreign::byte_view> view;  ///< of an object that was fetched
+    std::shared_ptr<const foreign::reply> from_cpp;  ///< of an exported function
 };
 using result_ptr = std::shared_ptr<const result>;
 

@@ -10,6 +10,12 @@ namespace {
 
 thread_local job* job_of_thread = nullptr;
 
+void park(covey::parker& place, std::unique_lock<std::mutex>& lock) {
+    lock.unlock();
+    place.park();
+    lock.lock();
+}
+
 covey::task<void> wait_until_set(covey::event* which) { co_await which->wait(); }
 
 }  // namespace
@@ -20,7 +26,7 @@ void job::count_waits(int change) {
     const bool continues = m_waits == 0;
     lock.unlock();
     if (continues) return m_continues.set();
-    m_changed.notify_one();
+    m_changed.unpark();
 }
 
 void job::finish() {
@@ -28,13 +34,13 @@ void job::finish() {
         const std::lock_guard lock(m_mutex);
         m_is_finished = true;
     }
-    m_changed.notify_one();
+    m_changed.unpark();
     m_continues.set();
 }
 
 bool job::block_while_running() {
     std::unique_lock lock(m_mutex);
-    m_changed.wait(lock, [this] { return m_is_finished || m_waits != 0; });
+    while (!m_is_finished && m_waits == 0) park(m_changed, lock);
     if (!m_is_finished) m_continues.reset();
     return m_is_finished;
 }
@@ -48,13 +54,13 @@ void lane::push(job_ptr next) {
         const std::lock_guard lock(m_mutex);
         m_next.push_back(std::move(next));
     }
-    m_changed.notify_one();
+    m_changed.unpark();
 }
 
 void lane::close() {
     const std::lock_guard lock(m_mutex);
     m_is_closed = true;
-    m_changed.notify_one();
+    m_changed.unpark();
 }
 
 job_ptr lane::advance() {
@@ -67,7 +73,7 @@ job_ptr lane::advance() {
         finished = nullptr;
         lock.lock();
     }
-    m_changed.wait(lock, [this] { return m_is_closed || !m_next.empty(); });
+    while (!m_is_closed && m_next.empty()) park(m_changed, lock);
     if (m_next.empty()) return nullptr;
     m_current = std::move(m_next.front());
     m_next.pop_front();

@@ -3,6 +3,8 @@
 
 #include <python/native/call.hpp>
 
+#include <covey/sched/parker.hpp>
+
 #include <deque>
 #include <vector>
 
@@ -35,7 +37,7 @@ private:
     bool block_while_running();
 
     std::mutex m_mutex;
-    std::condition_variable m_changed;
+    covey::parker m_changed;  // a condition variable costs one more system call
     covey::event m_continues;
     int m_waits = 0;
     bool m_is_finished = false;
@@ -63,7 +65,7 @@ public:
 private:
     const bool m_is_shared;
     std::mutex m_mutex;
-    std::condition_variable m_changed;
+    covey::parker m_changed;
     std::deque<job_ptr> m_next;
     job_ptr m_current;
     bool m_is_closed = false;

@@ -108,7 +108,8 @@ submission submission_of(const py_session& from, action what, const py_options& 
     made.what.what = what;
     if (function != nullptr) std::tie(made.function, made.what.function) = std::pair(function->self.get(), function->key);
     if (modules != nullptr) std::tie(made.modules, made.what.modules) = std::pair(modules->self.get(), modules->key);
-    made.what.data = std::make_shared<const payload>(payload_of(from.self.get(), bytes, links.is_none() ? nb::none() : nb::object(links[0])));
+    made.what.data =
+        std::make_shared<const payload>(payload_of(from.self.get(), bytes, links.is_none() ? nb::none() : nb::object(links[0])));
     if (links.is_none()) return made;
     for (const nb::handle each : nb::object(links[1])) {
         const py_call& input = nb::cast<const py_call&>(each);
@@ -157,7 +158,8 @@ void bind_memory(nb::module_& m) {
     m.def("address_of", [](nb::handle buffer) { return reinterpret_cast<std::uintptr_t>(borrowed_bytes(buffer).text().data()); });
     nb::class_<blob>(m, "Blob")
         .def("memory", [](const blob& self) { return self.self->view != nullptr ? std::optional(memory::of(self)) : std::nullopt; })
-        .def("fetch", [](const blob& self) { return py_call{owned<call>(self.self->home->get(self.self->data)), owned<session>(self.self->home)}; })
+        .def("fetch",
+             [](const blob& self) { return py_call{owned<call>(self.self->home->get(self.self->data)), owned<session>(self.self->home)}; })
         .def("keep", [](const blob& self, const py_call& fetched) { self.self->view = fetched.self->get()->view; })
         .def_prop_ro("size", [](const blob& self) { return self.self->data.size_bytes(); });
     nb::class_<actor_handle>(m, "Actor").def_prop_ro("creation", [](const actor_handle& self) {
@@ -215,6 +217,7 @@ void bind_calls(nb::module_& m) {
              })
         .def("subscribe", [](const py_call& self, std::uint64_t token) { return self.self->subscribe(self.home->news(), token); })
         .def("cancel", [](const py_call& self) { return self.self->cancel(); })
+        .def("is_done", [](const py_call& self) { return self.self->is_done(); })
         .def("is_cancelled", [](const py_call& self) { return self.self->is_cancelled(); })
         .def("is_running", [](const py_call& self) { return self.self->is_running(); })
         .def("reserve", [](const py_call& self) { return self.self->reserve(); })
@@ -266,7 +269,8 @@ py_call submit_method(const py_session& self, const py_options& options, const p
 py_items submit_generator(const py_session& self, const py_options& options, const actor_handle* actor, const py_code& modules,
                           nb::handle bytes, nb::handle links) {
     submission what = submission_of(self, actor != nullptr ? action::open_method : action::open, options, nullptr, &modules, bytes, links);
-    return {owned<item_requests>(self.self->open_generator(std::move(what), actor != nullptr ? &link_of(self, *actor) : nullptr)), self.self};
+    return {owned<item_requests>(self.self->open_generator(std::move(what), actor != nullptr ? &link_of(self, *actor) : nullptr)),
+            self.self};
 }
 
 actor_handle submit_actor(const py_session& self, const py_options& options, nb::handle bytes, nb::handle links) {
@@ -317,7 +321,8 @@ void bind_session(nb::module_& m) {
         .def("spawn", &submit_actor, "options"_a, "data"_a, "links"_a.none())
         .def("call_cpp", &submit_to_cpp)
         .def("find", [](const py_session& self, std::string name) { return self.wrap(self.self->find_actor(std::move(name))); })
-        .def("stop", [](const py_session& self, const actor_handle& actor) { return self.wrap(self.self->stop_actor(link_of(self, actor))); })
+        .def("stop",
+             [](const py_session& self, const actor_handle& actor) { return self.wrap(self.self->stop_actor(link_of(self, actor))); })
         .def("put", &put_parts)
         .def(
             "publish",

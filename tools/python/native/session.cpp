@@ -71,7 +71,8 @@ task<covey::actor<instance>> actor_of(call_ptr creation) {
 /// A call's position in the order of one link. However the call ends, the next one goes on only after the earlier ones.
 class position {
 public:
-    position(actor_link& link, call_ptr self) : m_creation(link.creation), m_before(std::exchange(link.last, self)), m_self(std::move(self)) {
+    position(actor_link& link, call_ptr self)
+        : m_creation(link.creation), m_before(std::exchange(link.last, self)), m_self(std::move(self)) {
         m_creation->reserve();
         m_self->stops_on_cancel = false;
     }
@@ -222,7 +223,8 @@ task<result> send_print(covey::peer_id to, int file, std::string text) {
 /// Counts a call, and fails it if the runtime drops its coroutine.
 class session::in_flight {
 public:
-    in_flight(call_ptr what, std::shared_ptr<std::atomic<std::size_t>> count) noexcept : m_call(std::move(what)), m_count(std::move(count)) {
+    in_flight(call_ptr what, std::shared_ptr<std::atomic<std::size_t>> count) noexcept
+        : m_call(std::move(what)), m_count(std::move(count)) {
         ++*m_count;
     }
     in_flight(in_flight&&) noexcept = default;
@@ -394,8 +396,8 @@ call_ptr session::get(covey::byte_object data) { return start(std::make_shared<c
 
 call_ptr session::call_cpp(const covey::call_options& options, foreign::program which, foreign::request what) {
     const call_ptr made = std::make_shared<call>();
-    task<foreign::reply> calling =
-        which.empty() ? foreign::call_in_member(options, std::move(what)) : foreign::call_in_companion(options, std::move(which), std::move(what));
+    task<foreign::reply> calling = which.empty() ? foreign::call_in_member(options, std::move(what))
+                                                 : foreign::call_in_companion(options, std::move(which), std::move(what));
     return start(made, send_to_cpp(made->start_claim(), std::move(calling)));
 }
 

@@ -101,7 +101,8 @@ private:
     }
     nb::object convert(foreign::array_index at, int /*depth*/) const {
         const foreign::tensor& from = m_all->arrays.at(at.index);
-        if (from.view != nullptr) return m_make_array(from.type, from.shape, memory::of(blob::of(m_home, from.shared, from.view)), from.offset);
+        if (from.view != nullptr)
+            return m_make_array(from.type, from.shape, memory::of(blob::of(m_home, from.shared, from.view)), from.offset);
         return m_make_array(from.type, from.shape, nb::bytes(from.copied.data(), from.copied.size()), from.offset);
     }
 

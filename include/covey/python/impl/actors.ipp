@@ -106,12 +106,15 @@ task<actor> spawn_proxy(actor_options options, request create) {
         if (refusal != std::string::npos) throw error(errc::unknown_function, e.message().substr(refusal), e.peer());
         if (threw<python_process_lost>(e)) throw error(errc::actor_lost, create.name + ": " + e.message(), e.peer());
         throw;
+    } catch (const error& e) {
+        rethrow_with_name(e, create.name);
     }
 }
 
 task<reply> call_proxy(covey::actor<proxy> to, call_options options, request what) {
     bool was_repeated = false;
     for (attempts tries(1);;) {
+        co_await tries.prepare(&what);
         reply answer;
         try {
             answer = co_await to.call_with<&proxy::call>(options, what);
@@ -120,6 +123,8 @@ task<reply> call_proxy(covey::actor<proxy> to, call_options options, request wha
             // As with any actor, a call that may have caused a crash is delivered once more.
             if (std::exchange(was_repeated, true)) throw error(errc::actor_lost, what.name + ": " + e.message(), e.peer());
             continue;
+        } catch (const error& e) {
+            rethrow_with_name(e, what.name);
         }
         const bool is_settled = co_await tries.settle(&what, &answer);
         if (is_settled) co_return answer;

@@ -18,6 +18,9 @@ inline bool is_loss(const error& e) noexcept {
     return e.code() == errc::link_lost || e.code() == errc::peer_lost || e.code() == errc::unreachable || e.code() == errc::unknown_peer;
 }
 
+/// In a handler: rethrows the error, with the name of the user's function in place of covey's own.
+[[noreturn]] void rethrow_with_name(const error& e, const std::string& name);
+
 /// Fetches the shared arrays. Throws as object::get.
 task<void> fetch_arrays(message* all);
 /// Calls `serve` on a peer.
@@ -28,6 +31,8 @@ class attempts {
 public:
     explicit attempts(int retries) noexcept : m_retries(retries) {}
 
+    /// Copies the arrays if the owner of one has gone, which a reader would take seconds to find out.
+    task<void> prepare(request* what);
     /// Fetches the result, or repairs the request and returns false. Throws if the retries are used up.
     task<bool> settle(request* what, reply* answer);
 

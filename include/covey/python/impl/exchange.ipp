@@ -1,8 +1,10 @@
 #include <covey/call/exception.hpp>
+#include <covey/mesh/view.hpp>
 #include <covey/python/detail/candidates.hpp>
 #include <covey/python/exception.hpp>
 #include <covey/python/impl/exchange.hpp>
 
+#include <algorithm>
 #include <cstring>
 #include <map>
 #include <mutex>
@@ -45,6 +47,23 @@ task<void> fetch_arrays(message* all) {
     for (tensor& each : all->arrays) {
         if (each.shared && each.view == nullptr) each.view = std::make_shared<const byte_view>(co_await each.shared.get());
     }
+}
+
+void rethrow_with_name(const error& e, const std::string& name) {
+    if (e.code() != errc::timed_out && e.code() != errc::no_such_resources) throw;
+    std::string text = covey::detail::without_code(e.code(), e.what());
+    const std::size_t at = std::min(text.find("pass_to_companion"), text.find("proxy"));
+    if (at == std::string::npos) throw;
+    const std::size_t first = text.rfind(' ', at) + 1;  // 0 without a space
+    throw error(static_cast<errc>(e.code().value()), text.replace(first, text.find(' ', at) - first, name), e.peer());
+}
+
+task<void> attempts::prepare(request* what) {
+    const std::shared_ptr<const mesh::view> view = service_host::of(co_await get_context()).calls().members();
+    const auto is_orphan = [&view](const tensor& each) { return each.shared && view->find(each.shared.owner()) == nullptr; };
+    if (m_has_copied_arrays || std::ranges::none_of(what->arguments.arrays, is_orphan)) co_return;
+    m_has_copied_arrays = true;
+    co_await copy_arrays(&what->arguments);
 }
 
 task<bool> attempts::settle(request* what, reply* answer) {

@@ -35,13 +35,14 @@ namespace {
 task<reply> call_capable(candidates peers, std::optional<program> which, request what) {
     call_service& calls = service_host::of(co_await get_context()).calls();
     for (attempts tries(peers.options().retries_of(true));;) {
+        co_await tries.prepare(&what);
         task<reply> calling = which ? remote(peers.options(), fn<pass_to_companion>, *which, what) : call_serve(peers.options(), what);
         reply answer;
         try {
             answer = co_await std::move(calling);
         } catch (const error& e) {
             if (e.code() == errc::no_such_resources && !peers.reasons().empty()) break;
-            if (which || e.code() != errc::unknown_function || !e.peer()) throw;
+            if (which || e.code() != errc::unknown_function || !e.peer()) rethrow_with_name(e, what.name);
             answer = reply_of(status::refused, "the program exports nothing", e.peer());
         }
         if (answer.is == status::refused) {

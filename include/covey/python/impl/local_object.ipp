@@ -17,6 +17,7 @@ task<void> start_python(std::shared_ptr<companions> all, companion_ptr* started)
 task<void> call_locally(companion_ptr process, request what, reply* answer) {
     attempts tries(0);
     for (bool is_settled = false; !is_settled;) {
+        co_await tries.prepare(&what);
         *answer = co_await process->call(what);
         is_settled = co_await tries.settle(&what, answer);
     }
