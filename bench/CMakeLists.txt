@@ -115,6 +115,7 @@ if(TARGET peerd AND TARGET serve_echo)
   file(GENERATE OUTPUT $<TARGET_FILE_DIR:peerd>/jobs_bench.json CONTENT "{\"compiler\": \"${compiler}\"}\n")
   add_custom_target(jobs_bench ALL
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/jobs.py $<TARGET_FILE_DIR:peerd>/bench_jobs
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/python.py $<TARGET_FILE_DIR:peerd>/bench_python
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/models.py $<TARGET_FILE_DIR:peerd>/bench_models
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/volumes.py $<TARGET_FILE_DIR:peerd>/bench_volumes
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/relay.py $<TARGET_FILE_DIR:peerd>/bench_relay)

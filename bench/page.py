@@ -29,7 +29,7 @@ SHORTER = {
     r"two processes, of the time of one with two threads": "time against two threads",
     r"^4 stages on (\d+) workers with": r"\1 workers,",
     r"^step with two hidden layers of": "width",
-    r"^PPO, ": "",
+    r"^PPO, |, against the pool$": "",
     r"the fabric's thread while it is connected and idle": "idle connected thread",
 }
 # The end of a figure's name that becomes a column, in tables without a baseline.

@@ -1,6 +1,8 @@
 # examples/<name>.cpp is the program bin/<name>; so is a folder examples/<name>/ with all its files. <name>.cu needs nvcc. In a folder gpus.cpp and
 # *.cu need nvcc and NCCL, and no_gpus.cpp stands for them where those are not to be had.
 file(GLOB entries CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
+list(REMOVE_ITEM entries python)
+add_subdirectory(python)
 find_package(Eigen3 QUIET CONFIG)
 if(NOT TARGET Eigen3::Eigen)
   message(STATUS "covey: the cholesky example is left out, because it needs Eigen (Debian: libeigen3-dev)")

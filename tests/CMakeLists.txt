@@ -198,7 +198,7 @@ endif()
 file(GLOB_RECURSE covey_headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/covey/*.hpp)
 list(FILTER covey_headers EXCLUDE REGEX "/impl/|^covey/src\\.hpp$")
 list(FILTER covey_headers EXCLUDE REGEX "^covey/wire/(eigen|protobuf|json|detail/json_layout)\\.hpp$")  # see wire/libraries
-list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|app|data|storage|process|durable|train|libtorch|tune|rl)[/._]")  # see their folders and consume/
+list(FILTER covey_headers EXCLUDE REGEX "^covey/(http|app|data|storage|process|durable|train|libtorch|tune|rl|python)[/._]")  # see their folders and consume/
 list(REMOVE_ITEM covey_headers covey/util/sqlite.hpp)  # needs SQLite; see tune/ and peerd/records
 if(NOT COVEY_HWLOC_INCLUDE_DIR)
   list(FILTER covey_headers EXCLUDE REGEX "sched/topology\\.hpp$")

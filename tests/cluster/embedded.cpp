@@ -19,6 +19,14 @@ TEST_CASE("peerd runs a program with an ordinary main function or its own peer",
     }
 }
 
+TEST_CASE("peerd replaces an embedded worker that crashes, and not one that leaves", "[cluster]") {
+    process job = covey_test::peerd({"run", "--isolate", "-n", "2", program("cluster_embedded"), "own-peer-crash"});
+    CHECK(job.wait(timeout) == 42);
+    const std::string errors = job.err();
+    CHECK_THAT(errors, Catch::Contains("was lost: exit code 3") && Catch::Contains("restarting peer 1"));
+    CHECK(errors.find("restarting") == errors.rfind("restarting"));
+}
+
 TEST_CASE("late joiners run the start hook before their first call", "[cluster]") {
     process first({program("cluster_embedded"), "wait"});
     const covey_test::start_options worker{.environment = {"COVEY_ROLE=serve", "COVEY_JOIN=" + first.expect("listening ", timeout)}};

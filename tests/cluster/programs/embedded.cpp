@@ -50,10 +50,22 @@ int application(covey::peer& self) {
     return sum;
 }
 
+/// Returns 42 if a call that ends its worker's process is repeated on the replacement.
+int outlive_a_worker(covey::peer& self) {
+    self.run(self.wait_for_members(2, std::chrono::seconds(60)));
+    const covey::peer_id first = self.members().back().id();
+    const auto answer = [first](covey::context& ctx) {
+        if (ctx.self() == first) std::_Exit(3);
+        return 42;
+    };
+    return self.run(self.remote(answer));
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
-    if (std::string_view(argv[argc - 1]) != "own-peer") return covey::run(argc, argv, application, {.on_start = load});
+    const std::string_view mode = argv[argc - 1];
+    if (!mode.starts_with("own-peer")) return covey::run(argc, argv, application, {.on_start = load});
     covey::peer_config config = covey::peer_config::from_environment();
     config.args.assign(argv, argv + argc);
     factor = 7;
@@ -61,5 +73,5 @@ int main(int argc, char** argv) {
     covey::peer self(config);
     if (config.role == covey::member_role::serve) return covey::serve_until_job_ends(self);
     // [/serve]
-    return application(self);
+    return mode == "own-peer" ? application(self) : outlive_a_worker(self);
 }

@@ -1,0 +1,11 @@
+# They need the Python package when they run, so they are built only on request.
+foreach(name pipeline gymnasium)
+  covey_included_libraries(libraries missing ${name}.cpp)
+  if(missing)
+    continue()
+  endif()
+  add_executable(python_${name} EXCLUDE_FROM_ALL ${name}.cpp)
+  target_link_libraries(python_${name} PRIVATE covey::compiled ${libraries})
+  target_compile_options(python_${name} PRIVATE "$<$<CONFIG:Release>:-O0;-g0>")
+  covey_own_target(python_${name})
+endforeach()

@@ -1,0 +1,10 @@
+# The tests are in Python, and belong to the suites in .ci/suites.ini. programs/NAME.cpp is a program bin/python_NAME that they start.
+add_custom_target(test_python)
+file(GLOB programs CONFIGURE_DEPENDS programs/*.cpp)
+foreach(source IN LISTS programs)
+  cmake_path(GET source STEM program)
+  add_executable(python_${program} EXCLUDE_FROM_ALL ${source})
+  target_link_libraries(python_${program} PRIVATE covey::python)
+  covey_test_code(python_${program} PRECOMPILED none)
+  add_dependencies(test_python python_${program})
+endforeach()

@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# usage: install.sh wheel|git
+# Installs the package into a new virtual environment outside the checkout, and runs the README's example and peerd there.
+# With `wheel` it uses that of tools/wheel, without a compiler in PATH, and also runs CPython's executor tests. `git` builds HEAD.
+set -euo pipefail
+top=$(cd "$(dirname "$0")/../.." && pwd)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+unset PYTHONPATH
+/usr/bin/python3 -m venv env
+
+if [[ $1 == wheel ]]; then
+    PATH=$work/env/bin env/bin/pip install --quiet --only-binary :all: "$top"/build/dist/covey-*.whl
+else
+    env/bin/pip install --quiet "git+file://$top@$(git -C "$top" rev-parse HEAD)"
+fi
+
+# shellcheck disable=SC2016  # the backticks are Markdown's
+sed -n '/^```python$/,/^```$/{/^```/!p}' "$top/README.md" > example.py
+for command in 'python example.py' 'peerd run -n 3 python example.py'; do
+    # shellcheck disable=SC2086  # a command line
+    [[ $(PATH=$work/env/bin $command) == 17984 ]]
+    echo "ok: $command"
+done
+if [[ $1 == wheel ]]; then env/bin/python -B "$top/tests/python/cpython_executor.py"; fi

@@ -1,0 +1,74 @@
+"""Starts scripts and waits for conditions."""
+
+import contextlib
+import os
+import subprocess
+import sys
+import textwrap
+import time
+from pathlib import Path
+
+import covey
+
+TOP = Path(__file__).resolve().parents[2]
+PEERD = str(Path(covey.__file__).parent / "bin/peerd")
+LIMIT_S = 120  # only a hang reaches it
+
+
+def program(name):
+    path = TOP / "build/release/bin" / name
+    assert path.exists(), f"build the target {name} first"
+    return str(path)
+
+
+def until(read):
+    deadline = time.monotonic() + LIMIT_S
+    while not (value := read()):
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    return value
+
+
+def is_running(pid):
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    return False
+
+
+def write(name, text):
+    Path(name).parent.mkdir(exist_ok=True)
+    Path(name).write_text(textwrap.dedent(text))
+    return name
+
+
+def run(*command, code=0, **variables):
+    done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    assert done.returncode == code, f"exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
+    return done
+
+
+def script(text, *launcher, code=0, **variables):
+    return run(*launcher, sys.executable, write("script.py", text), code=code, **variables)
+
+
+@contextlib.contextmanager
+def started(*command, **options):
+    """Kills the process at the end."""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options) as child:
+        try:
+            yield child
+        finally:
+            child.kill()
+
+
+def first_time(marker):
+    """Returns True in exactly one of the processes that ask."""
+    try:
+        open(marker, "x").close()
+    except FileExistsError:
+        return False
+    return True
+
+
+def wait_for_file(path):
+    until(lambda: os.path.exists(path))
