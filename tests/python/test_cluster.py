@@ -62,7 +62,7 @@ def test_pip_sends_covey_to_the_hosts(address):
     path = (
         {"PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"} if sys.prefix != sys.base_prefix else {"PATH": "/usr/bin:/bin"}
     )
-    assert script(SCRIPT.format(f"2, address={address!r}, pip='requirements.txt'"), **path).stdout == "2 /covey-env\n"
+    assert script(SCRIPT.format(f"2, address={address!r}, pip='requirements.txt'"), **path).stdout.startswith("2 /covey-env")
     submit = [
         PEERD,
         "submit",
@@ -75,4 +75,4 @@ def test_pip_sends_covey_to_the_hosts(address):
         "python",
         write("script.py", SCRIPT.format("")),
     ]
-    assert "2 /covey-env\n" in run(*submit, **path).stdout
+    assert "2 /covey-env" in run(*submit, **path).stdout

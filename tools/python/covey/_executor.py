@@ -70,7 +70,7 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:
         """Starts a call. Futures and objects among the arguments stand for their values, as with `@covey.remote`."""
-        if self._is_shut_down:
+        if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
         try:
             return _calls.submit(self._session, self._options, self._group, function, args, kwargs)
@@ -87,7 +87,7 @@ class Executor(concurrent.futures.Executor):
         """As that of `ProcessPoolExecutor`. The function is sent once."""
         if chunksize < 1:
             raise ValueError("chunksize must be >= 1")
-        if self._is_shut_down:
+        if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
         function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
         function = self._session.code.for_map(function)
@@ -101,7 +101,7 @@ class Executor(concurrent.futures.Executor):
         if _native.is_forked():
             return
         if cancel_futures:
-            self._group.cancel()
+            self._group.cancel(self._max_workers)  # a worker is free for these, even if it has not asked for them yet
         if not wait:
             self._finalizer()
             return
@@ -114,5 +114,5 @@ class Executor(concurrent.futures.Executor):
             return
         self._is_shut_down = True
         self._finalizer.detach()
-        self._group.cancel()
+        self._group.cancel(0)
         _session.remove_executor(self._session, self._group, waits=False)

@@ -67,7 +67,8 @@ class Call:
 
 class Group:
     def __init__(self, max_running: int, /) -> None: ...
-    def cancel(self) -> None: ...
+    def cancel(self, spared: int, /) -> None:
+        """Cancels the unfinished calls that have not started, except among the `spared` oldest."""
     def wait(self, seconds: float | None) -> bool: ...
 
 class Items:

@@ -37,6 +37,7 @@ class Session:
         self.code = Publisher(native)
         self.actor_calls = _native.Group(0)
         self.executors: list[_native.Group] = []
+        self.is_closed = False
         self.is_kept = False  # after its last executor
         self.settings: Settings = {}
         self.expected_peers = expected_peers  # 0 once they have joined
@@ -93,6 +94,7 @@ class Session:
         self.expected_peers = 0
 
     def close(self, waits: bool = True) -> None:
+        self.is_closed = True
         try:
             self.native.close()
             if waits and threading.current_thread() is not self._thread:

@@ -225,10 +225,13 @@ void bind_calls(nb::module_& m) {
     nb::class_<py_group>(m, "Group")
         .def(nb::new_([](std::size_t max_running) { return py_group{owned<group>(std::make_shared<group>(max_running))}; }))
         .def("cancel",
-             [](const py_group& self) {
+             [](const py_group& self, std::size_t spared) {
                  refuse_if_forked();
                  for (const std::weak_ptr<call>& each : self.calls) {
-                     if (const call_ptr alive = each.lock()) alive->cancel();
+                     const call_ptr alive = each.lock();
+                     if (alive == nullptr || alive->is_done()) continue;
+                     if (spared == 0) alive->cancel();
+                     if (spared != 0) --spared;
                  }
              })
         .def(
