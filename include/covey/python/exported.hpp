@@ -19,7 +19,7 @@ struct export_entry {
 };
 
 /// Before there is a peer.
-void add_export(export_entry entry);
+void add_export(const export_entry& entry);
 /// Returns the value for a parameter, which is None if an optional one is left out. Throws errc::bad_argument.
 const value& argument_for(const export_entry& entry, const request& what, std::size_t index, bool is_optional);
 

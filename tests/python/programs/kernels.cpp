@@ -56,7 +56,7 @@ const python::exported<echo> exported_echo("echo", "all");
 covey::task<everything> echo_through(std::string function, everything all) { co_return co_await python::call<everything>(function, all); }
 const python::exported<echo_through> exported_echo_through("echo_through", "function", "all");
 
-std::string greet(std::string_view name, std::optional<std::string> greeting) {
+std::string greet(std::string_view name, const std::optional<std::string>& greeting) {
     return greeting.value_or("hello") + " " + std::string(name);
 }
 const python::exported<greet> exported_greet("greet", "name", "greeting");
@@ -147,7 +147,7 @@ covey::task<void> arrays() {
     expect_text(co_await failure_of(python::share(covey::allocate<float>(6), 4, 2)), kind(covey::errc::bad_argument), "which is 6");
 }
 
-covey::task<int> add_one(python::actor counter) { return counter.call<int>("add", 1); }
+covey::task<int> add_one(const python::actor& counter) { return counter.call<int>("add", 1); }
 
 covey::task<void> actors(covey::peer_id other) {
     const python::actor counter = co_await python::spawn_actor({.name = "counter", .restarts = 2}, "helpers.Counter", 10);

@@ -204,7 +204,7 @@ nb::object cpp_reply_to_python(const py_call& self, nb::handle make_array) {
 
 void bind_calls(nb::module_& m) {
     nb::class_<py_options>(m, "Options").def(nb::new_(&make_options));
-    nb::class_<py_code>(m, "Code");
+    const nb::class_<py_code> code(m, "Code");
     nb::class_<py_call>(m, "Call")
         .def("wait", &wait_for_call, "seconds"_a.none(), "frees_worker"_a)
         .def("result", &result_to_python)

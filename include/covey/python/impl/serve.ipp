@@ -87,10 +87,9 @@ task<reply> serve_request(context* about, request what) {
 
 void set_interpreter(task<reply> (*run)(context&, request)) { interpreter = run; }
 
-void add_export(export_entry entry) {
-    const std::string name = entry.name;
-    if (exports().try_emplace(name, std::move(entry)).second) return;
-    std::fprintf(stderr, "covey: two functions are exported to Python as %s; rename one\n", name.c_str());
+void add_export(const export_entry& entry) {
+    if (exports().try_emplace(entry.name, entry).second) return;
+    std::fprintf(stderr, "covey: two functions are exported to Python as %s; rename one\n", entry.name.c_str());
     std::abort();  // during static initialization, where nothing could catch an exception
 }
 
