@@ -72,6 +72,20 @@ def test_handles_reach_tasks_and_actors():
     assert apply.remote(lambda: Log.remote("made in a task")).result().read.remote().result() == ["made in a task"]
 
 
+def test_a_remote_class_is_still_a_class():
+    @covey.remote
+    class Base:
+        LIMIT = 3
+
+        def limit(self):
+            return Base.LIMIT
+
+    class Derived(Base):
+        pass
+
+    assert isinstance(Derived(), Base) and Base().limit() == covey.remote(Derived).remote().limit.remote().result() == 3
+
+
 def test_errors():
     log = Log.remote()
     assert isinstance(log.run.remote(divmod, 1, 0).exception(), ZeroDivisionError) and log.add.remote(0).result() == 1

@@ -146,6 +146,11 @@ class ActorClass(Wrapper, Generic[T]):
     def __call__(self, /, *args: Any, **kwargs: Any) -> T:
         return self.__wrapped__(*args, **kwargs)  # type: ignore[no-any-return]
 
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return getattr(self.__wrapped__, name)  # methods read class attributes through the class's name
+
     def __mro_entries__(self, bases: object) -> tuple[type, ...]:
         return (self.__wrapped__,)
 

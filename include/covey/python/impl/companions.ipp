@@ -30,7 +30,8 @@ program python_program() {
 /// The value of the label differs for each process, so that its parent recognizes it.
 command command_of(const program& words, service_host& host, const std::string& label, const std::string& name) {
     command what = command(words).output(output_mode::inherit).errors(output_mode::inherit);
-    for (const auto& [variable, setting] : host.get<companion_settings>()->variables) what = what.variable(variable, setting);
+    const std::shared_ptr<companion_settings> settings = host.get<companion_settings>();
+    for (const auto& [variable, setting] : settings->variables) what = what.variable(variable, setting);
     return what.variable("COVEY_LABELS", std::string(companion_label) + "=" + label)
         .variable("COVEY_NAME", name)
         .variable("COVEY_THREADS", "1")
