@@ -36,7 +36,8 @@ class Selection(unittest.TestCase):
             shutil.copy(TOP / file, cls.root / file)
         for folder in ("release", "asan", "tsan", "gcc12", "bin"):
             (cls.root / "build" / folder).mkdir(parents=True)
-        for tool in ("tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest"):
+        for_python = ("tools/wheel", "tests/python/install.sh", "tests/python/run.sh")
+        for tool in ("tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest", *for_python):
             (cls.root / tool).write_text(TOOL)
             (cls.root / tool).chmod(0o755)
         with (cls.root / "tools/lib.sh").open("a") as library:

@@ -93,6 +93,22 @@ def test_tasks_have_signals_and_keep_thread_local_state():
     """)
 
 
+def test_a_worker_with_several_threads_and_gpus():
+    write("state.py", "import threading\nboth = threading.Barrier(2)")
+    script("""
+        import covey, state
+        covey.init(1, env={"COVEY_PYTHON_THREADS": "2", "COVEY_GPUS": "2"})
+
+        @covey.remote(gpus=1)
+        def meet(_):
+            state.both.wait(60)
+            return covey.gpus()
+
+        assert sorted(meet.map(range(2))) == [[0], [1]]
+        assert covey.remote(covey.gpus).options(cores=2).remote().result() == []
+    """)
+
+
 @pytest.mark.parametrize("repetition", range(3))
 def test_exit_while_threads_are_inside_the_module(repetition):
     done = script("""

@@ -153,7 +153,9 @@ def _start(workers: int | None, settings: Settings) -> Session:
     try:
         for name in PEER_VARIABLES:
             os.environ.pop(name, None)  # of a job that consists of this process alone
-        with peer_environment({"COVEY_KEY_FILE": "", **launcher.variables}):
+        # The job has a key of its own, whatever this process has used to reach the cluster.
+        credentials = {f"COVEY_{each}_FILE": "" for each in ("KEY", "CERTIFICATE", "PRIVATE_KEY", "AUTHORITY")}
+        with peer_environment(credentials | launcher.variables):
             native = _native.Session.start_main()
     except BaseException:
         launcher.close(waits=False)

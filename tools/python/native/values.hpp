@@ -67,7 +67,7 @@ class value_reader {
 public:
     /// `make_array(type, shape, memory, offset)` returns a NumPy array.
     value_reader(std::shared_ptr<session> home, std::shared_ptr<const foreign::message> all, nb::handle make_array)
-        : m_home(std::move(home)), m_all(std::move(all)), m_make_array(make_array) {}
+        : m_home(std::move(home)), m_all(std::move(all)), m_make_array(make_array.ptr()) {}
 
     nb::object root() const { return read(m_all->root, 0); }
 
@@ -102,13 +102,13 @@ private:
     nb::object convert(foreign::array_index at, int /*depth*/) const {
         const foreign::tensor& from = m_all->arrays.at(at.index);
         if (from.view != nullptr)
-            return m_make_array(from.type, from.shape, memory::of(blob::of(m_home, from.shared, from.view)), from.offset);
-        return m_make_array(from.type, from.shape, nb::bytes(from.copied.data(), from.copied.size()), from.offset);
+            return nb::handle(m_make_array)(from.type, from.shape, memory::of(blob::of(m_home, from.shared, from.view)), from.offset);
+        return nb::handle(m_make_array)(from.type, from.shape, nb::bytes(from.copied.data(), from.copied.size()), from.offset);
     }
 
     std::shared_ptr<session> m_home;
     std::shared_ptr<const foreign::message> m_all;
-    nb::handle m_make_array;
+    PyObject* m_make_array;
 };
 
 }  // namespace pycovey
