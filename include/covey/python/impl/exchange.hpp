@@ -31,7 +31,7 @@ class attempts {
 public:
     explicit attempts(int retries) noexcept : m_retries(retries) {}
 
-    /// Copies the arrays if the owner of one has gone, which a reader would take seconds to find out.
+    /// Copies the arrays if the owner of one has gone or is suspected, which a reader would take seconds to find out.
     task<void> prepare(request* what);
     /// Fetches the result, or repairs the request and returns false. Throws if the retries are used up.
     task<bool> settle(request* what, reply* answer);

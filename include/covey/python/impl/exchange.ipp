@@ -60,7 +60,10 @@ void rethrow_with_name(const error& e, const std::string& name) {
 
 task<void> attempts::prepare(request* what) {
     const std::shared_ptr<const mesh::view> view = service_host::of(co_await get_context()).calls().members();
-    const auto is_orphan = [&view](const tensor& each) { return each.shared && view->find(each.shared.owner()) == nullptr; };
+    const auto is_orphan = [&view](const tensor& each) {
+        const member* const owner = view->find(each.shared.owner());
+        return each.shared && (owner == nullptr || owner->state() != member_state::alive);
+    };
     if (m_has_copied_arrays || std::ranges::none_of(what->arguments.arrays, is_orphan)) co_return;
     m_has_copied_arrays = true;
     co_await copy_arrays(&what->arguments);
