@@ -26,6 +26,7 @@ ARGUMENTS = {
     "mesh_real": ["--rounds 1"],
     "mesh_sim": ["--peers 100,1000 --seeds 2"],
     "models": ["--run serving", "--run embedding --repeat 1"],
+    "python": ["--repeat 3"],
     "rl": ["--steps 4096"],
     "spread": ["", "", ""],  # it measures once
 }
@@ -43,6 +44,7 @@ SHORT_ARGUMENTS = {
     ],
     "fabric": ["--mib 64 --repeat 5"],
     "flow": ["--runs 50 --repeat 5"],
+    "python": ["--repeat 1"],
     "relay": ["--seconds 1 --repeat 3"],
     "rl": ["--steps 4096 --repeat 1"],
     "train": ["--steps 100 --repeat 1"],
