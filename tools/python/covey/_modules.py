@@ -64,10 +64,12 @@ def _fingerprint(name: str) -> str | None:
     try:
         attributes = object.__getattribute__(sys.modules[name], "__dict__")  # which does not load a lazy module
         origin = attributes["__spec__"].origin
-        if attributes["__spec__"].name != name or package in ("sitecustomize", "usercustomize") or package.startswith("__editable__"):
+        if attributes["__spec__"].name != name or package in ("sitecustomize", "usercustomize"):
             return None
         if "-packages/" in origin:
-            return "version " + _installed_version(name, origin, attributes) if name == package else None
+            # A private name is part of another package, or a hook that an installer runs in every process.
+            is_compared = name == package and not name.startswith("_")
+            return "version " + _installed_version(name, origin, attributes) if is_compared else None
         if _imported_at.get(name, _started) < os.stat(origin).st_mtime <= time.time():
             return _EDITED
         return "hash " + _hash_file(origin)
