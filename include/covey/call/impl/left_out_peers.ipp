@@ -4,6 +4,7 @@
 #include <covey/call/detail/left_out_peers.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/mesh/companion_label.hpp>
 
 #include <algorithm>
 
@@ -17,6 +18,7 @@ COVEY_INLINE void left_out_peers::on_member(environment& env, const member& othe
         std::erase_if(m_deferred, [&other](const member& each) { return each.id() == other.id(); });
         return;
     }
+    if (other.label(companion_label)) return;
     if (other.role() == member_role::observer || (!has_same_functions && other.role() != member_role::serve)) return;
     bool is_last = false;
     {
