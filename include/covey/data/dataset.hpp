@@ -54,7 +54,7 @@ public:
     auto map(const F& f, const Args&... args) const {
         using output = detail::result_of<F, T, const Args&...>;
         using adapter = detail::row_mapper<T, output, false, bound<F, Args...>>;
-        return then<output>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...)), "map");
+        return then<output>(detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...)), "map");
     }
 
     /// Replaces each row with the elements of the range `f(row, args...)`.
@@ -63,7 +63,7 @@ public:
     auto flat_map(const F& f, const Args&... args) const {
         using output = detail::element<detail::result_of<F, T, const Args&...>>;
         using adapter = detail::row_mapper<T, output, true, bound<F, Args...>>;
-        return then<output>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...)), "flat_map");
+        return then<output>(detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...)), "flat_map");
     }
 
     /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
@@ -75,7 +75,7 @@ public:
         using adapter = detail::batch_mapper<T, output, bound<F, Args...>>;
         detail::check_function_options(options);
         const std::pair<packed, std::int64_t> state(bound<F, Args...>::pack(f, args...), options.batch_size);
-        return then<output>(detail::function_step_of<adapter, T>(packed::from(state)), "map_batches");
+        return then<output>(detail::function_step_of<adapter, T, output>(packed::from(state)), "map_batches");
     }
     template <class F, class... Args>
         requires detail::function_of<F, detail::batch_input<T>, const Args&...>

@@ -93,7 +93,10 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
-    fingerprint_list fingerprints{};  ///< of the plan and all its input, if the result is written or stored
+    std::string appended_columns;         ///< saved; of the output that the result is added to
+    std::vector<std::string> typed_keys;  ///< the Hive keys that have the type that is stored or inferred
+    std::vector<std::string> plain_keys;  ///< those that the plan needs as their folders spell them
+    fingerprint_list fingerprints{};      ///< of the plan and all its input, if the result is written or stored
     std::optional<input_parts> parts;
     pool_set pools;
 
@@ -188,8 +191,10 @@ public:
     block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions);
 
     const std::string& schema() const noexcept { return m_schema; }
-    /// Returns those of the run that made it.
+    /// Return those of the run that made it. @{
     fingerprint_list fingerprints() const noexcept { return m_from != nullptr ? m_from->run().fingerprints : fingerprint_list{}; }
+    std::vector<std::string> typed_keys() const { return m_from != nullptr ? m_from->run().typed_keys : std::vector<std::string>(); }
+    /// @}
     /// Returns the sizes and indices of all blocks in order, without their data.
     const block_list& blocks() const noexcept { return m_list; }
     /// Returns the rows of each partition that has some.
@@ -217,6 +222,8 @@ private:
 
 /// Lists the files of every source, and computes the fingerprints.
 task<void> list_inputs(execution* run);
+/// Gives each Hive key in the listings the type that the plan needs.
+task<void> choose_key_types(execution* run);
 /// Starts the pools, runs the stages that the last one needs, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.

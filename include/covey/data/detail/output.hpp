@@ -62,6 +62,7 @@ struct output_request {
     bool append = false;
     bool keeps_partitioning = true;        ///< of a Delta table that is overwritten
     std::optional<expression> replaces{};  ///< an append to a Delta table removes the partitions that meet this condition
+    std::string appended_columns{};        ///< saved; of the output that an append adds to
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.

@@ -61,6 +61,8 @@ struct listing {
     std::string partition_schema{};               ///< saved; keep it in a listing that has only some of the files
     std::vector<bad_record> ignored{};            ///< files and folders below the paths that are not input
     std::vector<bad_record> skipped{};            ///< bad input
+    /// Saved: the Hive keys whose type is stored in the files or inferred, each as int64 or text instead. Empty if there are none.
+    std::string plain_keys{};
 };
 
 /// A part of one file that can be read independently.

@@ -56,6 +56,7 @@ struct function_step {
     bool is_filter = false;
     column_type input{};  ///< without children if the function takes record batches
     bool skips_errors = false;
+    column_type output{};  ///< without children if it returns record batches
 };
 
 struct filter_step {
@@ -146,6 +147,9 @@ struct join_step {
                (kind == join_kind::full || kind == join_kind::anti || kind == (builds_left ? join_kind::right : join_kind::left));
     }
 };
+
+/// The id of a step that has no statistics.
+constexpr std::uint32_t not_counted = ~std::uint32_t{0};
 
 struct step {
     using operation = std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step,

@@ -254,6 +254,7 @@ inline task<void> write_output(plan what, output_request request, run_options op
     if (!keys.empty()) what = make_plan(step::operation(sort_step{{keys.begin(), keys.end()}}), {what});
     const sink output{.what = sink::kind::file, .format = request.how};
     const auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options);
+    run->appended_columns = request.appended_columns;
     for (const std::string& text : run->what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
     request.fingerprint = request.earlier_fingerprints.back();
     request.layout = layout_text(run->layout);

@@ -53,6 +53,15 @@ inline bool uses_pool(const physical_plan& what) {
 
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
+        for (const stage_plan& each_stage : run->what.stages) {
+            for (const branch& each : each_stage.branches) {
+                if (const auto* const scan = std::get_if<scan_plan>(&each.input)) run->listings[scan] = list_files(scan->from);
+            }
+        }
+    };
+    co_await blocking(list);
+    co_await choose_key_types(run);
+    auto fingerprint = [run] {
         fingerprint_list& hashes = run->fingerprints;
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
@@ -67,7 +76,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         for (const stage_plan& each_stage : run->what.stages) {
             for (const branch& each : each_stage.branches) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
-                    const listing& found = run->listings[scan] = list_files(scan->from);
+                    const listing& found = run->listings.at(scan);
                     add(hash_options(scan->from));
                     for (const input_file& file : found.files) add(hash_file(file));
                     if (found.schema.empty() && load_schema(found.partition_schema)->num_fields() != 0) {
@@ -87,7 +96,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
             }
         }
     };
-    co_await blocking(list);
+    co_await blocking(fingerprint);
     environment& env = service_host::of(co_await get_context()).calls().env();
     for (const auto& each : run->listings) run->record(env, each.second);
 }
@@ -196,6 +205,16 @@ inline listing remaining_files(const listing& all, const std::vector<split>& spl
     return some;
 }
 
+inline std::vector<int> wanted_columns(const arrow::Schema& schema, const column_demand& demand) {
+    std::set<std::string> wanted;
+    for (const std::string& name : demand.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
+    std::vector<int> indices;
+    for (int i = 0; i < schema.num_fields(); ++i) {
+        if (demand.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema.field(i)->name()))) indices.push_back(i);
+    }
+    return indices;
+}
+
 inline bool has_columns_of(const arrow::Schema& schema, const expression& condition) {
     return std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; });
 }
@@ -278,12 +297,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, hints);
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
-    std::set<std::string> wanted;
-    for (const std::string& name : scan->columns.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
-    for (int i = 0; i < schema->num_fields(); ++i) {
-        if (scan->columns.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema->field(i)->name())))
-            shared.columns.push_back(i);
-    }
+    shared.columns = wanted_columns(*schema, scan->columns);
 
     if (!filter && may_rank(*scan, all, hints->top)) {
         const sort_key& key = hints->top->keys[0];

@@ -1,7 +1,7 @@
 // Runs the stages that the last one needs, and decides how each join runs once the size of one side is known.
 #pragma once
 
-#include <covey/data/impl/inputs.ipp>
+#include <covey/data/impl/text_keys.ipp>
 
 namespace covey::data::detail {
 
@@ -56,19 +56,10 @@ inline bool calls_user(const physical_plan& what) {
 /// Returns the columns that a branch yields, or null if only a user's function can tell.
 inline schema_ptr predict_columns(const bound_branch& what, size_limits sizes) {
     schema_ptr schema = what.segments.size() == 1 ? load_schema(what.schema) : nullptr;
-    const stop_token never;
     for (const step& each : what.segments[0].steps) {
         const auto* const function = std::get_if<function_step>(&each.what);
         if (schema == nullptr || (function != nullptr && !function->is_filter)) return nullptr;
-        if (function != nullptr) continue;
-        const std::unique_ptr<batch_operator> op = make_operator(each.what, sizes, &never);
-        op->push(empty_batch(schema));
-        batch rows = op->pull();
-        if (rows == nullptr) {
-            op->finish();
-            rows = op->pull();
-        }
-        schema = rows == nullptr ? nullptr : rows->schema();
+        if (function == nullptr) schema = columns_after(each.what, schema, sizes);
     }
     return schema;
 }
@@ -162,6 +153,8 @@ private:
             for (segment& part : all) std::erase_if(part.steps, [&filter](const step& each) { return each.id == filter.step_id; });
         }
         for (segment& part : all) fuse_early_filters(part.steps);
+        const std::vector<step> casts = key_casts(what, m_run->plain_keys);
+        all[0].steps.insert(all[0].steps.begin(), casts.begin(), casts.end());
         return all;
     }
 

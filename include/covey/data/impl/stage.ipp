@@ -81,7 +81,6 @@ private:
     bool is_last(std::size_t segment_index) const noexcept { return segment_index + 1 == m_links.size(); }
 
     task<task_output> start(std::size_t i, task_feed* feed) {
-        constexpr std::uint32_t not_counted = ~std::uint32_t{0};
         constexpr std::size_t near_max = 16;
         task_spec spec{.input_id = not_counted,
                        .steps = m_branch.segments[i].steps,

@@ -318,11 +318,14 @@ COVEY_INLINE void adopt_format(output_request& request) {
     if (!target.info().IsDirectory()) return;
     std::vector<std::string> keys;
     if (request.how.format != file_format::delta) {
-        keys = io::find_manifest(target).value_or(io::manifest{}).write.partition_by;
+        io::write_identity existing = io::find_manifest(target).value_or(io::manifest{}).write;
+        keys = std::move(existing.partition_by);
+        request.appended_columns = std::move(existing.schema);
     } else if (const io::writable_table table(target); table.snapshot) {
         if (request.append || request.keeps_partitioning) keys = table.snapshot->partition_columns();
         if (request.overwrite && request.how.change == column_change::none) request.how.change = column_change::replace;
         request.how.table_schema = save_schema(table.snapshot->columns(true));
+        if (request.append) request.appended_columns = request.how.table_schema;
     }
     if (request.how.partition_by.empty()) request.how.partition_by = std::move(keys);
 }
