@@ -142,6 +142,7 @@ struct bound_branch {
     std::vector<segment> segments{};
     std::vector<std::shared_ptr<block_set>> shuffled{};   ///< the inputs that only this branch's stage reads
     std::vector<std::shared_ptr<block_set>> broadcast{};  ///< the build side of each broadcast join, all in the first segment
+    part_names parts{};                                   ///< empty unless the run is a resumable write
 };
 
 /// Takes the output of a partition whose sink streams it or writes a file.

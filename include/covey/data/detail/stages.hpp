@@ -22,6 +22,7 @@ struct scan_plan {
     source from{};
     column_demand columns{};
     std::optional<expression> filter{};  ///< only skips input; a later step applies it to the rows
+    std::uint32_t id = 0;                ///< of its operator
 };
 
 /// Reads the blocks of earlier stages. If they are ordered, the first step combines them.

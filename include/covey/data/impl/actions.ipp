@@ -187,15 +187,9 @@ inline std::map<std::size_t, std::int64_t> continue_write(execution& run, output
     return to.finished();
 }
 
-/// Returns true if each partition depends only on its own part of one scan.
-inline bool has_independent_parts(const physical_plan& what) {
-    return what.stages.size() == 1 && what.stages[0].branches.size() == 1 &&
-           std::holds_alternative<scan_plan>(what.stages[0].branches[0].input);
-}
-
 /// Returns true if the finished partitions are recognized by their input, and not by their number.
 inline bool continue_by_parts(execution& run, const output_transaction& to) {
-    if (to.is_committed() || !has_independent_parts(run.what)) return false;
+    if (to.is_committed()) return false;
     const std::optional<std::vector<std::string>> finished = to.finished_parts();
     run_layout first_layout;
     if (!finished || parse_layout(to.layout(), first_layout) != engine_version) return false;

@@ -123,18 +123,18 @@ inline std::int64_t pool_partitions(const run_layout& layout, std::int64_t rows,
 
 // ---- files
 
-inline std::int64_t split_bytes_for(const execution& run, const listing& all) noexcept {
-    if (run.parts && !run.parts->earlier.empty() && run.parts->earlier[0].splits != 0) return run.parts->earlier[0].split_bytes;
+inline std::int64_t split_bytes_for(const execution& run, const scan_plan* scan) {
+    if (const std::int64_t earlier = run.parts ? run.parts->split_bytes_of(scan->id) : 0; earlier != 0) return earlier;
     const run_layout& layout = run.layout;
     std::int64_t bytes = 0;
-    for (const input_file& file : all.files) bytes += file.size;
+    for (const input_file& file : run.listings.at(scan).files) bytes += file.size;
     return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
 }
 
 inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
                                         const std::optional<expression>* filter, const std::optional<ranking>* order) {
     constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t split_bytes = split_bytes_for(*run, run->listings.at(scan));
+    const std::int64_t split_bytes = split_bytes_for(*run, scan);
     const std::int64_t files = std::ssize(all->files);
     std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
 
@@ -259,15 +259,13 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-/// Covers all that the rows of each split depend on, apart from the plan.
-inline std::vector<std::uint64_t> hash_splits(const scan_input& shared, const std::vector<split>& splits, const sink& output) {
-    const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema + output.format.table_schema));
+inline std::vector<std::uint64_t> hash_splits(const std::vector<split>& splits) {
     std::vector<std::uint64_t> hashes;
     hashes.reserve(splits.size());
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
-        hashes.push_back(hash_combine(context, fnv1a(as_text(bytes.view()))));
+        hashes.push_back(fnv1a(as_text(bytes.view())));
     }
     return hashes;
 }
@@ -335,7 +333,10 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
-    if (run->parts) run->parts->arrange(hash_splits(shared, splits, run->what.stages[0].output), split_bytes_for(*run, all), ends);
+    if (run->parts) {
+        const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema));
+        bound.parts = run->parts->arrange(scan->id, context, hash_splits(splits), split_bytes_for(*run, scan), ends);
+    }
     bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};

@@ -230,6 +230,7 @@ private:
     branches lower(const source& from, const request& asked) {
         constexpr std::size_t paths_shown = 3;
         scan_plan scan{from, asked.columns};
+        scan.id = static_cast<std::uint32_t>(m_plan.operators.size());
         scan.from.text_operands = m_texts.operands;
         scan.from.text_fields = m_texts.fields;
         for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;

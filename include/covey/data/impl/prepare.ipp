@@ -95,10 +95,19 @@ inline bool suits_broadcast(const block_set& side, const bound_branches& probe, 
     return uses_all_workers && bytes <= std::max(input_bytes(probe), layout.sizes.block / 64) / tasks;
 }
 
+/// Covers the columns of stored rows and the sizes of their blocks, from which the partitions of the next stage follow.
+inline std::uint64_t hash_layout(const block_set& set) {
+    std::uint64_t hash = fnv1a(set.schema());
+    for (const block* each : set.blocks())
+        hash = hash_combine(hash_combine(hash, static_cast<std::uint64_t>(each->rows())), static_cast<std::uint64_t>(each->bytes()));
+    for (const row_ranges& each : set.partitions()) hash = hash_combine(hash, each.size());
+    return hash;
+}
+
 class stage_preparer {
 public:
     stage_preparer(std::shared_ptr<execution> run, environment& env)
-        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()) {}
+        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()), m_hashes(m_columns.size()) {}
 
     /// Runs the stages that this one needs.
     task<bound_branches> bind_stage(std::size_t number) {
@@ -119,10 +128,38 @@ private:
     using set_ptr = std::shared_ptr<block_set>;
 
     task<set_ptr> store(std::size_t number, bound_branches* branches) {
+        for (const bound_branch& each : *branches) {
+            for (const std::string& name : each.parts) m_hashes[number] = hash_combine(m_hashes[number], fnv1a(name));
+        }
         std::shared_ptr<stage> next = make_stage(number, std::move(*branches));
         set_ptr stored = co_await store_stage(std::move(next));
         m_columns[number] = load_schema(stored->schema());
+        if (m_run->parts) m_hashes[number] = hash_combine(m_hashes[number], hash_layout(*stored));
         co_return stored;
+    }
+
+    /// Covers the input of a branch that reads no files itself. The stages that it reads have run.
+    std::uint64_t hash_input(const branch& what) const {
+        std::uint64_t hash = what.input_id;
+        if (const auto* const stored = std::get_if<stored_node>(&what.input)) {
+            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprints().back()), hash_layout(*stored->blocks));
+        } else if (const auto* const memory = std::get_if<memory_node>(&what.input)) {
+            for (const batch& rows : memory->batches) hash = hash_combine(hash, hash_contents(rows));
+        } else if (const auto* const from = std::get_if<exchange>(&what.input)) {
+            for (const std::size_t number : from->stages) hash = hash_combine(hash, m_hashes[number]);
+        }
+        return hash;
+    }
+
+    /// Completes a branch whose input is bound.
+    task<bound_branches> with_steps(const branch* what, bound_branch* bound, std::vector<segment>* segments) {
+        auto name_parts = [&] { bound->parts = numbered_parts(hash_input(*what), bound->partitions); };
+        if (m_run->parts && bound->parts.empty()) co_await blocking(name_parts);
+        bound->input_id = what->input_id;
+        bound->segments = std::move(*segments);
+        bound_branches one;
+        one.push_back(std::move(*bound));
+        co_return one;
     }
 
     bool applies(const early_filter& filter) const {
@@ -206,11 +243,8 @@ private:
         const auto* const from = std::get_if<exchange>(&what->input);
         if (from != nullptr && from->stages.size() == 2) co_return co_await bind_sides(what, from->stages[0], from->stages[1]);
         bound_branch bound = co_await bind_input(what, output);
-        bound.input_id = what->input_id;
-        bound.segments = segments_of(*what);
-        bound_branches one;
-        one.push_back(std::move(bound));
-        co_return one;
+        std::vector<segment> segments = segments_of(*what);
+        co_return co_await with_steps(what, &bound, &segments);
     }
 
     /// Runs the side of a join that is more likely to be small. If it is, the join and what follows become part of the other side.
@@ -232,31 +266,28 @@ private:
         if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes))) {
             right_set = co_await store(right_stage, &right);
             how.right_schema = right_set->schema();
-            if (suits_broadcast(*right_set, left, m_run->layout)) co_return broadcast(right_set, std::move(left), std::move(segments));
+            if (suits_broadcast(*right_set, left, m_run->layout))
+                co_return broadcast(right_stage, right_set, std::move(left), std::move(segments));
         }
         if (left_set == nullptr) left_set = co_await store(left_stage, &left);
         how.left_schema = left_set->schema();
         if (right_set == nullptr) {
             how.builds_left = true;
             if (may_send_left && suits_broadcast(*left_set, right, m_run->layout))
-                co_return broadcast(left_set, std::move(right), std::move(segments));
+                co_return broadcast(left_stage, left_set, std::move(right), std::move(segments));
             right_set = co_await store(right_stage, &right);
             how.right_schema = right_set->schema();
         }
 
         auto divide = [&] { return reading(reading(bind_join(m_run->layout, left_set, right_set, how), *right_set), *left_set); };
         bound_branch bound = co_await blocking(divide);
-        bound.input_id = what->input_id;
-        bound.segments = std::move(segments);
         bound.shuffled.push_back(left_set);
         bound.shuffled.push_back(right_set);
-        bound_branches one;
-        one.push_back(std::move(bound));
-        co_return one;
+        co_return co_await with_steps(what, &bound, &segments);
     }
 
     /// Appends the segments, of which the join is the first step, to each branch of its probe side.
-    bound_branches broadcast(const set_ptr& side, bound_branches probe, std::vector<segment> segments) {
+    bound_branches broadcast(std::size_t side_stage, const set_ptr& side, bound_branches probe, std::vector<segment> segments) {
         auto& how = std::get<join_step>(segments[0].steps[0].what);
         how.is_broadcast = true;
         how.build_rows = total_rows(side->blocks());
@@ -265,6 +296,7 @@ private:
             each.segments.insert(each.segments.end(), segments.begin() + 1, segments.end());
             each.broadcast.push_back(side);
             each.shuffled.push_back(side);
+            add_dependency(each.parts, m_hashes[side_stage]);
         }
         m_run->update([](run_statistics& all) { ++all.broadcast_joins; });
         return probe;
@@ -272,7 +304,8 @@ private:
 
     const std::shared_ptr<execution> m_run;
     environment& m_env;
-    std::vector<schema_ptr> m_columns;  // of each stage's output, once known
+    std::vector<schema_ptr> m_columns;    // of each stage's output, once known
+    std::vector<std::uint64_t> m_hashes;  // of each stage's output, in a resumable write
 };
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
@@ -281,6 +314,10 @@ COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<exe
     stage_preparer preparer(run, env);
     const std::size_t last = run->what.stages.size() - 1;
     bound_branches branches = co_await preparer.bind_stage(last);
+    if (run->parts) {
+        for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(run->parts->current));
+        add_dependency(run->parts->current, fnv1a(run->what.stages[last].output.format.table_schema));
+    }
     co_return preparer.make_stage(last, std::move(branches));
 }
 

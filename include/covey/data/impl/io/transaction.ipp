@@ -136,7 +136,13 @@ public:
         const std::lock_guard lock(m_mutex);
         if (schema.empty() || m_has_columns) return;
         check_open();
-        m_record.write.schema = m_destination->columns_with(schema);
+        std::string columns = m_destination->columns_with(schema);
+        const schema_ptr finished = m_finished.empty() || m_parts.empty() ? nullptr : load_schema(m_record.write.schema);
+        if (finished != nullptr && !finished->Equals(*load_schema(columns))) {
+            fail(path(), "cannot resume, because the finished partitions have the columns (" + describe(*finished) + ") and others (" +
+                             describe(*load_schema(columns)) + "); make them agree with select, cast or as, or write without `resume`");
+        }
+        m_record.write.schema = std::move(columns);
         m_has_columns = true;
         if (!m_resume) return;
         check_owner();
