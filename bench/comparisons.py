@@ -40,6 +40,7 @@ SETUPS = [
     Setup("call_bulk", "Asio", TCP),
     Setup("data", "Acero", TWO_PEERS),
     Setup("data", "DuckDB", TWO_PEERS),
+    Setup("tpch", "DuckDB", TWO_PEERS),
     Setup("data", "uniform", MEMORY, shown_as="uniform keys"),
     Setup("durable", "fsync", ONE, shown_as="append and `fsync`"),
     Setup("echo", "asio::awaitable", "1 process each, TCP", shown_as="`asio::awaitable`"),

@@ -3,6 +3,7 @@
 //              [--duckdb build/tools/duckdb/bin/duckdb] [--show-stages yes] [--csv FILE]
 #include <data/tables.hpp>
 #include <data/tpch.hpp>
+#include <support/duckdb.hpp>
 #include <support/processes.hpp>
 
 #include <arrow/acero/exec_plan.h>
@@ -17,7 +18,6 @@
 
 #include <cmath>
 #include <filesystem>
-#include <fstream>
 #include <functional>
 #include <iostream>
 
@@ -26,6 +26,7 @@ namespace {
 namespace data = covey::data;
 namespace tables = covey_test_tables;
 namespace cp = arrow::compute;
+using bench::duckdb_seconds;
 
 /// Returns the number of groups.
 std::int64_t group_with_acero(const std::string& folder) {
@@ -44,30 +45,6 @@ std::int64_t group_with_acero(const std::string& folder) {
                                                            {"filter", arrow::acero::FilterNodeOptions(scan->filter)},
                                                            {"aggregate", arrow::acero::AggregateNodeOptions(results, {"product"})}});
     return arrow::acero::DeclarationToTable(plan).ValueOrDie()->num_rows();
-}
-
-/// Returns DuckDB's own time for a statement, which leaves out its start and the `setup`.
-double duckdb_seconds(const std::string& program, const std::string& folder, const std::string& setup, const std::string& statement) {
-    std::ofstream(folder + "/query.sql") << "SET autoinstall_known_extensions = false;\nSET threads = 2;\n"
-                                         << setup << "\n.timer on\n"
-                                         << statement << "\n;\n";
-    static_cast<void>(std::fflush(stdout));  // or the child prints the buffered lines again
-    const pid_t child = fork();
-    if (child == 0) {
-        if (chdir(folder.c_str()) == 0 && std::freopen("query.sql", "r", stdin) != nullptr &&
-            std::freopen("time.txt", "w", stdout) != nullptr) {
-            execl(program.c_str(), "duckdb", "-init", "/dev/null", "-bail", nullptr);
-        }
-        _exit(1);
-    }
-    int status = 1;
-    bench::require(waitpid(child, &status, 0) == child && status == 0, "DuckDB runs");
-    std::ifstream output(folder + "/time.txt");
-    std::string word;
-    while (output >> word && word != "real") continue;
-    double seconds = 0;
-    bench::require(static_cast<bool>(output >> seconds), "DuckDB prints its time");
-    return seconds;
 }
 
 /// What the comparisons share.

@@ -1,7 +1,9 @@
-// The thirteen TPC-H queries that tpch.hpp lacks, and the columns and the table that they add. Constants suit the generated rows.
+// The thirteen TPC-H queries that tpch.hpp lacks, and the columns and the table that they add.
 #pragma once
 
 #include <data/tpch.hpp>
+
+#include <map>
 
 namespace covey_test_tpch {
 
@@ -23,7 +25,15 @@ CREATE TABLE partsupp AS SELECT p_partkey ps_partkey, s_suppkey ps_suppkey, pick
     return script;
 }
 
-inline std::vector<query> other_queries(const std::string& folder) {
+/// The constants that depend on the rows. By default they suit the generated ones.
+struct parameters {
+    std::string first_nation = "nation 1";
+    std::string asian_nation = "nation 2";
+    std::string third_nation = "nation 3";
+    std::string stock_fraction = "0.004";
+};
+
+inline std::vector<query> other_queries(const std::string& folder, const parameters& given = {}) {
     using data::join_kind;
     const auto table = [&folder](const std::string& name) { return data::read_parquet(folder + "/" + name + ".parquet"); };
     const auto lineitem = table("lineitem");
@@ -61,9 +71,9 @@ inline std::vector<query> other_queries(const std::string& folder) {
                        .sort("o_orderpriority"),
                    R"(SELECT o_orderpriority, count(*) count FROM orders WHERE o_orderdate >= '1993-07-01' AND o_orderdate < '1993-10-01'
                    AND EXISTS (FROM lineitem WHERE l_orderkey = o_orderkey AND l_commitdate < l_receiptdate) GROUP BY 1 ORDER BY 1 -- Q4)"});
-    const auto ships = [](const char* from, const char* to) { return col("n_name") == from && col("buyer") == to; };
+    const auto ships = [](const std::string& from, const std::string& to) { return col("n_name") == from && col("buyer") == to; };
     all.push_back({trade.join(nation.rename("n_name", "buyer"), on("c_nationkey", "n_nationkey"))
-                       .filter((ships("nation 1", "nation 2") || ships("nation 2", "nation 1")) &&
+                       .filter((ships(given.first_nation, given.asian_nation) || ships(given.asian_nation, given.first_nation)) &&
                                col("l_shipdate").between("1995-01-01", "1996-12-31"))
                        .with_column("y", col("l_shipdate").year())
                        .with_column("net", net)
@@ -73,7 +83,7 @@ inline std::vector<query> other_queries(const std::string& folder) {
                    R"(SELECT a.n_name, b.n_name buyer, year(l_shipdate) y, sum(l_extendedprice * (1 - l_discount)) sum_net
                    FROM supplier, lineitem, orders, customer, nation a, nation b WHERE s_suppkey = l_suppkey AND o_orderkey = l_orderkey
                    AND c_custkey = o_custkey AND s_nationkey = a.n_nationkey AND c_nationkey = b.n_nationkey
-                   AND (a.n_name = 'nation 1' AND b.n_name = 'nation 2' OR a.n_name = 'nation 2' AND b.n_name = 'nation 1')
+                   AND (a.n_name = '$first' AND b.n_name = '$asian' OR a.n_name = '$asian' AND b.n_name = '$first')
                    AND l_shipdate BETWEEN '1995-01-01' AND '1996-12-31' GROUP BY ALL ORDER BY 1, 2, 3 -- Q7)"});
     const auto asian = nation.join(table("region").filter(col("r_name") == "ASIA"), on("n_regionkey", "r_regionkey"));
     all.push_back({trade.join(asian, join_kind::semi, on("c_nationkey", "n_nationkey"))
@@ -81,13 +91,13 @@ inline std::vector<query> other_queries(const std::string& folder) {
                        .filter(col("p_type") == "LARGE BRUSHED STEEL" && col("o_orderdate").between("1995-01-01", "1996-12-31"))
                        .with_column("y", col("o_orderdate").year())
                        .with_column("net", net)
-                       .with_column("own", if_else(col("n_name") == "nation 2", net, 0))
+                       .with_column("own", if_else(col("n_name") == given.asian_nation, net, 0))
                        .group_by("y")
                        .aggregate(sum("own"), sum("net"))
                        .with_column("part", col("sum_own") / col("sum_net"))
                        .select("y", "part")
                        .sort("y"),
-                   R"(SELECT year(o_orderdate) y, sum(CASE WHEN b.n_name = 'nation 2' THEN l_extendedprice * (1 - l_discount) ELSE 0 END)
+                   R"(SELECT year(o_orderdate) y, sum(CASE WHEN b.n_name = '$asian' THEN l_extendedprice * (1 - l_discount) ELSE 0 END)
                    / sum(l_extendedprice * (1 - l_discount)) part FROM part, supplier, lineitem, orders, customer, nation a, nation b, region
                    WHERE p_partkey = l_partkey AND s_suppkey = l_suppkey AND l_orderkey = o_orderkey AND o_custkey = c_custkey
                    AND c_nationkey = a.n_nationkey AND a.n_regionkey = r_regionkey AND r_name = 'ASIA' AND s_nationkey = b.n_nationkey
@@ -104,16 +114,16 @@ inline std::vector<query> other_queries(const std::string& folder) {
                    FROM part, supplier, lineitem, partsupp, orders, nation WHERE s_suppkey = l_suppkey AND ps_suppkey = l_suppkey
                    AND ps_partkey = l_partkey AND p_partkey = l_partkey AND o_orderkey = l_orderkey AND s_nationkey = n_nationkey
                    AND p_name LIKE '%green%' GROUP BY ALL ORDER BY 1, 2 DESC -- Q9)"});
-    const auto stock = offers.filter(col("n_name") == "nation 3").with_column("v", col("ps_supplycost") * col("ps_availqty"));
+    const auto stock = offers.filter(col("n_name") == given.third_nation).with_column("v", col("ps_supplycost") * col("ps_availqty"));
     all.push_back({stock.group_by("ps_partkey")
                        .aggregate(sum("v"))
                        .cross_join(stock.aggregate(sum("v").as("total")))
-                       .filter(col("sum_v") > col("total") * 0.004)
+                       .filter(col("sum_v") > col("total") * std::stod(given.stock_fraction))
                        .drop("total")
                        .sort(descending("sum_v"), "ps_partkey"),
                    R"(WITH stock AS (FROM partsupp, supplier, nation WHERE ps_suppkey = s_suppkey AND s_nationkey = n_nationkey
-                   AND n_name = 'nation 3') SELECT ps_partkey, sum(ps_supplycost * ps_availqty) sum_v FROM stock GROUP BY 1
-                   HAVING sum_v > (SELECT sum(ps_supplycost * ps_availqty) * 0.004 FROM stock) ORDER BY 2 DESC, 1 -- Q11)"});
+                   AND n_name = '$third') SELECT ps_partkey, sum(ps_supplycost * ps_availqty) sum_v FROM stock GROUP BY 1
+                   HAVING sum_v > (SELECT sum(ps_supplycost * ps_availqty) * $fraction FROM stock) ORDER BY 2 DESC, 1 -- Q11)"});
     all.push_back({customer.join(orders.filter(!col("o_comment").like("%special%requests%")), join_kind::left, on("c_custkey", "o_custkey"))
                        .group_by("c_custkey")
                        .aggregate(data::count("o_orderkey").as("n"))
@@ -159,12 +169,11 @@ inline std::vector<query> other_queries(const std::string& folder) {
             .join(lineitem.filter(col("l_shipdate").year() == 1994).group_by("l_partkey", "l_suppkey").aggregate(sum("l_quantity")),
                   on("ps_partkey", "l_partkey"), on("ps_suppkey", "l_suppkey"))
             .filter(col("ps_availqty") > 0.5 * col("sum_l_quantity"));
-    all.push_back(
-        {suppliers.filter(col("n_name") == "nation 3")
-             .join(excess, join_kind::semi, on("s_suppkey", "ps_suppkey"))
-             .select("s_name", "s_address")
-             .sort("s_name"),
-         R"(SELECT s_name, s_address FROM supplier, nation WHERE s_nationkey = n_nationkey AND n_name = 'nation 3' AND s_suppkey IN
+    all.push_back({suppliers.filter(col("n_name") == given.third_nation)
+                       .join(excess, join_kind::semi, on("s_suppkey", "ps_suppkey"))
+                       .select("s_name", "s_address")
+                       .sort("s_name"),
+                   R"(SELECT s_name, s_address FROM supplier, nation WHERE s_nationkey = n_nationkey AND n_name = '$third' AND s_suppkey IN
                    (SELECT ps_suppkey FROM partsupp WHERE ps_partkey IN (SELECT p_partkey FROM part WHERE p_name LIKE 'forest%')
                    AND ps_availqty > (SELECT 0.5 * sum(l_quantity) FROM lineitem WHERE l_partkey = ps_partkey AND l_suppkey = ps_suppkey
                    AND year(l_shipdate) = 1994)) ORDER BY 1 -- Q20)"});
@@ -172,7 +181,7 @@ inline std::vector<query> other_queries(const std::string& folder) {
         return items.group_by("l_orderkey").aggregate(data::min("l_suppkey").as("low"), data::max("l_suppkey").as("high"));
     };
     all.push_back({sales.filter(is_late && col("o_orderstatus") == "F")
-                       .join(suppliers.filter(col("n_name") == "nation 3"), on("l_suppkey", "s_suppkey"))
+                       .join(suppliers.filter(col("n_name") == given.third_nation), on("l_suppkey", "s_suppkey"))
                        .join(spread(lineitem).filter(col("low") != col("high")), join_kind::semi, "l_orderkey")
                        .join(spread(lineitem.filter(is_late)).filter(col("low") == col("high")), join_kind::semi, "l_orderkey")
                        .group_by("s_name")
@@ -183,7 +192,7 @@ inline std::vector<query> other_queries(const std::string& folder) {
                    AND o_orderkey = a.l_orderkey AND o_orderstatus = 'F' AND a.l_receiptdate > a.l_commitdate
                    AND EXISTS (FROM lineitem b WHERE b.l_orderkey = a.l_orderkey AND b.l_suppkey <> a.l_suppkey)
                    AND NOT EXISTS (FROM lineitem c WHERE c.l_orderkey = a.l_orderkey AND c.l_suppkey <> a.l_suppkey
-                   AND c.l_receiptdate > c.l_commitdate) AND s_nationkey = n_nationkey AND n_name = 'nation 3'
+                   AND c.l_receiptdate > c.l_commitdate) AND s_nationkey = n_nationkey AND n_name = '$third'
                    GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT 100 -- Q21)"});
     const auto coded =
         customer.with_column("code", col("c_phone").substring(1, 2)).filter(col("code").is_in("13", "31", "23", "29", "30", "18", "17"));
@@ -198,6 +207,16 @@ inline std::vector<query> other_queries(const std::string& folder) {
                    SELECT code, count(*) count, sum(c_acctbal) sum_c_acctbal FROM coded
                    WHERE c_acctbal > (SELECT avg(c_acctbal) FROM coded WHERE c_acctbal > 0)
                    AND NOT EXISTS (FROM orders WHERE o_custkey = c_custkey) GROUP BY 1 ORDER BY 1 -- Q22)"});
+    const std::map<std::string, std::string> values{{"$first", given.first_nation},
+                                                    {"$asian", given.asian_nation},
+                                                    {"$third", given.third_nation},
+                                                    {"$fraction", given.stock_fraction}};
+    for (query& each : all) {
+        for (const auto& [name, value] : values) {
+            for (std::size_t at = each.sql.find(name); at != std::string::npos; at = each.sql.find(name, at + value.size()))
+                each.sql.replace(at, name.size(), value);
+        }
+    }
     return all;
 }
 
