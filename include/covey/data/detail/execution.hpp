@@ -137,6 +137,7 @@ struct bound_branch {
     mutable unique_function<partition_input(std::size_t)> input_of{};
     std::string schema{};        ///< saved; of the input, if known
     std::int64_t bytes = 0;      ///< an estimate of the input's size
+    std::int64_t rows = 0;       ///< the same
     std::size_t conditions = 0;  ///< that filter a scan
     std::uint32_t input_id = 0;
     std::vector<segment> segments{};

@@ -37,6 +37,7 @@ struct file_request {
     schema_ptr columns{};
     std::int64_t batch_bytes = 0;
     std::vector<bad_record>* skipped = nullptr;  ///< null: a bad record throws
+    row_tests* tests = nullptr;                  ///< may be applied if no column needs a cast
 };
 
 /// Encodes batches into a stream, which the caller closes after `finish`.

@@ -44,10 +44,22 @@ formula bind_expression(const expression& given, const arrow::Schema& schema);
 /// The rows have the schema that the formula is bound to.
 array_ptr evaluate(const formula& bound, const arrow::RecordBatch& rows);
 /// Returns the rows for which a formula of the type bool is true. `indices` gets their positions, or null if it is all of them.
-batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices = nullptr);
+/// With `may_keep_all`, it does not copy a large batch to drop a few rows.
+batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices = nullptr, bool may_keep_all = false);
 
 /// Returns a condition for skipping input, which every row meets that passes the filter. It leaves out what the schema cannot decide.
 std::optional<arrow::compute::Expression> pruning_condition(const expression& filter, const arrow::Schema& schema);
+
+// ---- key sets
+
+/// `key_set_function(column, key_set_of(keys))` is true for each of the keys, and false for null and for most other values. @{
+inline constexpr std::string_view key_set_function = "(may be a join key)";
+inline bool suits_key_set(const arrow::DataType& type) noexcept {
+    return type.id() == arrow::Type::INT32 || type.id() == arrow::Type::INT64;
+}
+expression key_set_of(const arrow::ArrayVector& keys, std::int64_t bytes_max);
+array_ptr in_key_set(const array_ptr& keys, std::string_view set);
+/// @}
 
 // ---- kernels that Arrow lacks, or that lose digits there
 

@@ -58,6 +58,9 @@ struct sort_round {
 /// Its input is a batch without rows, and then the added rows of each round and block. The rounds must outlive it.
 std::unique_ptr<batch_operator> make_merger(std::vector<sort_key> keys, std::span<const sort_round> rounds, size_limits sizes);
 
+/// Returns the tests that a reader of these columns may apply before the steps.
+std::vector<row_test> leading_tests(const std::vector<step>& steps, const schema_ptr& schema);
+
 /// Returns the columns of a source whose types do not depend on the files' contents.
 schema_ptr known_columns(const source& from, const listing& files);
 

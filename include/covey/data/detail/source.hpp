@@ -7,6 +7,7 @@
 #include <covey/data/file_options.hpp>
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <utility>
@@ -100,12 +101,26 @@ public:
     virtual std::string position(std::int64_t row) const = 0;
 };
 
+/// A condition that cannot fail, and that a later step applies too. A reader may use it to leave rows out early.
+struct row_test {
+    schema_ptr columns{};
+    /// Takes rows with those columns, and returns the ascending positions of those that pass.
+    std::function<std::vector<std::uint32_t>(const arrow::RecordBatch&)> passing{};
+};
+
+/// The tests of a task, and the number of rows that they have left out.
+struct row_tests {
+    std::vector<row_test> all{};
+    std::int64_t failed_rows = 0;
+};
+
 /// What to read of a split.
 struct scan_request {
     schema_ptr schema{};           ///< of the whole source, from `source_schema`
     std::vector<int> columns{};    ///< indices into the schema. Batches have exactly these, and only a length if there are none
     std::int64_t batch_bytes = 0;  ///< the approximate max size of a batch, unless one row is larger
     std::vector<bad_record>* skipped = nullptr;  ///< receives the omissions; must outlive the reader
+    row_tests* tests = nullptr;                  ///< the same
 };
 
 /// Resolves the paths. Throws if one of them matches nothing.

@@ -31,10 +31,13 @@ public:
     column_tracer(const execution& run, std::vector<std::string> typed_keys, source_columns sources)
         : m_run(run), m_typed_keys(std::move(typed_keys)), m_sources(sources) {}
 
+    /// Returns the columns of the next stage's output. Throws data_error if a step refuses its columns.
+    schema_ptr next_stage() { return m_stages.emplace_back(follow(m_run.what.stages[m_stages.size()])); }
+
     /// Returns the number of places at which the plan may expect text, and gets another type. Throws data_error if a step is certain to
     /// refuse its columns.
     int count_doubts() && {
-        for (const stage_plan& each : m_run.what.stages) m_stages.push_back(follow(each));
+        while (m_stages.size() < m_run.what.stages.size()) next_stage();
         const schema_ptr existing = load_schema(m_run.appended_columns);
         if (existing == nullptr) return m_doubts;
         for (const auto& field : existing->fields()) {

@@ -39,13 +39,14 @@ inline const char* symbol_of(std::string_view function) {
     return nullptr;
 }
 
-COVEY_INLINE std::vector<expression> conjuncts_of(const expression& condition) {
+/// Splits nested calls of a function with two arguments.
+inline std::vector<expression> operands_of(const expression& condition, std::string_view function) {
     const std::vector<term>& terms = condition.terms();
     std::vector<expression> found;
     for (auto end = terms.end(); end != terms.begin();) {
         auto begin = std::prev(end);
-        const bool is_and = begin->what == term::kind::call && begin->arity == 2 && std::get<std::string>(begin->value) == "and_kleene";
-        if (!is_and) {
+        const bool is_split = begin->what == term::kind::call && begin->arity == 2 && std::get<std::string>(begin->value) == function;
+        if (!is_split) {
             for (std::size_t missing = begin->arity; missing != 0; missing = missing - 1 + begin->arity) --begin;
             found.emplace_back(std::vector<term>(begin, end));
         }
@@ -54,6 +55,8 @@ COVEY_INLINE std::vector<expression> conjuncts_of(const expression& condition) {
     std::reverse(found.begin(), found.end());
     return found;
 }
+
+COVEY_INLINE std::vector<expression> conjuncts_of(const expression& condition) { return operands_of(condition, "and_kleene"); }
 
 }  // namespace detail
 

@@ -66,9 +66,11 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
             hashes[i] = fnv1a(run->what.explanations[i]);
-            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys.
+            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys and
+            // in the blocks of its shuffles.
             if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
             if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
+            if (i >= 6 && run->what.stages.size() > 1) hashes[i] = hash_combine(hashes[i], 7);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -329,6 +331,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         bound.bytes += wanted_bytes;
         sizes.push_back((hints->prefers_few_tasks && all.format == file_format::parquet ? wanted_bytes : each.bytes) + cost_of_opening);
     }
+    bound.rows = rows;
     const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run->layout, rows, hints->batch_size);
     const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
@@ -358,7 +361,8 @@ inline bound_branch bind_range(const run_layout& layout, std::int64_t rows, std:
                     return partition_input{.range = range_input{even_border(rows, i, count), even_border(rows, i + 1, count)}};
                 },
             .schema = saved_schema(row_type<std::int64_t>(), false),
-            .bytes = std::min(rows, bytes_max / row_bytes_min) * row_bytes_min};
+            .bytes = std::min(rows, bytes_max / row_bytes_min) * row_bytes_min,
+            .rows = rows};
 }
 
 inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size_t count) {

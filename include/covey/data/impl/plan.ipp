@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/stages.hpp>
 #include <covey/data/detail/text_uses.hpp>
+#include <covey/data/impl/implied_conditions.ipp>
 
 #include <arrow/util/string.h>
 
@@ -382,7 +383,11 @@ private:
                 asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
         for (const expression& each : asked.pruning) {
-            for (expression& condition : conjuncts_of(each)) asked.early.push_back({std::move(condition)});
+            for (const expression& condition : conjuncts_of(each)) {
+                asked.early.push_back({condition});
+                if (m_engine < 7) continue;
+                for (expression& implied : implied_conditions(condition)) asked.early.push_back({std::move(implied)});
+            }
         }
         if (m_engine < 2) asked.early.clear();
         // Dropping rows early must not turn a match into a row of nulls.

@@ -1,24 +1,12 @@
 // Runs the stages that the last one needs, and decides how each join runs once the size of one side is known.
 #pragma once
 
+#include <covey/data/impl/join_survey.ipp>
 #include <covey/data/impl/text_keys.ipp>
 
 namespace covey::data::detail {
 
 using bound_branches = std::vector<bound_branch>;
-
-/// Returns true if a condition on these columns selects the same rows before the step as after it.
-inline bool passes_through(const step::operation& what, const std::vector<std::string>& columns) {
-    const auto is_one = [&columns](const std::string& name) { return mentions(columns, name); };
-    if (const auto* const function = std::get_if<function_step>(&what)) return function->is_filter;
-    if (const auto* const column = std::get_if<column_step>(&what)) return !is_one(column->name);
-    if (const auto* const drop = std::get_if<drop_step>(&what)) return std::ranges::none_of(drop->columns, is_one);
-    if (const auto* const rename = std::get_if<rename_step>(&what)) return !is_one(rename->from) && !is_one(rename->to);
-    if (const auto* const select = std::get_if<select_step>(&what)) {
-        return std::ranges::all_of(columns, [select](const std::string& name) { return std::ranges::count(select->columns, name) != 0; });
-    }
-    return std::holds_alternative<filter_step>(what);
-}
 
 /// Makes consecutive early filters one step, so that the rows are copied once.
 inline void fuse_early_filters(std::vector<step>& steps) {
@@ -51,6 +39,14 @@ inline bool calls_user(const physical_plan& what) {
         return each.segments.size() > 1 || std::ranges::any_of(each.segments[0].steps, is_function);
     };
     return std::ranges::any_of(what.stages, [&calls](const stage_plan& each) { return std::ranges::any_of(each.branches, calls); });
+}
+
+inline bool has_join(const physical_plan& what) {
+    const auto joins = [](const branch& each) {
+        const auto* const from = std::get_if<exchange>(&each.input);
+        return from != nullptr && from->stages.size() == 2;
+    };
+    return std::ranges::any_of(what.stages, [&joins](const stage_plan& each) { return std::ranges::any_of(each.branches, joins); });
 }
 
 /// Returns the columns that a branch yields, or null if only a user's function can tell.
@@ -108,6 +104,37 @@ class stage_preparer {
 public:
     stage_preparer(std::shared_ptr<execution> run, environment& env)
         : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()), m_hashes(m_columns.size()) {}
+
+    /// Binds the sources of a plan with a join before anything runs. A mistake in the plan is left to the run.
+    task<void> survey() {
+        const std::vector<stage_plan>& stages = m_run->what.stages;
+        if (!has_join(m_run->what) || calls_user(m_run->what)) co_return;
+        const auto columns_of_source = [this](const branch& what) {
+            if (std::holds_alternative<stored_node>(what.input)) return columns_of_stored(what, m_run->plain_keys, m_run->layout.sizes);
+            return load_schema(m_sources.at(&what).schema);
+        };
+        column_tracer tracer(*m_run, {}, columns_of_source);
+        join_survey found(*m_run);
+        for (std::size_t number = 0; number + 1 < stages.size(); ++number) {
+            for (const branch& each : stages[number].branches) {
+                if (std::holds_alternative<exchange>(each.input)) continue;
+                bound_branch bound = co_await bind_input(&each, &stages[number].output);
+                found.add_source(each, bound);
+                m_sources.emplace(&each, std::move(bound));
+            }
+            auto trace = [&tracer]() -> schema_ptr {
+                try {
+                    return tracer.next_stage();
+                } catch (const data_error&) {
+                    return nullptr;
+                }
+            };
+            m_columns[number] = co_await blocking(trace);
+            if (m_columns[number] == nullptr) co_return;
+            found.add_stage(m_columns[number]);
+        }
+        m_survey.emplace(std::move(found));
+    }
 
     /// Runs the stages that this one needs.
     task<bound_branches> bind_stage(std::size_t number) {
@@ -185,6 +212,7 @@ private:
     /// Returns the segments without the early filters that do not apply.
     std::vector<segment> segments_of(const branch& what) const {
         std::vector<segment> all = what.segments;
+        if (m_survey) m_survey->add_filters(what, all[0].steps);
         for (const early_filter& filter : what.early_filters) {
             if (applies(filter)) continue;
             for (segment& part : all) std::erase_if(part.steps, [&filter](const step& each) { return each.id == filter.step_id; });
@@ -210,10 +238,12 @@ private:
     static bound_branch reading(bound_branch bound, const block_set& set) {
         bound.schema = set.schema();
         bound.bytes += total_bytes(set.blocks());
+        bound.rows += total_rows(set.blocks());
         return bound;
     }
 
     task<bound_branch> bind_input(const branch* what, const sink* output) {
+        if (auto known = m_sources.extract(what)) co_return std::move(known.mapped());
         const run_layout& layout = m_run->layout;
         const std::int64_t batch_size = what->segments.size() > 1 ? what->segments[1].pool->options.batch_size : 0;
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
@@ -256,17 +286,29 @@ private:
         set_ptr left_set;
         set_ptr right_set;
 
-        bound_branches left = co_await bind_stage(left_stage);
-        if (decides_filter(left_stage)) {
+        if (const std::optional<std::size_t> side = m_survey ? m_survey->first_side(*what) : std::nullopt) {
+            const std::size_t number = *side == 0 ? left_stage : right_stage;
+            set_ptr& set = *side == 0 ? left_set : right_set;
+            bound_branches first = co_await bind_stage(number);
+            set = co_await store(number, &first);
+            co_await filter_other_side(&*m_survey, what, *side, set.get(), m_run->layout.sizes);
+        }
+        bound_branches left;
+        if (left_set == nullptr) left = co_await bind_stage(left_stage);
+        if (left_set == nullptr && m_columns[left_stage] == nullptr && decides_filter(left_stage)) {
             auto predict = [&] { return predict_columns(left[0], m_run->layout.sizes); };
             m_columns[left_stage] = co_await blocking(predict);
             if (m_columns[left_stage] == nullptr) left_set = co_await store(left_stage, &left);
         }
-        bound_branches right = co_await bind_stage(right_stage);
-        if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes))) {
-            right_set = co_await store(right_stage, &right);
+        bound_branches right;
+        if (right_set == nullptr) {
+            right = co_await bind_stage(right_stage);
+            if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes)))
+                right_set = co_await store(right_stage, &right);
+        }
+        if (right_set != nullptr) {
             how.right_schema = right_set->schema();
-            if (suits_broadcast(*right_set, left, m_run->layout))
+            if (may_send_right && suits_broadcast(*right_set, left, m_run->layout))
                 co_return broadcast(right_stage, right_set, std::move(left), std::move(segments));
         }
         if (left_set == nullptr) left_set = co_await store(left_stage, &left);
@@ -304,14 +346,17 @@ private:
 
     const std::shared_ptr<execution> m_run;
     environment& m_env;
-    std::vector<schema_ptr> m_columns;    // of each stage's output, once known
-    std::vector<std::uint64_t> m_hashes;  // of each stage's output, in a resumable write
+    std::vector<schema_ptr> m_columns;                // of each stage's output, once known
+    std::vector<std::uint64_t> m_hashes;              // of each stage's output, in a resumable write
+    std::map<const branch*, bound_branch> m_sources;  // that the survey has bound, until their stage takes them
+    std::optional<join_survey> m_survey;
 };
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await run->pools.start();
     stage_preparer preparer(run, env);
+    co_await preparer.survey();
     const std::size_t last = run->what.stages.size() - 1;
     bound_branches branches = co_await preparer.bind_stage(last);
     if (run->parts) {

@@ -42,6 +42,13 @@ inline std::vector<step> key_casts(const branch& what, const std::vector<std::st
     return casts;
 }
 
+/// Returns the columns after those casts.
+inline schema_ptr columns_of_stored(const branch& what, const std::vector<std::string>& plain_keys, size_limits sizes) {
+    schema_ptr schema = load_schema(std::get<stored_node>(what.input).blocks->schema());
+    for (const step& each : key_casts(what, plain_keys)) schema = columns_after(each.what, schema, sizes);
+    return schema;
+}
+
 class key_chooser {
 public:
     explicit key_chooser(execution* run) : m_run(*run) {
@@ -106,11 +113,7 @@ private:
     }
 
     schema_ptr columns_of(const branch& what, const std::vector<std::string>& plain_keys) {
-        if (const auto* const stored = std::get_if<stored_node>(&what.input)) {
-            schema_ptr schema = load_schema(stored->blocks->schema());
-            for (const step& each : key_casts(what, plain_keys)) schema = columns_after(each.what, schema, m_run.layout.sizes);
-            return schema;
-        }
+        if (std::holds_alternative<stored_node>(what.input)) return columns_of_stored(what, plain_keys, m_run.layout.sizes);
         const auto& scan = std::get<scan_plan>(what.input);
         const listing& all = m_run.listings.at(&scan);
         const schema_ptr schema =

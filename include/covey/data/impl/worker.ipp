@@ -96,8 +96,9 @@ public:
     explicit task_input(const task_spec* spec) : m_spec(*spec), m_next_number(spec->range ? spec->range->begin : 0) {
         if (m_spec.range) m_ready.push_back(row_writer<std::int64_t>().finish());
         if (!m_spec.scan) return;
-        m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, scan_batch_bytes(), &skipped};
+        m_request = {load_schema(m_spec.scan->schema), m_spec.scan->columns, scan_batch_bytes(), &skipped, &tests};
         m_ready.push_back(value_of(empty_batch(m_request.schema)->SelectColumns(m_request.columns)));
+        if (m_spec.scan->format == file_format::parquet) tests.all = leading_tests(m_spec.steps, m_ready.back()->schema());
     }
 
     void add(task_feed feed) {
@@ -164,6 +165,7 @@ public:
     }
 
     std::vector<bad_record> skipped;
+    row_tests tests;
     bool has_read_disk = false;
 
 private:
@@ -238,6 +240,7 @@ public:
         output.schema = save_schema(m_schema);
         output.rows = m_counts.back().rows;
         output.skipped = std::exchange(m_input.skipped, {});
+        m_counts.front().rows += std::exchange(m_input.tests.failed_rows, 0);
         for (operator_counts& each : m_counts) output.counts.push_back(std::exchange(each, {each.id}));
         co_return output;
     }

@@ -35,6 +35,13 @@ inline const std::map<std::string, rule>& rules() {
         }
         made["invert"] = {1, [](operands in) { return arrow_call("invert", list_of(as_condition(std::move(in[0]))), false); }};
         made["in"] = {0, membership};
+        made[std::string(key_set_function)] = {
+            2, [](operands in) {
+                const auto contains = [set = std::make_shared<const std::string>(text_constant(in[1]))](const arrow::ArrayVector& keys) {
+                    return in_key_set(keys[0], *set);
+                };
+                return own_call(contains, list_of(require(std::move(in[0]), suits_key_set, arrow::int64(), "an integer")), false);
+            }};
         made["if"] = {3, [](operands in) { return conditional(std::move(in), true); }};
         made["if_else"] = {3, [](operands in) { return conditional(std::move(in), false); }};
         made["coalesce"] = {0, first_valid};

@@ -9,7 +9,9 @@
 #include <arrow/compute/expression.h>
 #include <arrow/compute/function.h>
 #include <arrow/compute/registry.h>
+#include <arrow/util/bitmap_reader.h>
 
+#include <bit>
 #include <iterator>
 #include <numeric>
 
@@ -139,21 +141,24 @@ inline void keep_matches(const formula& condition, const arrow::RecordBatch& row
     const array_ptr results = as_array(compute(condition, some), some.length);
     const auto* const values = results->data()->GetValues<std::uint8_t>(1, 0);
     const std::uint8_t* const valid = results->null_count() != 0 ? results->null_bitmap_data() : values;
-    auto bit = static_cast<std::size_t>(results->offset());
+    arrow::internal::BitmapUInt64Reader value_words(values, results->offset(), some.length);
+    arrow::internal::BitmapUInt64Reader valid_words(valid, results->offset(), some.length);
     std::size_t count = 0;
-    for (const std::uint32_t row : kept) {
-        kept[count] = row;
-        count += static_cast<std::size_t>(values[bit / 8] & valid[bit / 8]) >> bit % 8 & 1;
-        ++bit;
+    for (std::size_t first = 0; first < kept.size(); first += 64) {
+        std::uint64_t word = value_words.NextWord() & valid_words.NextWord();
+        if (kept.size() - first < 64) word &= (std::uint64_t{1} << (kept.size() - first)) - 1;
+        for (; word != 0; word &= word - 1) kept[count++] = kept[first + static_cast<std::size_t>(std::countr_zero(word))];
     }
     kept.resize(count);
 }
 
-COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices) {
+COVEY_INLINE batch matching_rows(const formula& condition, const batch& rows, array_ptr* indices, bool may_keep_all) {
+    constexpr std::int64_t large_rows = 1024;
     std::vector<std::uint32_t> kept(static_cast<std::size_t>(rows->num_rows()));
     std::iota(kept.begin(), kept.end(), 0U);
     keep_matches(condition, *rows, kept);
-    const array_ptr some = std::ssize(kept) == rows->num_rows() ? nullptr : make_indices(std::move(kept));
+    const std::int64_t tolerated = may_keep_all && rows->num_rows() >= large_rows ? rows->num_rows() / 8 : 0;
+    const array_ptr some = rows->num_rows() - std::ssize(kept) <= tolerated ? nullptr : make_indices(std::move(kept));
     if (indices != nullptr) *indices = some;
     return some == nullptr ? rows : take_rows(rows, some);
 }

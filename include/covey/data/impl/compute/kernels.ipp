@@ -2,6 +2,8 @@
 
 #include <covey/data/detail/formula.hpp>
 
+#include <arrow/util/string.h>
+
 #include <algorithm>
 #include <chrono>
 #include <cmath>
@@ -217,8 +219,25 @@ inline bool is_like(std::string_view text, std::string_view pattern) noexcept {
     return pattern.find_first_not_of('%', next) == std::string_view::npos;
 }
 
+/// The same for the two or more parts between the `%` of a pattern without `_`.
+inline bool has_parts(std::string_view text, const std::vector<std::string_view>& parts) noexcept {
+    if (!text.starts_with(parts.front())) return false;
+    text.remove_prefix(parts.front().size());
+    for (std::size_t i = 1; i + 1 < parts.size(); ++i) {
+        const std::size_t at = text.find(parts[i]);
+        if (at == std::string_view::npos) return false;
+        text.remove_prefix(at + parts[i].size());
+    }
+    return text.ends_with(parts.back());
+}
+
 COVEY_INLINE array_ptr match_like(const array_ptr& texts, std::string_view pattern) {
-    const auto matches = [&](std::int64_t row) { return static_cast<std::uint8_t>(is_like(text_at(*texts, row), pattern)); };
+    const std::vector<std::string_view> parts = arrow::internal::SplitString(pattern, '%');
+    const bool can_search = parts.size() > 1 && pattern.find('_') == std::string_view::npos;
+    const auto matches = [&](std::int64_t row) {
+        const std::string_view text = text_at(*texts, row);
+        return static_cast<std::uint8_t>(can_search ? has_parts(text, parts) : is_like(text, pattern));
+    };
     return convert(compute_rows<std::uint8_t>(arrow::uint8(), {texts}, matches), arrow::boolean(), lost_digits::refuse);
 }
 

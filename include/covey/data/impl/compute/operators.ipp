@@ -23,11 +23,11 @@ public:
         return bound_to(rows->schema(), [&] { return evaluate(m_bound, *rows); });
     }
 
-    batch filter(const batch& rows, array_ptr& kept) {
+    batch filter(const batch& rows, array_ptr& kept, bool may_keep_all) {
         return bound_to(rows->schema(), [&] {
             if (m_bound.type->id() == arrow::Type::NA) return rows->Slice(0, 0);
             if (m_bound.type->id() != arrow::Type::BOOL) throw data_error("a filter must be true or false");
-            return matching_rows(m_bound, rows, &kept);
+            return matching_rows(m_bound, rows, &kept, may_keep_all);
         });
     }
 
@@ -51,17 +51,23 @@ private:
     formula m_bound;
 };
 
-/// Returns the operands of `&&` that are conditions on columns of exactly their names, and that no row can make fail.
+/// Returns true for a condition on columns of exactly their names that no row can make fail.
+inline bool is_harmless(const expression& condition, const arrow::Schema& schema) {
+    if (!std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; }))
+        return false;
+    try {
+        const formula bound = bind_expression(condition, schema);
+        return !bound.can_fail && bound.type->id() == arrow::Type::BOOL;
+    } catch (const data_error&) {
+        return false;  // if it is a mistake, the later filter reports it
+    }
+}
+
+/// Returns the operands of `&&` that are harmless.
 inline std::optional<expression> harmless_part(const expression& condition, const arrow::Schema& schema) {
     std::optional<expression> found;
     for (const expression& each : conjuncts_of(condition)) {
-        if (!std::ranges::all_of(each.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; })) continue;
-        try {
-            const formula bound = bind_expression(each, schema);
-            if (!bound.can_fail && bound.type->id() == arrow::Type::BOOL) found = found ? *found && each : each;
-        } catch (const data_error&) {
-            continue;  // if it is a mistake, the later filter reports it
-        }
+        if (is_harmless(each, schema)) found = found ? *found && each : each;
     }
     return found;
 }
@@ -109,7 +115,7 @@ public:
             const std::optional<expression> applied = m_how.is_early ? harmless_part(m_how.condition, *rows->schema()) : m_how.condition;
             if (applied) m_condition.emplace(*applied);
         }
-        m_output = m_condition ? m_condition->filter(rows, m_kept) : std::move(rows);
+        m_output = m_condition ? m_condition->filter(rows, m_kept, m_how.is_early) : std::move(rows);
     }
     batch pull() override { return std::exchange(m_output, nullptr); }
     std::optional<std::int64_t> origin_of(std::int64_t row) override {

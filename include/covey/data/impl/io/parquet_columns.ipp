@@ -3,6 +3,7 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/io/parquet_pages.ipp>
 
 #include <arrow/buffer_builder.h>
 #include <parquet/arrow/schema.h>
@@ -37,12 +38,13 @@ public:
     }
 
     /// The file must outlive it.
-    flat_column(parquet::ParquetFileReader& file, const parquet::arrow::SchemaField& column, int first_group)
+    flat_column(parquet_source& file, const parquet::arrow::SchemaField& column, int first_group)
         : m_file(&file), m_type(column.field->type()), m_leaf(column.column_index), m_next_group(first_group) {}
 
-    /// Throws if the data is damaged, or ends before these rows.
-    array_ptr read(std::int64_t rows) {
-        const parquet::ColumnDescriptor& stored = *m_file->metadata()->schema()->Column(m_leaf);
+    /// Returns the next rows, or only those of them at the ascending positions `selected`. Throws if the data is damaged, or ends early.
+    array_ptr read(std::int64_t count, const std::vector<std::uint32_t>* selected) {
+        const wanted_rows rows{count, selected != nullptr ? std::ssize(*selected) : count, selected};
+        const parquet::ColumnDescriptor& stored = *m_file->reader->metadata()->schema()->Column(m_leaf);
         const bool is_decimal = m_type->id() == arrow::Type::DECIMAL128;
         switch (stored.physical_type()) {
             case parquet::Type::INT32:
@@ -62,36 +64,50 @@ public:
     }
 
 private:
+    struct wanted_rows {
+        std::int64_t read = 0;
+        std::int64_t kept = 0;
+        const std::vector<std::uint32_t>* selected = nullptr;  // null: all
+    };
+
     [[noreturn]] static void throw_too_short() { throw data_error("the data ends before the row count in the footer"); }
 
     /// Calls `take` with the values of a few rows at a time, in which a null is zero or empty. Returns the validity bitmap, or null.
     template <class Physical, class Take>
-    std::shared_ptr<arrow::Buffer> decode(std::int64_t rows, Take take) {
+    std::shared_ptr<arrow::Buffer> decode(wanted_rows rows, Take take) {
         constexpr std::int64_t step = 2048;
         using value = typename Physical::c_type;
-        std::vector<value> values(static_cast<std::size_t>(std::min(rows, step)));
+        std::vector<value> values(static_cast<std::size_t>(std::min(rows.read, step)));
         std::vector<std::int16_t> levels(values.size());
         std::shared_ptr<arrow::Buffer> validity;
-        for (std::int64_t done = 0; done < rows;) {
+        for (std::int64_t done = 0, taken = 0; done < rows.read;) {
             while (m_rows_left <= 0) {
-                m_group = m_file->RowGroup(m_next_group++);
-                m_reader = m_group->Column(m_leaf);
+                m_group = m_file->reader->RowGroup(m_next_group++);
+                m_reader = m_file->open_column(*m_group, m_leaf);
                 m_rows_left = m_group->metadata()->num_rows();
             }
             std::int64_t present = 0;
             const std::int64_t count = static_cast<parquet::TypedColumnReader<Physical>&>(*m_reader).ReadBatch(
-                std::min({step, rows - done, m_rows_left}), levels.data(), nullptr, values.data(), &present);
+                std::min({step, rows.read - done, m_rows_left}), levels.data(), nullptr, values.data(), &present);
             if (count <= 0 || (present != count && present != std::count(levels.begin(), levels.begin() + count, 1))) throw_too_short();
-            if (present != count && validity == nullptr) {
-                validity = value_of(arrow::AllocateEmptyBitmap(rows));
-                arrow::bit_util::SetBitsTo(validity->mutable_data(), 0, rows, true);
+            const bool has_nulls = present != count;
+            for (std::int64_t i = count; i-- > present;) values.begin()[i] = levels.begin()[i] == 1 ? values.begin()[--present] : value{};
+            std::int64_t kept = count;
+            if (rows.selected != nullptr) {
+                const auto first = rows.selected->begin() + taken;
+                kept = std::lower_bound(first, rows.selected->end(), done + count) - first;
+                for (std::int64_t i = 0; i < kept; ++i) values.begin()[i] = values.begin()[first[i] - done];
+                for (std::int64_t i = 0; has_nulls && i < kept; ++i) levels.begin()[i] = levels.begin()[first[i] - done];
             }
-            for (std::int64_t i = count; i-- > present;) {
-                const bool is_valid = levels.begin()[i] == 1;
-                values.begin()[i] = is_valid ? values.begin()[--present] : value{};
-                if (!is_valid) arrow::bit_util::ClearBit(validity->mutable_data(), done + i);
+            if (has_nulls && validity == nullptr) {
+                validity = value_of(arrow::AllocateEmptyBitmap(rows.kept));
+                arrow::bit_util::SetBitsTo(validity->mutable_data(), 0, rows.kept, true);
             }
-            take(std::span<const value>(values.data(), static_cast<std::size_t>(count)));
+            for (std::int64_t i = 0; has_nulls && i < kept; ++i) {
+                if (levels.begin()[i] != 1) arrow::bit_util::ClearBit(validity->mutable_data(), taken + i);
+            }
+            take(std::span<const value>(values.data(), static_cast<std::size_t>(kept)));
+            taken += kept;
             done += count;
             m_rows_left -= count;
         }
@@ -99,15 +115,15 @@ private:
     }
 
     template <class Physical, class Stored, class Convert = std::identity>
-    array_ptr read_fixed(std::int64_t rows, Convert to_stored = {}) {
-        const std::shared_ptr<arrow::Buffer> values = value_of(arrow::AllocateBuffer(rows * std::int64_t{sizeof(Stored)}));
+    array_ptr read_fixed(wanted_rows rows, Convert to_stored = {}) {
+        const std::shared_ptr<arrow::Buffer> values = value_of(arrow::AllocateBuffer(rows.kept * std::int64_t{sizeof(Stored)}));
         auto* to = values->mutable_data_as<Stored>();
         const auto validity = decode<Physical>(rows, [&](auto some) { to = std::transform(some.begin(), some.end(), to, to_stored); });
-        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows, {validity, values}));
+        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows.kept, {validity, values}));
     }
 
-    array_ptr read_texts(std::int64_t rows) {
-        const std::shared_ptr<arrow::Buffer> offsets = value_of(arrow::AllocateBuffer((rows + 1) * 4));
+    array_ptr read_texts(wanted_rows rows) {
+        const std::shared_ptr<arrow::Buffer> offsets = value_of(arrow::AllocateBuffer((rows.kept + 1) * 4));
         auto* last_offset = offsets->mutable_data_as<std::int32_t>();
         *last_offset = 0;
         arrow::BufferBuilder bytes;
@@ -124,10 +140,10 @@ private:
         });
         m_last_text_bytes = bytes.length();
         const bool shrinks = bytes.length() < bytes.capacity() / 2;
-        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows, {validity, offsets, value_of(bytes.Finish(shrinks))}));
+        return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows.kept, {validity, offsets, value_of(bytes.Finish(shrinks))}));
     }
 
-    parquet::ParquetFileReader* m_file;
+    parquet_source* m_file;
     type_ptr m_type;
     int m_leaf;
     int m_next_group;

@@ -5,7 +5,7 @@
 #include <covey/data/impl/io/bad_input.ipp>
 #include <covey/data/impl/io/column_mapping.ipp>
 #include <covey/data/impl/io/deletion_vector.ipp>
-#include <covey/data/impl/io/parquet_columns.ipp>
+#include <covey/data/impl/io/parquet_selection.ipp>
 #include <covey/data/impl/io/pruning.ipp>
 
 #include <parquet/arrow/reader.h>
@@ -47,9 +47,10 @@ private:
     std::deque<std::pair<input_file, std::shared_ptr<parquet::FileMetaData>>> m_entries;
 };
 
-/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given.
+/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given. Fills `source` if there is one.
 inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, std::int64_t buffer_bytes = 64 << 10,
-                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr) {
+                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr,
+                                                                     parquet_source* source = nullptr) {
     parquet::ReaderProperties properties;
     properties.enable_buffered_stream();
     properties.set_buffer_size(buffer_bytes);
@@ -60,10 +61,12 @@ inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input
     // Nanoseconds would overflow silently for dates such as 9999-12-31.
     arrow_properties.set_coerce_int96_timestamp_unit(arrow::TimeUnit::MICRO);
     parquet::arrow::FileReaderBuilder builder;
-    const arrow::Status opened = builder.Open(open_file(file), properties, std::move(footer));
+    const std::shared_ptr<arrow::io::RandomAccessFile> bytes = open_file(file);
+    const arrow::Status opened = builder.Open(bytes, properties, std::move(footer));
     if (!opened.ok()) {
         fail(file.path, "cannot read the file as Parquet (" + opened.message() + "); replace it, or select the files with a glob");
     }
+    if (source != nullptr) *source = {builder.raw_reader(), bytes, properties};
     return value_of(builder.properties(arrow_properties)->Build(), "cannot read the Parquet schema");
 }
 
@@ -132,7 +135,7 @@ public:
         const bool is_remote = location_of(part.file).is_remote();
         const std::int64_t buffer = is_remote ? std::clamp<std::int64_t>(m_request.batch_bytes / columns, 256 << 10, 8 << 20) : 64 << 10;
         const std::shared_ptr<parquet::FileMetaData> cached = footer_cache::instance().find(part.file);
-        m_file = open_parquet_file(part.file, buffer, cached);
+        m_file = open_parquet_file(part.file, buffer, cached, &m_source);
         m_footer = m_file->parquet_reader()->metadata();
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
         arrow::FieldVector fields;
@@ -148,6 +151,13 @@ public:
             read.push_back(own.field(index));
         }
         m_schema = arrow::schema(std::move(read));
+        const auto is_final = [this](const auto& field) {
+            const auto asked = m_request.columns->GetFieldByName(field->name());
+            return asked != nullptr && asked->type()->Equals(*field->type());
+        };
+        const bool tests =
+            m_request.tests != nullptr && !m_deleted && part.details.empty() && std::ranges::all_of(m_schema->fields(), is_final);
+        m_selective.emplace(tests ? std::span<const row_test>(m_request.tests->all) : std::span<const row_test>(), m_schema);
     }
 
     batch next() override {
@@ -160,7 +170,7 @@ public:
                 if (m_next_row >= m_run_end) start_run();
                 const batch rows = m_flat.empty() ? value_of(m_batches->Next()) : read_flat();
                 if (rows == nullptr) throw data_error("the data ends before the row count in the footer");
-                if (m_has_variable_size) resize_batches(*rows);
+                if (m_has_variable_size && rows->num_rows() != 0) resize_batches(*rows);
                 return advance(m_part.details.empty() ? rows : mapped(*rows));
             } catch (const std::exception& error) {
                 bad_record record = blame_contents(m_part.file, error);
@@ -176,6 +186,7 @@ public:
 
     std::string position(std::int64_t row) const override {
         if (m_deleted) row = m_kept_rows.at(static_cast<std::size_t>(row));
+        if (!m_flat.empty()) row = m_selective->origin_of(row);
         return "row " + std::to_string(m_batch_row + row + 1);
     }
 
@@ -187,11 +198,13 @@ private:
     }
 
     batch read_flat() {
-        const std::int64_t rows = std::min(m_batch_rows, m_run_end - m_next_row);
-        arrow::ArrayVector columns;
-        columns.reserve(m_flat.size());
-        for (flat_column& each : m_flat) columns.push_back(each.read(rows));
-        return arrow::RecordBatch::Make(m_schema, rows, std::move(columns));
+        constexpr std::int64_t growth = 4;  // of a batch whose rows the tests are likely to drop
+        const std::int64_t count = std::min({m_drops_most ? growth * m_batch_rows : m_batch_rows, batch_rows_max, m_run_end - m_next_row});
+        batch rows = m_selective->read(m_flat, count, !std::exchange(m_must_measure, false));
+        m_failed_rows = count - rows->num_rows();
+        m_drops_most = growth * rows->num_rows() <= count;
+        if (m_failed_rows != 0) m_request.tests->failed_rows += m_failed_rows;
+        return rows;
     }
 
     void set_batch_rows(std::int64_t rows) {
@@ -207,7 +220,7 @@ private:
 
     /// Returns the rows that are not deleted.
     batch advance(batch rows) {
-        m_batch_row = std::exchange(m_next_row, m_next_row + rows->num_rows());
+        m_batch_row = std::exchange(m_next_row, m_next_row + rows->num_rows() + std::exchange(m_failed_rows, 0));
         if (!m_deleted) return rows;
         m_kept_rows.clear();
         std::string keep;
@@ -233,16 +246,17 @@ private:
         } while (m_request.skipped == nullptr && m_next_group < m_part.end && m_run_end - m_next_row < batch_rows_max);
         m_estimated_rows = rows_that_fit(row_bytes);
         // The footer may not tell how long dictionary-encoded strings are, so a small first batch measures them.
-        const bool must_measure = std::ranges::any_of(m_leaves, [&](int leaf) {
+        m_must_measure = std::ranges::any_of(m_leaves, [&](int leaf) {
             const auto chunk = m_footer->RowGroup(groups.front())->ColumnChunk(leaf);
             return chunk->type() == parquet::Type::BYTE_ARRAY && chunk->size_statistics() == nullptr;
         });
-        set_batch_rows(must_measure ? std::min<std::int64_t>(m_estimated_rows, 128) : m_estimated_rows);
+        m_drops_most = m_drops_most && !m_must_measure;
+        set_batch_rows(m_must_measure ? std::min<std::int64_t>(m_estimated_rows, 128) : m_estimated_rows);
         m_flat.clear();
         constexpr double flat_bytes_max = 1 << 30;  // only Arrow's reader divides a batch whose text exceeds 32-bit offsets
         const auto is_flat = [this](const auto* column) { return flat_column::suits(*column, *m_footer->schema()); };
         if (row_bytes * static_cast<double>(m_run_end - m_next_row) < flat_bytes_max && std::ranges::all_of(m_columns, is_flat)) {
-            for (const auto* column : m_columns) m_flat.emplace_back(*m_file->parquet_reader(), *column, groups.front());
+            for (const auto* column : m_columns) m_flat.emplace_back(m_source, *column, groups.front());
         } else {
             m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
         }
@@ -260,11 +274,16 @@ private:
     split m_part;
     file_request m_request;
     std::unique_ptr<parquet::arrow::FileReader> m_file;
+    parquet_source m_source;
     std::shared_ptr<parquet::FileMetaData> m_footer;
     std::unique_ptr<arrow::RecordBatchReader> m_batches;
     std::vector<int> m_leaves;
     std::vector<const parquet::arrow::SchemaField*> m_columns;
-    std::vector<flat_column> m_flat;  // in place of m_batches, if that suits all columns
+    std::vector<flat_column> m_flat;              // in place of m_batches, if that suits all columns
+    std::optional<selective_reader> m_selective;  // reads those
+    std::int64_t m_failed_rows = 0;               // that the tests have dropped from the last batch
+    bool m_drops_most = false;
+    bool m_must_measure = false;
     std::int64_t m_batch_rows = 1;
     schema_ptr m_schema;  // the columns that are read, by the table's names
     std::optional<deleted_rows> m_deleted;

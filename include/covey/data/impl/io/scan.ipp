@@ -70,7 +70,9 @@ public:
           m_batch_bytes(request.batch_bytes > 0 ? request.batch_bytes : 1 << 20),
           m_skipped(from.on_bad_input == bad_input::skip ? request.skipped : nullptr) {
         try {
-            const file_request wanted{plan_columns(from, request), m_batch_bytes, m_skipped};
+            // A row type may refuse a null in a row that a test would hide.
+            const file_request wanted{plan_columns(from, request), m_batch_bytes, m_skipped,
+                                      from.row_schema.empty() ? request.tests : nullptr};
             switch (format) {
                 case file_format::parquet: m_reader = std::make_unique<parquet_reader>(part, wanted); break;
                 case file_format::csv: m_reader = open_csv(from, part, wanted); break;
