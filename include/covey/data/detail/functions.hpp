@@ -224,11 +224,9 @@ std::unique_ptr<batch_function> make_function(const packed& state) {
 
 template <class Adapter, class T, class Output = T>
 step::operation function_step_of(packed state, bool is_filter = false) {
-    return function_step{.make = decltype(function_step::make)::of<&make_function<Adapter>>(),
-                         .state = std::move(state),
-                         .is_filter = is_filter,
-                         .input = type_of<T>(),
-                         .output = type_of<Output>()};
+    function_step made{decltype(function_step::make)::of<&make_function<Adapter>>(), std::move(state), is_filter, type_of<T>()};
+    made.output = type_of<Output>();
+    return made;
 }
 
 // ---- classes

@@ -12,12 +12,16 @@
 
 namespace covey::data::detail::snappy {
 
+/// An element of up to this many bytes is copied with one instruction.
+constexpr std::size_t short_length = 16;
+
 /// What the first byte of an element tells.
 struct tag {
     std::uint8_t length = 0;        ///< of its output; for a literal above 60, that many more bytes hold the length
     std::uint8_t size = 0;          ///< of the element, unless it is such a literal
     std::uint16_t offset = 0;       ///< the upper bits of a copy's distance
     std::uint32_t offset_mask = 0;  ///< selects the rest from the next four bytes; 0 for a literal
+    std::uint64_t offset_min = 0;   ///< from which a short copy does not overlap its result; out of reach for a long element
 };
 
 inline constexpr std::array<tag, 256> tags = [] {
@@ -28,7 +32,8 @@ inline constexpr std::array<tag, 256> tags = [] {
             tag{length, static_cast<std::uint8_t>(length + 1)},
             tag{static_cast<std::uint8_t>(byte / 4 % 8 + 4), 2, static_cast<std::uint16_t>(byte / 32 * 256), 0xFF},
             tag{length, 3, 0, 0xFFFF}, tag{length, 5, 0, 0xFFFF'FFFF}};
-        all[byte] = kinds[byte % 4];
+        tag& made = all[byte] = kinds[byte % 4];
+        made.offset_min = made.length > short_length || byte % 4 == 3 ? UINT64_MAX : made.length & made.offset_mask;
     }
     return all;
 }();
@@ -61,8 +66,6 @@ public:
     }
 
 private:
-    static constexpr std::size_t short_length = 16;
-
     /// Leaves at least one byte of the input.
     void decode_short_elements() noexcept {
         constexpr std::size_t margin = 2 * short_length;
@@ -72,17 +75,18 @@ private:
         std::size_t written = m_written;
         const std::uint8_t* const from_end = m_input.data() + m_input.size() - margin;
         for (const std::size_t written_end = m_output.size() - margin; from < from_end && written < written_end;) {
-            const tag next = tags[*from];
+            const std::size_t byte = *from;
+            const tag& next = tags[byte];
+            const std::size_t length = next.length;
             std::uint32_t word = 0;
             std::memcpy(&word, from + 1, sizeof word);
             const std::size_t offset = std::size_t{arrow::bit_util::FromLittleEndian(word) & next.offset_mask} + next.offset;
-            const bool is_literal = next.offset_mask == 0;
-            const std::size_t offset_min = next.length & next.offset_mask;  // a copy must not overlap its result
-            if (next.length > short_length || offset < offset_min || offset > written) break;
+            if (offset < next.offset_min || offset > written) break;
+            const bool is_literal = byte % 4 == 0;
             const std::uint8_t* const copied = start + written - offset;
             std::memmove(start + written, is_literal ? from + 1 : copied, short_length);
-            written += next.length;
-            from += next.size;
+            written += length;
+            from += 1 + (is_literal ? byte / 4 + 1 : byte % 4);  // as `next.size`, without waiting for the table
         }
         m_read = static_cast<std::size_t>(from - m_input.data());
         m_written = written;

@@ -4,6 +4,7 @@
 #include <covey/data/impl/column_tracer.ipp>
 #include <covey/data/impl/inputs.ipp>
 
+#include <array>
 #include <bit>
 
 namespace covey::data::detail {
@@ -69,11 +70,11 @@ public:
 
     /// If no choice suits the plan, the keys keep their types, and the run reports the mistake.
     task<void> run() {
-        constexpr std::size_t sample_files = 16;
+        constexpr std::array<std::size_t, 2> sample_sizes{16, SIZE_MAX};  // a few files nearly always show the columns
         if (m_names.empty()) co_return;
         std::optional<unsigned> choice;
         auto search = [&] { choice = best_choice(); };
-        for (const std::size_t files_max : {sample_files, SIZE_MAX}) {
+        for (const std::size_t files_max : sample_sizes) {
             for (const auto& entry : m_run.listings) co_await inspect(entry.first, files_max);
             co_await blocking(search);
             if (choice) break;

@@ -35,7 +35,8 @@ public:
         std::ranges::sort(m_tests, {}, [](const test& each) { return std::pair(each.cost + each.passed, each.what); });
         for (test& each : m_tests) {
             if (!applies_tests || rows_left() == 0) break;
-            if (each.pause > 0 && --each.pause > 0) continue;
+            each.pause = std::max(each.pause - 1, 0);
+            if (each.pause > 0) continue;
             arrow::ArrayVector tested(each.columns.size());
             std::ranges::transform(each.columns, tested.begin(), column);
             std::vector<std::uint32_t> kept =
