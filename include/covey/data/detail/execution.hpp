@@ -93,7 +93,10 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
-    fingerprint_list fingerprints{};  ///< of the plan and all its input, if the result is written or stored
+    std::string appended_columns;         ///< saved; of the output that the result is added to
+    std::vector<std::string> typed_keys;  ///< the Hive keys that have the type that is stored or inferred
+    std::vector<std::string> plain_keys;  ///< those that the plan needs as their folders spell them
+    fingerprint_list fingerprints{};      ///< of the plan and all its input, if the result is written or stored
     std::optional<input_parts> parts;
     pool_set pools;
 
@@ -134,11 +137,13 @@ struct bound_branch {
     mutable unique_function<partition_input(std::size_t)> input_of{};
     std::string schema{};        ///< saved; of the input, if known
     std::int64_t bytes = 0;      ///< an estimate of the input's size
+    std::int64_t rows = 0;       ///< the same
     std::size_t conditions = 0;  ///< that filter a scan
     std::uint32_t input_id = 0;
     std::vector<segment> segments{};
     std::vector<std::shared_ptr<block_set>> shuffled{};   ///< the inputs that only this branch's stage reads
     std::vector<std::shared_ptr<block_set>> broadcast{};  ///< the build side of each broadcast join, all in the first segment
+    part_names parts{};                                   ///< empty unless the run is a resumable write
 };
 
 /// Takes the output of a partition whose sink streams it or writes a file.
@@ -188,8 +193,10 @@ public:
     block_set(std::shared_ptr<stage> from, std::string schema, std::vector<std::vector<block>> partitions);
 
     const std::string& schema() const noexcept { return m_schema; }
-    /// Returns those of the run that made it.
+    /// Return those of the run that made it. @{
     fingerprint_list fingerprints() const noexcept { return m_from != nullptr ? m_from->run().fingerprints : fingerprint_list{}; }
+    std::vector<std::string> typed_keys() const { return m_from != nullptr ? m_from->run().typed_keys : std::vector<std::string>(); }
+    /// @}
     /// Returns the sizes and indices of all blocks in order, without their data.
     const block_list& blocks() const noexcept { return m_list; }
     /// Returns the rows of each partition that has some.
@@ -217,6 +224,8 @@ private:
 
 /// Lists the files of every source, and computes the fingerprints.
 task<void> list_inputs(execution* run);
+/// Gives each Hive key in the listings the type that the plan needs.
+task<void> choose_key_types(execution* run);
 /// Starts the pools, runs the stages that the last one needs, and returns that one.
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.

@@ -222,9 +222,11 @@ std::unique_ptr<batch_function> make_function(const packed& state) {
     return std::make_unique<Adapter>(state);
 }
 
-template <class Adapter, class T>
+template <class Adapter, class T, class Output = T>
 step::operation function_step_of(packed state, bool is_filter = false) {
-    return function_step{decltype(function_step::make)::of<&make_function<Adapter>>(), std::move(state), is_filter, type_of<T>()};
+    function_step made{decltype(function_step::make)::of<&make_function<Adapter>>(), std::move(state), is_filter, type_of<T>()};
+    made.output = type_of<Output>();
+    return made;
 }
 
 // ---- classes

@@ -187,15 +187,9 @@ inline std::map<std::size_t, std::int64_t> continue_write(execution& run, output
     return to.finished();
 }
 
-/// Returns true if each partition depends only on its own part of one scan.
-inline bool has_independent_parts(const physical_plan& what) {
-    return what.stages.size() == 1 && what.stages[0].branches.size() == 1 &&
-           std::holds_alternative<scan_plan>(what.stages[0].branches[0].input);
-}
-
 /// Returns true if the finished partitions are recognized by their input, and not by their number.
 inline bool continue_by_parts(execution& run, const output_transaction& to) {
-    if (to.is_committed() || !has_independent_parts(run.what)) return false;
+    if (to.is_committed()) return false;
     const std::optional<std::vector<std::string>> finished = to.finished_parts();
     run_layout first_layout;
     if (!finished || parse_layout(to.layout(), first_layout) != engine_version) return false;
@@ -254,6 +248,7 @@ inline task<void> write_output(plan what, output_request request, run_options op
     if (!keys.empty()) what = make_plan(step::operation(sort_step{{keys.begin(), keys.end()}}), {what});
     const sink output{.what = sink::kind::file, .format = request.how};
     const auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options);
+    run->appended_columns = request.appended_columns;
     for (const std::string& text : run->what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
     request.fingerprint = request.earlier_fingerprints.back();
     request.layout = layout_text(run->layout);

@@ -53,13 +53,24 @@ inline bool uses_pool(const physical_plan& what) {
 
 COVEY_INLINE task<void> list_inputs(execution* run) {
     auto list = [run] {
+        for (const stage_plan& each_stage : run->what.stages) {
+            for (const branch& each : each_stage.branches) {
+                if (const auto* const scan = std::get_if<scan_plan>(&each.input)) run->listings[scan] = list_files(scan->from);
+            }
+        }
+    };
+    co_await blocking(list);
+    co_await choose_key_types(run);
+    auto fingerprint = [run] {
         fingerprint_list& hashes = run->fingerprints;
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
             hashes[i] = fnv1a(run->what.explanations[i]);
-            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys.
+            // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys and
+            // in the blocks of its shuffles.
             if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
             if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
+            if (i >= 6 && run->what.stages.size() > 1) hashes[i] = hash_combine(hashes[i], 7);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -67,7 +78,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         for (const stage_plan& each_stage : run->what.stages) {
             for (const branch& each : each_stage.branches) {
                 if (const auto* const scan = std::get_if<scan_plan>(&each.input)) {
-                    const listing& found = run->listings[scan] = list_files(scan->from);
+                    const listing& found = run->listings.at(scan);
                     add(hash_options(scan->from));
                     for (const input_file& file : found.files) add(hash_file(file));
                     if (found.schema.empty() && load_schema(found.partition_schema)->num_fields() != 0) {
@@ -87,7 +98,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
             }
         }
     };
-    co_await blocking(list);
+    co_await blocking(fingerprint);
     environment& env = service_host::of(co_await get_context()).calls().env();
     for (const auto& each : run->listings) run->record(env, each.second);
 }
@@ -114,18 +125,18 @@ inline std::int64_t pool_partitions(const run_layout& layout, std::int64_t rows,
 
 // ---- files
 
-inline std::int64_t split_bytes_for(const execution& run, const listing& all) noexcept {
-    if (run.parts && !run.parts->earlier.empty() && run.parts->earlier[0].splits != 0) return run.parts->earlier[0].split_bytes;
+inline std::int64_t split_bytes_for(const execution& run, const scan_plan* scan) {
+    if (const std::int64_t earlier = run.parts ? run.parts->split_bytes_of(scan->id) : 0; earlier != 0) return earlier;
     const run_layout& layout = run.layout;
     std::int64_t bytes = 0;
-    for (const input_file& file : all.files) bytes += file.size;
+    for (const input_file& file : run.listings.at(scan).files) bytes += file.size;
     return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
 }
 
 inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
                                         const std::optional<expression>* filter, const std::optional<ranking>* order) {
     constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t split_bytes = split_bytes_for(*run, run->listings.at(scan));
+    const std::int64_t split_bytes = split_bytes_for(*run, scan);
     const std::int64_t files = std::ssize(all->files);
     std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
 
@@ -196,6 +207,16 @@ inline listing remaining_files(const listing& all, const std::vector<split>& spl
     return some;
 }
 
+inline std::vector<int> wanted_columns(const arrow::Schema& schema, const column_demand& demand) {
+    std::set<std::string> wanted;
+    for (const std::string& name : demand.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
+    std::vector<int> indices;
+    for (int i = 0; i < schema.num_fields(); ++i) {
+        if (demand.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema.field(i)->name()))) indices.push_back(i);
+    }
+    return indices;
+}
+
 inline bool has_columns_of(const arrow::Schema& schema, const expression& condition) {
     return std::ranges::all_of(condition.columns(), [&schema](const std::string& name) { return schema.GetFieldIndex(name) >= 0; });
 }
@@ -240,15 +261,13 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-/// Covers all that the rows of each split depend on, apart from the plan.
-inline std::vector<std::uint64_t> hash_splits(const scan_input& shared, const std::vector<split>& splits, const sink& output) {
-    const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema + output.format.table_schema));
+inline std::vector<std::uint64_t> hash_splits(const std::vector<split>& splits) {
     std::vector<std::uint64_t> hashes;
     hashes.reserve(splits.size());
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
-        hashes.push_back(hash_combine(context, fnv1a(as_text(bytes.view()))));
+        hashes.push_back(fnv1a(as_text(bytes.view())));
     }
     return hashes;
 }
@@ -278,12 +297,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, hints);
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
-    std::set<std::string> wanted;
-    for (const std::string& name : scan->columns.wanted) wanted.insert(arrow::internal::AsciiToLower(name));
-    for (int i = 0; i < schema->num_fields(); ++i) {
-        if (scan->columns.wants_all || wanted.contains(arrow::internal::AsciiToLower(schema->field(i)->name())))
-            shared.columns.push_back(i);
-    }
+    shared.columns = wanted_columns(*schema, scan->columns);
 
     if (!filter && may_rank(*scan, all, hints->top)) {
         const sort_key& key = hints->top->keys[0];
@@ -317,11 +331,15 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         bound.bytes += wanted_bytes;
         sizes.push_back((hints->prefers_few_tasks && all.format == file_format::parquet ? wanted_bytes : each.bytes) + cost_of_opening);
     }
+    bound.rows = rows;
     const std::int64_t share = std::reduce(sizes.begin(), sizes.end()) / pool_partitions(run->layout, rows, hints->batch_size);
     const std::int64_t size_max = std::min(share, 4 * run->layout.sizes.block);
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
-    if (run->parts) run->parts->arrange(hash_splits(shared, splits, run->what.stages[0].output), split_bytes_for(*run, all), ends);
+    if (run->parts) {
+        const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema));
+        bound.parts = run->parts->arrange(scan->id, context, hash_splits(splits), split_bytes_for(*run, scan), ends);
+    }
     bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
         partition_input input{shared};
@@ -343,7 +361,8 @@ inline bound_branch bind_range(const run_layout& layout, std::int64_t rows, std:
                     return partition_input{.range = range_input{even_border(rows, i, count), even_border(rows, i + 1, count)}};
                 },
             .schema = saved_schema(row_type<std::int64_t>(), false),
-            .bytes = std::min(rows, bytes_max / row_bytes_min) * row_bytes_min};
+            .bytes = std::min(rows, bytes_max / row_bytes_min) * row_bytes_min,
+            .rows = rows};
 }
 
 inline bound_branch bind_evenly(const std::shared_ptr<block_set>& set, std::size_t count) {

@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/stages.hpp>
 #include <covey/data/detail/text_uses.hpp>
+#include <covey/data/impl/implied_conditions.ipp>
 
 #include <arrow/util/string.h>
 
@@ -230,6 +231,7 @@ private:
     branches lower(const source& from, const request& asked) {
         constexpr std::size_t paths_shown = 3;
         scan_plan scan{from, asked.columns};
+        scan.id = static_cast<std::uint32_t>(m_plan.operators.size());
         scan.from.text_operands = m_texts.operands;
         scan.from.text_fields = m_texts.fields;
         for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;
@@ -381,7 +383,11 @@ private:
                 asked.columns.wanted.push_back(name.substr(0, name.size() - suffix.size()));
         }
         for (const expression& each : asked.pruning) {
-            for (expression& condition : conjuncts_of(each)) asked.early.push_back({std::move(condition)});
+            for (const expression& condition : conjuncts_of(each)) {
+                asked.early.push_back({condition});
+                if (m_engine < 7) continue;
+                for (expression& implied : implied_conditions(condition)) asked.early.push_back({std::move(implied)});
+            }
         }
         if (m_engine < 2) asked.early.clear();
         // Dropping rows early must not turn a match into a row of nulls.

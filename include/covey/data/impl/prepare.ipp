@@ -1,24 +1,12 @@
 // Runs the stages that the last one needs, and decides how each join runs once the size of one side is known.
 #pragma once
 
-#include <covey/data/impl/inputs.ipp>
+#include <covey/data/impl/join_survey.ipp>
+#include <covey/data/impl/text_keys.ipp>
 
 namespace covey::data::detail {
 
 using bound_branches = std::vector<bound_branch>;
-
-/// Returns true if a condition on these columns selects the same rows before the step as after it.
-inline bool passes_through(const step::operation& what, const std::vector<std::string>& columns) {
-    const auto is_one = [&columns](const std::string& name) { return mentions(columns, name); };
-    if (const auto* const function = std::get_if<function_step>(&what)) return function->is_filter;
-    if (const auto* const column = std::get_if<column_step>(&what)) return !is_one(column->name);
-    if (const auto* const drop = std::get_if<drop_step>(&what)) return std::ranges::none_of(drop->columns, is_one);
-    if (const auto* const rename = std::get_if<rename_step>(&what)) return !is_one(rename->from) && !is_one(rename->to);
-    if (const auto* const select = std::get_if<select_step>(&what)) {
-        return std::ranges::all_of(columns, [select](const std::string& name) { return std::ranges::count(select->columns, name) != 0; });
-    }
-    return std::holds_alternative<filter_step>(what);
-}
 
 /// Makes consecutive early filters one step, so that the rows are copied once.
 inline void fuse_early_filters(std::vector<step>& steps) {
@@ -53,22 +41,21 @@ inline bool calls_user(const physical_plan& what) {
     return std::ranges::any_of(what.stages, [&calls](const stage_plan& each) { return std::ranges::any_of(each.branches, calls); });
 }
 
+inline bool has_join(const physical_plan& what) {
+    const auto joins = [](const branch& each) {
+        const auto* const from = std::get_if<exchange>(&each.input);
+        return from != nullptr && from->stages.size() == 2;
+    };
+    return std::ranges::any_of(what.stages, [&joins](const stage_plan& each) { return std::ranges::any_of(each.branches, joins); });
+}
+
 /// Returns the columns that a branch yields, or null if only a user's function can tell.
 inline schema_ptr predict_columns(const bound_branch& what, size_limits sizes) {
     schema_ptr schema = what.segments.size() == 1 ? load_schema(what.schema) : nullptr;
-    const stop_token never;
     for (const step& each : what.segments[0].steps) {
         const auto* const function = std::get_if<function_step>(&each.what);
         if (schema == nullptr || (function != nullptr && !function->is_filter)) return nullptr;
-        if (function != nullptr) continue;
-        const std::unique_ptr<batch_operator> op = make_operator(each.what, sizes, &never);
-        op->push(empty_batch(schema));
-        batch rows = op->pull();
-        if (rows == nullptr) {
-            op->finish();
-            rows = op->pull();
-        }
-        schema = rows == nullptr ? nullptr : rows->schema();
+        if (function == nullptr) schema = columns_after(each.what, schema, sizes);
     }
     return schema;
 }
@@ -104,10 +91,50 @@ inline bool suits_broadcast(const block_set& side, const bound_branches& probe, 
     return uses_all_workers && bytes <= std::max(input_bytes(probe), layout.sizes.block / 64) / tasks;
 }
 
+/// Covers the columns of stored rows and the sizes of their blocks, from which the partitions of the next stage follow.
+inline std::uint64_t hash_layout(const block_set& set) {
+    std::uint64_t hash = fnv1a(set.schema());
+    for (const block* each : set.blocks())
+        hash = hash_combine(hash_combine(hash, static_cast<std::uint64_t>(each->rows())), static_cast<std::uint64_t>(each->bytes()));
+    for (const row_ranges& each : set.partitions()) hash = hash_combine(hash, each.size());
+    return hash;
+}
+
 class stage_preparer {
 public:
     stage_preparer(std::shared_ptr<execution> run, environment& env)
-        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()) {}
+        : m_run(std::move(run)), m_env(env), m_columns(m_run->what.stages.size()), m_hashes(m_columns.size()) {}
+
+    /// Binds the sources of a plan with a join before anything runs. A mistake in the plan is left to the run.
+    task<void> survey() {
+        const std::vector<stage_plan>& stages = m_run->what.stages;
+        if (!has_join(m_run->what) || calls_user(m_run->what)) co_return;
+        const auto columns_of_source = [this](const branch& what) {
+            if (std::holds_alternative<stored_node>(what.input)) return columns_of_stored(what, m_run->plain_keys, m_run->layout.sizes);
+            return load_schema(m_sources.at(&what).schema);
+        };
+        column_tracer tracer(*m_run, {}, columns_of_source);
+        join_survey found(*m_run);
+        for (std::size_t number = 0; number + 1 < stages.size(); ++number) {
+            for (const branch& each : stages[number].branches) {
+                if (std::holds_alternative<exchange>(each.input)) continue;
+                bound_branch bound = co_await bind_input(&each, &stages[number].output);
+                found.add_source(each, bound);
+                m_sources.emplace(&each, std::move(bound));
+            }
+            auto trace = [&tracer]() -> schema_ptr {
+                try {
+                    return tracer.next_stage();
+                } catch (const data_error&) {
+                    return nullptr;
+                }
+            };
+            m_columns[number] = co_await blocking(trace);
+            if (m_columns[number] == nullptr) co_return;
+            found.add_stage(m_columns[number]);
+        }
+        m_survey.emplace(std::move(found));
+    }
 
     /// Runs the stages that this one needs.
     task<bound_branches> bind_stage(std::size_t number) {
@@ -128,10 +155,38 @@ private:
     using set_ptr = std::shared_ptr<block_set>;
 
     task<set_ptr> store(std::size_t number, bound_branches* branches) {
+        for (const bound_branch& each : *branches) {
+            for (const std::string& name : each.parts) m_hashes[number] = hash_combine(m_hashes[number], fnv1a(name));
+        }
         std::shared_ptr<stage> next = make_stage(number, std::move(*branches));
         set_ptr stored = co_await store_stage(std::move(next));
         m_columns[number] = load_schema(stored->schema());
+        if (m_run->parts) m_hashes[number] = hash_combine(m_hashes[number], hash_layout(*stored));
         co_return stored;
+    }
+
+    /// Covers the input of a branch that reads no files itself. The stages that it reads have run.
+    std::uint64_t hash_input(const branch& what) const {
+        std::uint64_t hash = what.input_id;
+        if (const auto* const stored = std::get_if<stored_node>(&what.input)) {
+            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprints().back()), hash_layout(*stored->blocks));
+        } else if (const auto* const memory = std::get_if<memory_node>(&what.input)) {
+            for (const batch& rows : memory->batches) hash = hash_combine(hash, hash_contents(rows));
+        } else if (const auto* const from = std::get_if<exchange>(&what.input)) {
+            for (const std::size_t number : from->stages) hash = hash_combine(hash, m_hashes[number]);
+        }
+        return hash;
+    }
+
+    /// Completes a branch whose input is bound.
+    task<bound_branches> with_steps(const branch* what, bound_branch* bound, std::vector<segment>* segments) {
+        auto name_parts = [&] { bound->parts = numbered_parts(hash_input(*what), bound->partitions); };
+        if (m_run->parts && bound->parts.empty()) co_await blocking(name_parts);
+        bound->input_id = what->input_id;
+        bound->segments = std::move(*segments);
+        bound_branches one;
+        one.push_back(std::move(*bound));
+        co_return one;
     }
 
     bool applies(const early_filter& filter) const {
@@ -157,11 +212,14 @@ private:
     /// Returns the segments without the early filters that do not apply.
     std::vector<segment> segments_of(const branch& what) const {
         std::vector<segment> all = what.segments;
+        if (m_survey) m_survey->add_filters(what, all[0].steps);
         for (const early_filter& filter : what.early_filters) {
             if (applies(filter)) continue;
             for (segment& part : all) std::erase_if(part.steps, [&filter](const step& each) { return each.id == filter.step_id; });
         }
         for (segment& part : all) fuse_early_filters(part.steps);
+        const std::vector<step> casts = key_casts(what, m_run->plain_keys);
+        all[0].steps.insert(all[0].steps.begin(), casts.begin(), casts.end());
         return all;
     }
 
@@ -180,10 +238,12 @@ private:
     static bound_branch reading(bound_branch bound, const block_set& set) {
         bound.schema = set.schema();
         bound.bytes += total_bytes(set.blocks());
+        bound.rows += total_rows(set.blocks());
         return bound;
     }
 
     task<bound_branch> bind_input(const branch* what, const sink* output) {
+        if (auto known = m_sources.extract(what)) co_return std::move(known.mapped());
         const run_layout& layout = m_run->layout;
         const std::int64_t batch_size = what->segments.size() > 1 ? what->segments[1].pool->options.batch_size : 0;
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
@@ -213,11 +273,8 @@ private:
         const auto* const from = std::get_if<exchange>(&what->input);
         if (from != nullptr && from->stages.size() == 2) co_return co_await bind_sides(what, from->stages[0], from->stages[1]);
         bound_branch bound = co_await bind_input(what, output);
-        bound.input_id = what->input_id;
-        bound.segments = segments_of(*what);
-        bound_branches one;
-        one.push_back(std::move(bound));
-        co_return one;
+        std::vector<segment> segments = segments_of(*what);
+        co_return co_await with_steps(what, &bound, &segments);
     }
 
     /// Runs the side of a join that is more likely to be small. If it is, the join and what follows become part of the other side.
@@ -229,41 +286,50 @@ private:
         set_ptr left_set;
         set_ptr right_set;
 
-        bound_branches left = co_await bind_stage(left_stage);
-        if (decides_filter(left_stage)) {
+        if (const std::optional<std::size_t> side = m_survey ? m_survey->first_side(*what) : std::nullopt) {
+            const std::size_t number = *side == 0 ? left_stage : right_stage;
+            set_ptr& set = *side == 0 ? left_set : right_set;
+            bound_branches first = co_await bind_stage(number);
+            set = co_await store(number, &first);
+            co_await filter_other_side(&*m_survey, what, *side, set.get(), m_run->layout.sizes);
+        }
+        bound_branches left;
+        if (left_set == nullptr) left = co_await bind_stage(left_stage);
+        if (left_set == nullptr && m_columns[left_stage] == nullptr && decides_filter(left_stage)) {
             auto predict = [&] { return predict_columns(left[0], m_run->layout.sizes); };
             m_columns[left_stage] = co_await blocking(predict);
             if (m_columns[left_stage] == nullptr) left_set = co_await store(left_stage, &left);
         }
-        bound_branches right = co_await bind_stage(right_stage);
-        if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes))) {
-            right_set = co_await store(right_stage, &right);
+        bound_branches right;
+        if (right_set == nullptr) {
+            right = co_await bind_stage(right_stage);
+            if (left_set == nullptr && may_send_right && (!may_send_left || is_right_smaller(left, right, m_run->layout.sizes)))
+                right_set = co_await store(right_stage, &right);
+        }
+        if (right_set != nullptr) {
             how.right_schema = right_set->schema();
-            if (suits_broadcast(*right_set, left, m_run->layout)) co_return broadcast(right_set, std::move(left), std::move(segments));
+            if (may_send_right && suits_broadcast(*right_set, left, m_run->layout))
+                co_return broadcast(right_stage, right_set, std::move(left), std::move(segments));
         }
         if (left_set == nullptr) left_set = co_await store(left_stage, &left);
         how.left_schema = left_set->schema();
         if (right_set == nullptr) {
             how.builds_left = true;
             if (may_send_left && suits_broadcast(*left_set, right, m_run->layout))
-                co_return broadcast(left_set, std::move(right), std::move(segments));
+                co_return broadcast(left_stage, left_set, std::move(right), std::move(segments));
             right_set = co_await store(right_stage, &right);
             how.right_schema = right_set->schema();
         }
 
         auto divide = [&] { return reading(reading(bind_join(m_run->layout, left_set, right_set, how), *right_set), *left_set); };
         bound_branch bound = co_await blocking(divide);
-        bound.input_id = what->input_id;
-        bound.segments = std::move(segments);
         bound.shuffled.push_back(left_set);
         bound.shuffled.push_back(right_set);
-        bound_branches one;
-        one.push_back(std::move(bound));
-        co_return one;
+        co_return co_await with_steps(what, &bound, &segments);
     }
 
     /// Appends the segments, of which the join is the first step, to each branch of its probe side.
-    bound_branches broadcast(const set_ptr& side, bound_branches probe, std::vector<segment> segments) {
+    bound_branches broadcast(std::size_t side_stage, const set_ptr& side, bound_branches probe, std::vector<segment> segments) {
         auto& how = std::get<join_step>(segments[0].steps[0].what);
         how.is_broadcast = true;
         how.build_rows = total_rows(side->blocks());
@@ -272,6 +338,7 @@ private:
             each.segments.insert(each.segments.end(), segments.begin() + 1, segments.end());
             each.broadcast.push_back(side);
             each.shuffled.push_back(side);
+            add_dependency(each.parts, m_hashes[side_stage]);
         }
         m_run->update([](run_statistics& all) { ++all.broadcast_joins; });
         return probe;
@@ -279,15 +346,23 @@ private:
 
     const std::shared_ptr<execution> m_run;
     environment& m_env;
-    std::vector<schema_ptr> m_columns;  // of each stage's output, once known
+    std::vector<schema_ptr> m_columns;                // of each stage's output, once known
+    std::vector<std::uint64_t> m_hashes;              // of each stage's output, in a resumable write
+    std::map<const branch*, bound_branch> m_sources;  // that the survey has bound, until their stage takes them
+    std::optional<join_survey> m_survey;
 };
 
 COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await run->pools.start();
     stage_preparer preparer(run, env);
+    co_await preparer.survey();
     const std::size_t last = run->what.stages.size() - 1;
     bound_branches branches = co_await preparer.bind_stage(last);
+    if (run->parts) {
+        for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(run->parts->current));
+        add_dependency(run->parts->current, fnv1a(run->what.stages[last].output.format.table_schema));
+    }
     co_return preparer.make_stage(last, std::move(branches));
 }
 
