@@ -46,6 +46,7 @@ SHORT_ARGUMENTS = {
     "relay": ["--seconds 1 --repeat 3"],
     "rl": ["--steps 4096 --repeat 1"],
     "train": ["--steps 100 --repeat 1"],
+    "tpch": ["--repeat 1"],
     "tune": ["--seeds 2"],
     "serve": ["--calls 5000 --repeat 5"],
     "group_all_reduce": ["--links network --repeat 7"],

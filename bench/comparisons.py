@@ -111,7 +111,7 @@ HEADLINES = [
     Headline("HTTP echo", "http", "echo, local instance", in_readme=True),
     Headline("App gateway", "relay", "relayed requests"),
     Headline("Token generation", "models", "generation"),
-    Headline("Nine TPC-H queries, geometric mean", "data", "nine TPC-H queries, geometric mean", in_readme=True),
+    Headline("TPC-H at scale 1, geometric mean", "tpch", "22 queries at scale 1, geometric mean", in_readme=True),
     Headline("Sort into Parquet", "data", "sort into Parquet"),
     Headline("Training step", "train", "step with two hidden layers of 2048", in_readme=True),
     Headline("Minimum found by TPE", "tune", "Hartmann-6, best value", in_readme=True),
