@@ -97,6 +97,17 @@ def interruptions():
         assert client.wait() == 0 and Path("body").read_bytes() == b"last"
 
 
+def early_answers():
+    """A client that is still sending gets the gateway's refusal."""
+    relay = Relay()
+    if not relay("reads_http2") or not shutil.which("curl"):
+        skip("it needs curl, and a relay that was built with nghttp2")
+    relay("app", "web", "token=unknown")
+    Path("sent").write_bytes(b"x" * 600000)
+    statuses = [(curl(relay, "--data-binary", "@sent").wait(), Path("head").read_bytes()[:10]) for _ in range(10)]
+    assert statuses.count((0, b"HTTP/2 401")) >= 8, statuses  # the relay waits for only two seconds, and this process may pause
+
+
 def frame(kind, flags=0, stream=0, payload=b""):
     return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
 
@@ -144,4 +155,4 @@ def choices():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (translation, interruptions, choices)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (translation, interruptions, early_answers, choices)}[sys.argv[1]])

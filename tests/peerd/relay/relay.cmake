@@ -13,5 +13,5 @@ covey_add_peerd_script(relay relay/routing.py test_relay balance keys waiting bu
 covey_add_peerd_script(relay relay/prompts.py test_relay prefixes overload bodies models)
 covey_add_peerd_script(relay relay/completions.py test_relay tokens garbage unbegun)
 covey_add_peerd_script(relay relay/access.py test_relay credentials public smuggling rotation selection large_bodies prefix)
-covey_add_peerd_script(relay relay/http2.py test_relay translation interruptions choices)
+covey_add_peerd_script(relay relay/http2.py test_relay translation interruptions early_answers choices)
 set_tests_properties(relay.lost PROPERTIES LABELS "cluster;full")

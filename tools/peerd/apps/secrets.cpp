@@ -66,7 +66,7 @@ covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::stri
         const record stored = co_await m_records.get(key);
         std::string value = open(name, {{key, stored}});
         if (name == token_secret && value.find('\n') != value.npos && !tokens_in(value).empty()) value = tokens_in(value).front();
-        variables.push_back(name + ("=" + value));
+        variables.push_back(std::string(name).append("=").append(value));
     }
     co_return variables;
 }

@@ -334,7 +334,7 @@ void add_replica_options(CLI::App& command, app_options& options) {
         ->allow_extra_args(false)
         ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
     add_value(command, "--health", "PATH", replicas.health,
-              "Path at which a healthy replica answers GET with 2xx or 3xx; grpc[:SERVICE]: gRPC's check; none: listening is enough")
+              "Path at which a healthy replica answers GET with 2xx or 3xx; grpc or grpc:NAME for gRPC's check; none: listening is enough")
         ->transform(normalize_health)
         ->check(check_by(check_health_path));
     add_seconds(command, "--health-timeout", replicas.health_timeout_s, "Seconds of failed checks after which a replica is replaced",

@@ -62,7 +62,7 @@ bool client_connection::advance() {
         if (has_moved) m_last_progress = loop().now();
     } else if (m_phase == phase::closing) {
         m_client->consume(m_client->input().size());
-        if ((m_client->has_ended() || m_socket == nullptr) && m_client->backlog() == 0) finish();
+        if (m_client->has_ended() && m_client->backlog() == 0) finish();
     } else {
         has_moved |= m_phase != phase::serving ? detect_protocol() : m_preview ? preview_request() : begin_request();
     }

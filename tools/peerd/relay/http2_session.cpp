@@ -49,8 +49,10 @@ public:
     bool advance() override {
         if (m_has_ended) return false;
         const bool has_transferred = transport.transfer();
-        if (is_dialled && !transport.has_failed() && !m_is_connected && !(m_is_connected = transport.is_established()))
-            return has_transferred;
+        if (is_dialled && !transport.has_failed() && !m_is_connected) {
+            m_is_connected = transport.is_established();
+            if (!m_is_connected) return has_transferred;
+        }
         const bool has_read = receive();
         const bool has_written = flush();
         const bool is_done = nghttp2_session_want_read(engine) == 0 && nghttp2_session_want_write(engine) == 0;

@@ -53,7 +53,7 @@ void http2_stream::on_close(refusal why) noexcept {
     m_link->by_id.erase(m_id);
     std::exchange(m_link, nullptr)->open_streams.erase(m_entry);
     if (!m_has_head) m_refusal = why;
-    if (!m_has_received_end || !m_has_sent_end) fail();
+    m_has_received_end&& m_has_sent_end ? end_input() : fail();
     note_change();
 }
 

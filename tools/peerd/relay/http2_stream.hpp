@@ -30,8 +30,8 @@ struct http2_link {
     }
 };
 
-/// Destroying it resets the stream unless that has closed. Only a response ends the input: HTTP/1.1 would take the end of a request
-/// for a half-close.
+/// Destroying it resets the stream unless that has closed. The input ends only with the response, because HTTP/1.1 would take the
+/// end of a request for a half-close.
 class http2_stream final : public channel {
 public:
     /// `id`: 0 for a dialled one.
