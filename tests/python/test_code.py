@@ -9,6 +9,29 @@ import pytest
 from support import LIMIT_S, script, started, write
 
 
+def test_a_worker_keeps_what_a_function_assigns_from_the_first_call():
+    script("""
+        import covey
+        covey.init(1)
+        first = second = 0
+
+        @covey.remote
+        def count():
+            global first
+            first += 1
+            return first
+
+        def plain():
+            global second
+            second += 1
+            return second
+
+        assert [count.remote().result() for _ in range(4)] == [1, 2, 3, 4]
+        with covey.Executor() as executor:
+            assert [executor.submit(plain).result() for _ in range(4)] == [1, 2, 3, 4]
+    """)
+
+
 def test_a_function_sees_the_current_values_of_its_variables():
     script("""
         import covey
@@ -52,7 +75,7 @@ def test_a_function_is_sent_once():
         cloudpickle.Pickler.dump = lambda self, value: (sizes.append(1), dump(self, value))
         length = covey.remote(lambda i: len(TEXT) + i)
         assert covey.get([length.remote(i) for i in range(100)]) == list(range(100_000, 100_100))
-        assert len(sizes) == 2, sizes
+        assert len(sizes) == 1, sizes
     """)
 
 

@@ -130,7 +130,7 @@ class Publisher:
         return known[1]
 
     def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
-        """Returns None if the function is to be pickled with the arguments, as it is when it is used for the first time."""
+        """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
         known = self._functions.get(id(function))
         if known is not None and known[1] is not None and known[1].is_current():
             return known[2]
@@ -141,7 +141,9 @@ class Publisher:
         if len(self._functions) >= _MAX_FUNCTIONS:
             self._functions.clear()
         captured = _Captured()
-        if known is None or not captured.add(function):
+        # A worker keeps what a function assigns to its globals, and that must hold from the first call.
+        is_transient = not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<")
+        if (known is None and is_transient) or not captured.add(function):
             if isinstance(function, Wrapper) or not getattr(function, "__closure__", None) or _Captured().add(function):
                 self._functions[id(function)] = function, None, None  # unless that would keep its data alive
             return None

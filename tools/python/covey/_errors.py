@@ -42,7 +42,8 @@ def error_of(number: int, message: str) -> Error:
         message = re.sub(
             r"[^\s,]*pycovey[^\s,]*?(?=[,;:]?(?:\s|$))", lambda name: "the actor" if "instance" in name[0] else "the task", message
         )
-    return Error(message, _CODES[number] if number < len(_CODES) else "failed")
+    code = _CODES[number] if number < len(_CODES) else "failed"
+    return Error(message + ("; an actor outlives its worker only with `restarts`" if code == "unknown_peer" else ""), code)
 
 
 def format_traceback(exception: BaseException) -> str:

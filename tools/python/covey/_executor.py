@@ -55,7 +55,11 @@ class Executor(concurrent.futures.Executor):
         working_dir: Path | None = None,
         env: Mapping[str, str] | None = None,
         retries: int | None = None,
+        initializer: None = None,
+        initargs: tuple[()] = (),
     ) -> None:
+        if initializer is not None:
+            raise TypeError("covey.Executor has no initializer; use an actor, or a function with functools.cache in a module of its own")
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
         self._options = _options.DEFAULT.updated({"retries": retries})

@@ -113,7 +113,7 @@ def get(what: Any, timeout: float | None = None) -> Any:
         return what.get()
     if isinstance(what, concurrent.futures.Future):
         return what.result(timeout)
-    if isinstance(what, (str, bytes)) or not isinstance(what, Iterable):
+    if isinstance(what, (str, bytes, dict)) or not isinstance(what, Iterable):
         raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
     items = list(what)
     if timeout is None:
