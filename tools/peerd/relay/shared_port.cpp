@@ -31,7 +31,8 @@ struct shared_port::request {
         const access_rules& rules = app.options().access;
         if (rules.needs_tls != origin.is_tls)
             return rules.needs_tls ? refuse(400, "this app needs https") : refuse(421, "this app needs http");
-        admission passed{.app = &app, .is_guarded = rules.needs_token || rules.has_selector(), .prefix{facts.is_grpc ? "" : prefix}};
+        admission passed{.app = &app, .is_guarded = rules.needs_token || rules.has_selector()};
+        if (!facts.is_grpc) passed.prefix = prefix;
         if (!rules.needs_token) return passed;
         if (const std::string* const token = find_token(head, rules.tokens)) {
             passed.token = *token;
