@@ -86,7 +86,8 @@ def check(way, kind, start, options):
     assert all(re.match("/usr/lib|/lib|/covey-env", each) for each in report["libraries"]), (way, report)
 
     output = stop()
-    assert ("drained\n" in output or is_sandbox) and "warning" not in command.output(), (way, output)
+    own_lines = [line for line in command.output().splitlines() if not line.startswith("  ")]  # the indented ones are an installer's
+    assert ("drained\n" in output or is_sandbox) and not any("warning" in line for line in own_lines), (way, output)
     if way == "command":  # it shares its peer's temporary folder
         Path(report["temporary"], mark).unlink()
     places = [report["temporary"], os.getcwd(), f"/tmp/covey-tmp-{os.getuid()}"]

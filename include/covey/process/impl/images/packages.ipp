@@ -148,7 +148,7 @@ std::string joined(const words& all) {
     return text;
 }
 
-/// Returns what activation sets, apart from the state of the shell.
+/// Returns what activation sets, apart from the state of the shell and what the installer's own launch has set.
 words activated_variables(const std::string& printed) {
     const words before = host_variables();
     words added = split(printed, {"\0", 1});
@@ -156,7 +156,8 @@ words activated_variables(const std::string& printed) {
         const std::string name = name_of_variable(each);
         const bool is_of_shell = name == "PATH" || name == "PWD" || name == "OLDPWD" || name == "SHLVL" || name == "PS1" ||
                                  name.starts_with('_') || name.starts_with("CONDA_") || name.starts_with("MAMBA_");
-        return is_of_shell || name == each || name.find('\n') != std::string::npos ||
+        const bool is_of_launch = name == "TMPDIR" || name == "HOME" || name == "USER" || name == "LOGNAME";
+        return is_of_shell || is_of_launch || name == each || name.find('\n') != std::string::npos ||
                std::binary_search(before.begin(), before.end(), each);
     });
     return added;
@@ -173,6 +174,8 @@ void add_conda(const build_context& context, layered_image& to, const words& arg
         context.report("installing with micromamba: " + joined(arguments));
         // micromamba wants to create the prefix itself.
         installation on_host(prepared_image::packages_path, folder);
+        on_host.temporary = on_host.folder + "/installer";  // micromamba fails if the host's TMPDIR does not exist
+        make_directories(on_host.temporary);
         on_host.environment = {"PYTHONPATH", "PYTHONNOUSERSITE=1", "LD_PRELOAD"};
         words command{program, "create", "--yes", "--always-copy", "--prefix", prefix};
         command.insert(command.end(), arguments.begin(), arguments.end());
