@@ -39,6 +39,7 @@
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>
+#include <covey/call/impl/admission.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/background_reader.ipp>
 #include <covey/call/impl/build.ipp>

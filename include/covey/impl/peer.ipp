@@ -204,7 +204,7 @@ COVEY_INLINE task<metrics::snapshot> peer::metrics_of(peer_id id) {
 COVEY_INLINE std::vector<detail::failed_call> detail::tell_failed_calls(context& ctx) {
     static_cast<void>(&expose<tell_failed_calls>::registration);  // only peerd calls it
     static_cast<void>(control_fn<tell_failed_calls>());
-    if (ctx.caller_role() == net::link_role::call) return {};
+    if (ctx.caller_role() != net::link_role::peer && ctx.caller_role() != net::link_role::deploy) return {};
     return failed_calls::read();
 }
 

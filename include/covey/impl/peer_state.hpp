@@ -4,6 +4,7 @@
 #include <covey/call/build.hpp>
 #include <covey/call/chrome_trace.hpp>
 #include <covey/call/companion.hpp>
+#include <covey/call/detail/admission.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
@@ -177,6 +178,7 @@ struct peer::state final : net::link_events {
         calls->records().crashes.is_isolated = is_isolated;
         calls->records().crashes.on_crash = [this](peer_id crashed) { membership->report_exit(crashed); };
         work = &calls->part<place::placement>();
+        if (certificate) admitted = calls->services().get<detail::admission>();
         detail::rdma_service::of(*calls).setup = std::move(rdma);
         calls->records().resources.set_total(detail::quantities::of(info));
     }
@@ -261,6 +263,7 @@ struct peer::state final : net::link_events {
             link->close(errc::bad_address, why);
             return refused_address(*link, why);
         }
+        if (admitted && !admitted->on_link_up(link)) return;
         if (!link->is_for_membership()) calls->on_link_up(link);
     }
 
@@ -311,6 +314,7 @@ struct peer::state final : net::link_events {
     void on_link_down(const std::shared_ptr<net::link>& link, std::error_code why, const std::string& text) override {
         if (!ready.load(std::memory_order_acquire)) return;
         calls->on_link_down(link, static_cast<errc>(why.value()), text);
+        if (admitted) admitted->on_link_down(*link);
         keys->on_link_down(*link, text);
         views->on_link_down(*link, text);
         reach->on_link_down(*link);
@@ -542,7 +546,8 @@ struct peer::state final : net::link_events {
     std::optional<peer_id> main_seen;
     bool is_main_of_this_build = false;
     std::optional<call_service> calls;
-    place::placement* work = nullptr;  // a part of them
+    place::placement* work = nullptr;             // a part of them
+    std::shared_ptr<detail::admission> admitted;  // null without a certificate
     std::optional<detail::key_service> keys;
     std::optional<detail::view_service> views;
     std::optional<detail::reach_service> reach;

@@ -166,6 +166,10 @@ public:
     bool crosses_hosts() const { return !m_socket_remote.is_loopback() && m_socket_remote.address != m_socket->local().address; }
     /// By its certificate; without certificates everybody may do all. Constant from on_link_up on.
     link_role remote_role() const noexcept { return m_remote_role; }
+    /// Returns whom the other side's certificate names, and its SHA-256. Both are empty without one, and constant from on_link_up on. @{
+    std::optional<certified_name> remote_name() const { return m_tls ? m_tls->other() : std::nullopt; }
+    std::string remote_fingerprint() const { return m_tls ? m_tls->other_fingerprint() : std::string(); }
+    /// @}
     /// What both proved it by; constant from on_link_up on. The certificate is this side's. Both empty: it is not encrypted. @{
     std::optional<key_fingerprint> key() const noexcept { return m_tls ? m_tls->key() : std::nullopt; }
     std::shared_ptr<const certificate> own_certificate() const noexcept { return m_setup.tls ? m_setup.tls->own_certificate() : nullptr; }

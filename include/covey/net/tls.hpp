@@ -72,6 +72,8 @@ public:
     std::optional<key_fingerprint> key() const noexcept;
     const std::optional<certified_name>& other() const noexcept;
     /// @}
+    /// Returns the SHA-256 of the other side's certificate in hexadecimal, or an empty text.
+    const std::string& other_fingerprint() const noexcept;
 
     /// Bytes from the network.
     void feed(bytes_view ciphertext);

@@ -2,12 +2,14 @@
 #pragma once
 
 #include <covey/call/build.hpp>
+#include <covey/call/detail/admission.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/called_name.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/detail/served.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/core/detail/concat.hpp>
 
 namespace covey {
@@ -65,13 +67,15 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
     }
     if (h.deadline_us != 0) context.deadline = after(m_env.now(), time_left);
     const function_entry* function = nullptr;
-    byte_buffer longer;  // the arguments, where there are more than came
+    const function_entry* wanted = nullptr;  // also if its types differ
+    byte_buffer longer;                      // the arguments, where there are more than came
     std::string refusal;
     errc code = errc::unknown_function;
     if ((h.flags & wire::call_by_name) != 0) {
         const detail::called_name name = detail::called_name::take(body);
         const std::span<const function_entry* const> candidates = function_table::instance().by_name(name.name);
         function = name.choose(candidates);
+        if (!candidates.empty()) wanted = candidates.front();
         if (candidates.empty()) {
             refusal = detail::concat({"this program (build ", build_id(),
                                       ") exposes no function of that name; add `template struct covey::expose<...>;` to it"});
@@ -92,7 +96,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         refusal =
             detail::concat({"a call by index needs equal function tables; build ", m_link.remote().build_id, " calls build ", build_id()});
     } else {
-        function = function_table::instance().at(h.function);
+        wanted = function = function_table::instance().at(h.function);
         if (function == nullptr) refusal = detail::concat({"no function has index ", h.function});
     }
     if (function != nullptr && !function->named && m_link.remote_role() != net::link_role::peer) {
@@ -101,6 +105,13 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
             detail::concat({"lambda refused: the caller's certificate allows exposed functions only; expose a function, or issue a "
                             "certificate for covey:peer/..."});
         function = nullptr;
+    }
+    if (wanted != nullptr && m_link.remote_role() != net::link_role::peer && m_context.peer != nullptr) {
+        if (std::string why = service_host::of(m_context).get<detail::admission>()->refusal_of(m_link, *wanted); !why.empty()) {
+            code = errc::auth_failed;
+            refusal = std::move(why);
+            function = nullptr;
+        }
     }
     const bool is_control = function != nullptr && function->is_control.load(std::memory_order_relaxed);
     if (h.slot >= m_credit_given && !is_control) reject_slot();

@@ -5,6 +5,7 @@
 #include <covey/net/certificate.hpp>
 #include <covey/net/detail/files.hpp>
 #include <covey/net/impl/key.ipp>
+#include <covey/util/hex.hpp>
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -23,7 +24,7 @@ using private_key_ptr = std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)>;
 using bio_ptr = std::unique_ptr<BIO, decltype(&BIO_free)>;
 
 inline constexpr std::string_view certified_scheme = "covey:";
-inline constexpr std::string_view certified_role_names[] = {"peer", "call", "deploy"};  // by link_role
+inline constexpr std::string_view certified_role_names[] = {"peer", "call", "deploy", "user"};  // by link_role
 
 inline bool is_certified_name(std::string_view name) noexcept {
     const auto fits = [](char c) {
@@ -49,6 +50,13 @@ inline std::optional<certified_name> name_in(const X509* of) {
         if (!found) return std::nullopt;
     }
     return found;
+}
+
+/// Returns its SHA-256 in hexadecimal, or an empty text.
+inline std::string fingerprint_of(const X509* of) {
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    unsigned size = 0;
+    return X509_digest(of, EVP_sha256(), digest, &size) == 1 ? util::to_hex(std::as_bytes(std::span(digest, size))) : "";
 }
 
 /// All certificates of a PEM text.
@@ -102,9 +110,9 @@ COVEY_INLINE std::optional<certified_name> parse_certified_name(std::string_view
     uri.remove_prefix(detail::certified_scheme.size());
     const std::size_t slash = uri.find('/');
     if (slash == std::string_view::npos || !detail::is_certified_name(uri.substr(slash + 1))) return std::nullopt;
-    for (const link_role role : {link_role::peer, link_role::call, link_role::deploy}) {
-        if (uri.substr(0, slash) == detail::certified_role_names[static_cast<std::size_t>(role)])
-            return certified_name{role, std::string(uri.substr(slash + 1))};
+    for (std::size_t role = 0; role < std::size(detail::certified_role_names); ++role) {
+        if (uri.substr(0, slash) == detail::certified_role_names[role])
+            return certified_name{static_cast<link_role>(role), std::string(uri.substr(slash + 1))};
     }
     return std::nullopt;
 }

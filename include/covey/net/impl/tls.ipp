@@ -55,7 +55,8 @@ struct tls_session::engine {
     std::string other_identity;           // server: a key that the client named and that is not ours
     std::optional<key_fingerprint> key;   // that both have
     std::optional<certified_name> other;  // by its certificate
-    std::string certificate_fault;        // why that was refused
+    std::string other_fingerprint;
+    std::string certificate_fault;  // why that was refused
     bool key_offered = false;
     bool first_byte_seen = false;
     byte_buffer own_alert;  // for a side that does not speak TLS at all, and so has no record layer yet
@@ -142,6 +143,7 @@ inline int tls_check_certificate(int is_good, X509_STORE_CTX* check) {
     std::optional<certified_name> name = is_own && shown != nullptr ? name_in(shown) : std::nullopt;
     if (is_good == 1 && name) {
         engine.other = std::move(name);
+        engine.other_fingerprint = fingerprint_of(shown);
         return 1;
     }
     engine.certificate_fault =
@@ -246,6 +248,8 @@ COVEY_INLINE errc tls_session::failure() const noexcept { return m_engine->code;
 COVEY_INLINE const std::string& tls_session::reason() const noexcept { return m_engine->reason; }
 COVEY_INLINE std::optional<key_fingerprint> tls_session::key() const noexcept { return m_engine->key; }
 COVEY_INLINE const std::optional<certified_name>& tls_session::other() const noexcept { return m_engine->other; }
+
+COVEY_INLINE const std::string& tls_session::other_fingerprint() const noexcept { return m_engine->other_fingerprint; }
 
 /// Turns what OpenSSL reports into what a person can act on.
 COVEY_INLINE void tls_session::engine::fail_from_queue() {
