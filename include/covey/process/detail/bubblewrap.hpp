@@ -16,7 +16,7 @@ struct wrapping {
     variable_map variables{};      ///< that must not affect bubblewrap itself. Other users can read them
 };
 /// Returns a command line that runs what is appended to it with this view. A sandbox's gets its system-call filter as descriptor 4.
-/// Throws std::system_error.
+/// That of a confined view must be started without the variables of its program. Throws std::runtime_error.
 words bubblewrap_command(const file_view& view, const wrapping& how = {});
 /// Returns why bubblewrap does not work on this host and what helps, or an empty text.
 std::string bubblewrap_obstacle();

@@ -49,12 +49,23 @@ struct isolation {
     static constexpr std::uint32_t user_in_namespace = 1000;
 };
 
+/// Keeps the program of an untrusted user from the files, processes and variables of its host. It shares the host's network.
+struct confinement {
+    std::string user_name;
+    /// The user that it becomes under a full root. Otherwise this is 0, and it stays this process's user.
+    std::uint32_t user = 0;
+    /// All that it sees of the host besides its mounts, read-only.
+    static constexpr const char* system_folders[] = {"/bin",    "/etc", "/lib",  "/lib32", "/lib64",
+                                                     "/libx32", "/opt", "/sbin", "/sys",   "/usr"};
+};
+
 /// The files that a program sees.
 struct file_view {
     std::string root{};  ///< an unpacked image; empty: this host's
     mount_table mounts{};
     bool is_writable = false;  ///< the root itself; an image's through a layer in memory
     std::optional<isolation> sandbox{};
+    std::optional<confinement> confined{};
 };
 
 /// Zero is no limit.
@@ -107,6 +118,7 @@ struct launch_request {
     std::string temporary;                   ///< becomes TMPDIR; empty: it shares the host's
     std::string libraries, spare_libraries;  ///< the start and the end of LD_LIBRARY_PATH, for those that were sent with the program
     std::optional<isolation> sandbox;
+    std::optional<confinement> confined;  ///< it needs `folder`, which it sees as in an image, and `temporary`
     resource_limits limits;
     std::chrono::milliseconds grace{3000};  ///< between SIGTERM and SIGKILL
 };
@@ -131,6 +143,10 @@ struct launch {
 launch derive_launch(const launch_request& wanted, const host_facts& host);
 /// Keeps what an earlier launch with the same folder has made. Blocks. Throws std::system_error.
 void create_files(const launch& what);
+/// Makes a folder with all in it the property of that user, unless it already is or the user is 0. Blocks. Throws std::system_error.
+void give_folder(const std::string& path, std::uint32_t user);
+/// Returns true if this process can create namespaces directly and become any user.
+bool is_full_root();
 /// Returns a private folder in this host's TMPDIR, or null if there is no place for one. Its path is short enough for Unix sockets. Blocks.
 std::shared_ptr<const images::scratch_directory> make_temporary_folder();
 

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <filesystem>
 #include <mutex>
 #include <stdexcept>
 
@@ -33,12 +34,14 @@ public:
     words build(const wrapping& how) {
         if (how.dies_with_parent) add({"--die-with-parent"});
         if (m_view.sandbox) isolate(*m_view.sandbox);
-        const bool is_rebuilt = m_view.sandbox || (!m_missing.empty() && !m_has_layer);
+        if (m_view.confined) add({"--unshare-user", "--unshare-pid", "--unshare-ipc", "--new-session", "--cap-drop", "ALL"});
+        const bool is_rebuilt = m_view.sandbox || is_confined_to_host() || (!m_missing.empty() && !m_has_layer);
         if (m_has_layer) {
             add({"--overlay-src", m_view.root, "--tmp-overlay", "/"});
         } else {
             is_rebuilt ? bind_entries("") : bind("/");
         }
+        if (m_view.confined) add({"--proc", "/proc", "--dev", "/dev"});
         for (const auto& [path, each] : m_mounts) {
             constexpr const char* options[] = {"--ro-bind", "--bind", "--dev-bind"};
             if (each.kind == mount_kind::in_memory) add({"--tmpfs", path});
@@ -59,6 +62,11 @@ private:
         add({m_view.root.empty() && m_view.is_writable ? "--dev-bind-try" : "--ro-bind", m_view.root + path, path});
     }
 
+    bool is_confined_to_host() const { return m_view.confined && m_view.root.empty(); }
+    bool is_hidden(const std::string& top) const {
+        return is_confined_to_host() && std::ranges::count(confinement::system_folders, top) == 0;
+    }
+
     bool has_mount_point(const std::string& path, bool is_folder) const {
         return images::resolve_in(m_view.root, path) == path && images::type_of(m_view.root + path) == (is_folder ? S_IFDIR : S_IFREG);
     }
@@ -67,7 +75,7 @@ private:
     void bind_entries(const std::string& folder) {
         for (const std::string& name : images::names_in(m_view.root + folder + "/")) {
             const std::string path = (folder + '/').append(name);
-            if (m_mounts.contains(path) || (m_view.root.empty() && path == packages_path)) continue;
+            if (m_mounts.contains(path) || (m_view.root.empty() && path == packages_path) || (folder.empty() && is_hidden(path))) continue;
             const unsigned type = images::type_of(m_view.root + path);
             if (std::any_of(m_missing.begin(), m_missing.end(), [&](const std::string& each) { return each.starts_with(path + "/"); })) {
                 add({"--perms", "0755", "--dir", path});
@@ -105,6 +113,48 @@ private:
     words m_argv{"bwrap"};
 };
 
+std::string require_in_path(const std::string& name, const char* package) {
+    const std::string path = util::find_in_path(name);
+    if (path.empty()) throw std::runtime_error(name + " is not in PATH; install it (Debian: " + package + ")");
+    return std::filesystem::canonical(path);
+}
+
+/// Returns mounts with which another user reaches these files, although a folder above them is private.
+mount_table expose_to_others(const words& files) {
+    mount_table mounts;
+    for (const std::string& file : files) {
+        for (std::size_t end = file.find('/', 1); end != std::string::npos; end = file.find('/', end + 1)) {
+            struct stat info{};
+            if (stat(file.substr(0, end).c_str(), &info) != 0 || (info.st_mode & S_IXOTH) != 0) continue;
+            mounts.emplace(file.substr(0, end), mount{mount_kind::in_memory});
+            mounts[file] = {mount_kind::writable, file};
+            break;
+        }
+    }
+    return mounts;
+}
+
+/// Root becomes the other user between two views, so that it runs nothing that the program's owner has chosen, such as a library of
+/// an image.
+words confined_command(file_view view, const wrapping& how) {
+    words files;
+    for (auto& [path, each] : view.mounts) {
+        if (images::type_of_target(each.source) != 0) files.push_back(each.source = std::filesystem::canonical(each.source));
+    }
+    if (!view.root.empty()) files.push_back(view.root = std::filesystem::canonical(view.root));
+    words inner = command_builder(view).build(how);
+    inner[0] = files.emplace_back(require_in_path("bwrap", "bubblewrap"));
+    if (view.confined.value().user == 0) return inner;
+    const std::string user = std::to_string(view.confined.value().user);
+    const std::string setpriv = files.emplace_back(require_in_path("setpriv", "util-linux"));
+    const file_view staging{{}, expose_to_others(files), true};
+    words outer = command_builder(staging).build({how.dies_with_parent, "/"});
+    outer[0] = inner[0];
+    outer.insert(outer.end(), {setpriv, "--reuid=" + user, "--regid=" + user, "--clear-groups", "--inh-caps=-all"});
+    outer.insert(outer.end(), inner.begin(), inner.end());
+    return outer;
+}
+
 /// Returns what most likely keeps bubblewrap from making its namespaces.
 std::string namespace_advice() {
     const auto is = [](const std::string& setting, const char* value) { return util::read_kernel_file("/proc/sys/" + setting) == value; };
@@ -118,7 +168,9 @@ std::string namespace_advice() {
 
 }  // namespace
 
-words bubblewrap_command(const file_view& view, const wrapping& how) { return command_builder(view).build(how); }
+words bubblewrap_command(const file_view& view, const wrapping& how) {
+    return view.confined ? confined_command(view, how) : command_builder(view).build(how);
+}
 
 std::string bubblewrap_obstacle() {
     static std::atomic<bool> has_worked{false};

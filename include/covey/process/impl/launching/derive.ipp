@@ -42,14 +42,32 @@ std::string name_with_number(std::string_view table, std::uint32_t number) {
     return {};
 }
 
+/// Of the host's variables, which may be credentials, only those remain that describe the machine.
+host_facts host_as_confined(const host_facts& host, const confinement& confined) {
+    constexpr std::array kept{
+        "LANG=",         "LC_", "TZ=", "NCCL_", "FI_", "CUDA_", "COVEY_GPUS=", "COVEY_LABELS=", "COVEY_MEMORY_MIB=", "COVEY_RDMA_DEVICE=",
+        "COVEY_THREADS="};
+    const bool changes_user = confined.user != 0;
+    host_facts seen{
+        {"PATH=" + std::string(default_path)}, changes_user ? confined.user : host.user, changes_user ? confined.user : host.group};
+    seen.user_name = confined.user_name;
+    for (const std::string& each : host.variables) {
+        if (std::ranges::any_of(kept, [&each](const char* start) { return each.starts_with(start); })) seen.variables.push_back(each);
+    }
+    return seen;
+}
+
 class derivation {
 public:
     derivation(const launch_request& wanted, const host_facts& host)
-        : m_wanted(wanted), m_host(host), m_made{wanted.argv, wanted.file, wanted.directory, {}, {}, wanted.limits, wanted.grace} {}
+        : m_wanted(wanted),
+          m_host(wanted.confined ? host_as_confined(host, *wanted.confined) : host),
+          m_made{wanted.argv, wanted.file, wanted.directory, {}, {}, wanted.limits, wanted.grace} {}
 
     launch finish() {
         const image_facts* const image = m_wanted.image.get();
-        if (image != nullptr || !m_wanted.mounts.empty()) m_made.view = file_view{{}, m_wanted.mounts, true, m_wanted.sandbox};
+        if (image != nullptr || !m_wanted.mounts.empty() || m_wanted.confined)
+            m_made.view = file_view{{}, m_wanted.mounts, !m_wanted.confined, m_wanted.sandbox, m_wanted.confined};
         apply_changes(variables(), {"PYTHONUNBUFFERED=1"});
         apply_changes(variables(), m_wanted.defaults);
         if (!m_wanted.temporary.empty()) m_made.folders.push_back(m_wanted.temporary);
@@ -58,6 +76,7 @@ public:
         } else {
             m_wanted.sandbox ? use_sandbox(*image, *m_wanted.sandbox) : use_image(*image);
         }
+        if (m_wanted.confined) confine();
         const bool is_bare = m_wanted.inherits == inheritance::nothing;
         if (is_bare) variables().clear();
         apply_changes(variables(), m_wanted.environment);
@@ -128,7 +147,8 @@ private:
 
     void use_image(const image_facts& image) {
         m_made.view.value().root = image.root;
-        m_made.view.value().is_writable = image.is_writable;
+        // Its files belong to root, so a layer is of no use to another user.
+        m_made.view.value().is_writable = image.is_writable && !(m_wanted.confined && m_wanted.confined->user != 0);
         mounts().insert({{"/dev", {mount_kind::devices, "/dev"}},
                          {"/proc", {mount_kind::writable, "/proc"}},
                          {"/sys", {mount_kind::read_only, "/sys"}},
@@ -155,11 +175,12 @@ private:
     void choose_home(const image_facts& image) {
         const std::optional<std::string> own = value_in(image.variables, "HOME");
         const std::string home = variables()["HOME"];
+        const bool is_writable = m_made.view.value().is_writable;
         const auto is_in_home = [&home](const auto& each) { return is_within(each.first, home); };
         const bool stays = home.starts_with('/') && (std::ranges::any_of(m_wanted.mounts, is_in_home) ||
-                                                     (own && (image.is_writable || is_mounted(home) || is_within(home, "/tmp"))));
+                                                     (own && (is_writable || is_mounted(home) || is_within(home, "/tmp"))));
         if (!stays) return make_home(folder_in_image, own.value_or("/root"));
-        if (image.is_writable && home != "/" && !is_mounted(home)) mounts().emplace(home, mount{mount_kind::folder});
+        if (is_writable && home != "/" && !is_mounted(home)) mounts().emplace(home, mount{mount_kind::folder});
     }
 
     /// Its image is read-only, so pip must find its way to the user's own packages.
@@ -179,6 +200,24 @@ private:
             replace_file(image.python_path, settings.replace(at, settings.find('\n', at) - at, "include-system-site-packages = true"));
     }
 
+    /// Its folder is read-only at the top, because that has hard links to shared programs, and paths that its launcher follows.
+    void confine() {
+        if (m_made.view.value().root.empty()) {
+            mounts().insert({{"/tmp", {mount_kind::writable, m_wanted.temporary}},
+                             {"/etc/resolv.conf", {mount_kind::read_only, "/etc/resolv.conf"}}});  // it may be a link
+            variables()["TMPDIR"] = "/tmp";
+            make_home(folder_in_image, {});
+            add_user({.root = {}, .users = "nobody:x:65534:65534::/:/bin/false\n", .groups = "nogroup:x:65534:\n"}, m_host.user_name,
+                     m_host.user, m_host.group);
+        }
+        for (const char* const each : {"/dev", "/proc"}) mounts()[each] = {mount_kind::folder};
+        mounts()[folder_in_image] = {mount_kind::read_only, m_wanted.folder};
+        for (const std::string each : {"/home", "/work"}) mounts()[folder_in_image + each] = {mount_kind::writable, m_wanted.folder + each};
+        for (const char* const each : {"/app-addresses", "/driver", "/host", "/storage", "/work"})
+            m_made.folders.push_back(m_wanted.folder + each);
+        if (m_made.home.empty()) m_made.folders.push_back(m_wanted.folder + "/home");
+    }
+
     /// These also extend what the request sets.
     void extend_search_paths(const image_facts& image) {
         for (const std::string& each : image.variables) {
@@ -193,7 +232,7 @@ private:
     }
 
     const launch_request& m_wanted;
-    const host_facts& m_host;
+    const host_facts m_host;
     launch m_made;
 };
 

@@ -1,13 +1,18 @@
 // What a launch reads and creates on this host.
 #include <covey/process/detail/launch.hpp>
 
+#include <covey/util/cgroup.hpp>
+
 #include <array>
+#include <cerrno>
 #include <cstdlib>
 #include <deque>
 #include <random>
 #include <system_error>
 
+#include <linux/capability.h>
 #include <pwd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 namespace covey::detail::launching {
@@ -94,6 +99,29 @@ void create_files(const launch& what) {
     const std::string root = what.view ? what.view->root : "";
     const std::string earlier = what.earlier_home.starts_with('/') ? images::resolve_in(root, what.earlier_home) : "/dev/null";
     if (images::type_of(root + earlier) == S_IFDIR) link_home(root, earlier, what.home);
+}
+
+/// The top comes last, so that it tells whether all is done.
+void give_folder(const std::string& path, std::uint32_t user) {
+    struct stat top{};
+    if (user == 0 || (lstat(path.c_str(), &top) == 0 && top.st_uid == user)) return;
+    const auto give = [user](const std::string& each) {
+        if (lchown(each.c_str(), user, user) != 0)
+            throw std::system_error(errno, std::generic_category(), "cannot change the owner of " + each);
+    };
+    images::walk(path, [&](const std::string& each, const struct stat& info) {
+        if (each != path && info.st_uid != user) give(each);
+        return true;
+    });
+    give(path);
+}
+
+bool is_full_root() {
+    __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
+    std::array<__user_cap_data_struct, 2> capabilities{};
+    return geteuid() == 0 && syscall(SYS_capget, &header, capabilities.data()) == 0 &&
+           (capabilities[0].effective & (1U << CAP_SYS_ADMIN)) != 0 &&
+           util::read_kernel_file("/proc/self/uid_map").find(" 4294967295") != std::string::npos;
 }
 
 std::shared_ptr<const images::scratch_directory> make_temporary_folder() {

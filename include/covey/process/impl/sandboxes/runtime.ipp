@@ -1,29 +1,13 @@
 // The command line of the program that isolates a sandbox.
 #include <covey/process/detail/bubblewrap.hpp>
 #include <covey/process/impl/sandboxes/box.hpp>
-#include <covey/util/cgroup.hpp>
-
-#include <linux/capability.h>
-#include <sys/syscall.h>
 
 namespace covey::detail::processes {
-namespace {
-
-/// Returns true if this process can create namespaces directly and become any user.
-bool is_full_root() {
-    __user_cap_header_struct header{_LINUX_CAPABILITY_VERSION_3, 0};
-    std::array<__user_cap_data_struct, 2> capabilities{};
-    return ::geteuid() == 0 && ::syscall(SYS_capget, &header, capabilities.data()) == 0 &&
-           (capabilities[0].effective & (1U << CAP_SYS_ADMIN)) != 0 &&
-           util::read_kernel_file("/proc/self/uid_map").find(" 4294967295") != std::string::npos;
-}
-
-}  // namespace
 
 launching::launch_request sandbox_request(const prepared_image& prepared, const box_settings& settings, std::uint32_t user) {
     launching::launch_request wanted;
     wanted.image = launching::inspect_image(prepared.root, true, prepared.environment);
-    wanted.sandbox = {settings.disk_mib, settings.host_network, is_full_root() ? user : 0};
+    wanted.sandbox = {settings.disk_mib, settings.host_network, launching::is_full_root() ? user : 0};
     return wanted;
 }
 
