@@ -20,14 +20,14 @@ std::string pins_of(const gateway_address& gateway, const record_map& records) {
 
 }  // namespace
 
-std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons,
-                               daemon_id own) {
+std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons, daemon_id own,
+                               const std::string& user) {
     std::map<daemon_id, covey::endpoint> hosts;
     for (const covey::member& each : daemons) hosts[daemon_id_of(each)] = each.address();
     std::string text;
     for (const auto& [name, entry] : apps) {
         const app_definition* const app = entry.current ? &*entry.current : entry.next();
-        if (app == nullptr) continue;
+        if (app == nullptr || (!user.empty() && owner_in(name) != user)) continue;
         const bool has_tls = declared_rules(app->versions[0]).needs_tls;
         std::string line;
         for (const gateway_address& each : app->gateways) {
@@ -38,7 +38,7 @@ std::string describe_addresses(const app_catalog& apps, const record_map& record
             std::string word = (has_tls ? " https://" : " ") + to_string(address);
             line.insert(each.daemon == own ? 0 : line.size(), has_tls ? word.append(pins_of(each, records)) : word);
         }
-        text.append(name).append(line).append("\n");
+        text.append(user.empty() ? name : without_owner(name)).append(line).append("\n");
     }
     return text;
 }

@@ -6,8 +6,9 @@
 namespace peerd {
 
 /// Returns a line "NAME ADDRESS..." for each app, with the addresses that work from this machine and its own first. An address is
-/// "IP:PORT" or "https://IP:PORT#PIN+PIN". `records`: those with gateway_keys_prefix among them give the pins.
-std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons,
-                               daemon_id own);
+/// "IP:PORT" or "https://IP:PORT#PIN+PIN". `records`: those with gateway_keys_prefix among them give the pins. `user`: not empty for
+/// the apps of that user alone, with that user's names.
+std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons, daemon_id own,
+                               const std::string& user = {});
 
 }  // namespace peerd

@@ -1,6 +1,8 @@
 #include <peerd/apps/app_host.hpp>
 
 #include <peerd/apps/app_service.hpp>
+#include <peerd/apps/user_apps.hpp>
+#include <peerd/common/audit_log.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -82,9 +84,10 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
         for (const app_definition* const other : entry.definitions()) {
             for (const gateway_address& each : app.gateways) {
                 const gateway_address* const same = other->gateway_on(each.daemon);
-                if (other_name == name || same == nullptr || same->listen != each.listen ||
-                    !rules.overlaps(declared_rules(other->versions[0])))
-                    continue;
+                if (other_name == name || same == nullptr || same->listen != each.listen) continue;
+                if (owner_in(other_name) != owner_in(name))
+                    throw std::runtime_error(same->machine + ": Address already in use: another person's app has " + each.listen);
+                if (!rules.overlaps(declared_rules(other->versions[0]))) continue;
                 throw std::runtime_error(same->machine + ": Address already in use: the app " + other_name + " gets these requests at " +
                                          each.listen + "; to share the port, give them another --host, --prefix or --model");
             }
@@ -267,30 +270,38 @@ covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_versi
 }
 
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
-    job_files& files = for_deployer<job_files>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& files = state_service<job_files>();
     record_store& records = files.records();
+    adopt_request(who, request);
     const std::string& name = request.name;
     app_entry entry = co_await read_app(records, name);
     app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
+    co_await check_app_of_user(records, name, rollout.app);
     co_await check_daemons(records, rollout.app);
     co_await check_shared_ports(records, name, rollout.app);
     const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
     co_await files.replicate(hashes);
     co_await open_new_ports(records, name, entry, rollout.app);
     co_await check_shared_ports(records, name, rollout.app);  // copying the files may have taken long
+    audit(who, request.version ? "app deploy" : "app rollback", name, "build " + std::to_string(rollout.app.versions[0].build.number));
     co_await roll(name, entry, rollout);
     co_return std::move(rollout.app);
 }
 
 covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits) {
     constexpr int max_attempts = 10;
-    record_store& records = for_deployer<record_store>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
+    name = who.own(name);
     for (int i = 0; i < max_attempts; ++i) {
         app_entry entry = co_await read_app(records, name);
-        if (!entry.current) throw std::runtime_error("there is no app " + name);
+        if (!entry.current) throw std::runtime_error("there is no app " + who.shown(name));
         if (entry.next() != nullptr) throw std::runtime_error("the app is rolling to another build; try again when that has ended");
         app_rollout rollout{random_id(), {}, with_limits(*entry.current, limits)};
         co_await check_daemons(records, rollout.app);
+        const replica_options& wanted = rollout.app.versions[0].options;
+        audit(who, "app scale", name, std::to_string(wanted.min) + " to " + std::to_string(wanted.max) + " replicas", i != 0);
         if (rollout.app.is_local() != entry.current->is_local()) {
             co_await roll(name, entry, rollout);
             co_return std::move(rollout.app);
@@ -305,9 +316,12 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
 }
 
 covey::task<bool> remove_app(covey::context& ctx, std::string name) {
-    const app_service& apps = for_deployer<app_service>(ctx);
+    const caller who = require_submitter(ctx);
+    const app_service& apps = state_service<app_service>();
+    name = who.own(name);
     record_store& records = state_service<record_store>();
     const bool has_existed = co_await erase_app(records, name);
+    if (has_existed) audit(who, "app remove", name);
     co_await refresh_daemons(records);
     co_await wait_for_other_builds(apps, name, 0, replica_state::ended);
     co_return has_existed;
@@ -315,10 +329,12 @@ covey::task<bool> remove_app(covey::context& ctx, std::string name) {
 
 covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::context& ctx) {
     const std::string prefix(apps_prefix);
-    const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
+    const caller who = require_submitter(ctx);
+    const record_map records = co_await state_service<record_store>().list(prefix);
     std::map<std::string, app_definition> apps;
     for (const auto& each : records) {
-        app_definition& app = apps[each.first.substr(prefix.size())];
+        if (!who.owns(each.first.substr(prefix.size()))) continue;
+        app_definition& app = apps[who.shown(each.first.substr(prefix.size()))];
         try {
             app = decode_app_definition(each.second.value);
         } catch (const std::runtime_error&) {
@@ -333,7 +349,12 @@ covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::c
     co_return apps;
 }
 
-app_details tell_app_details(covey::context& ctx, const std::string& name) { return for_deployer<app_service>(ctx).details(name); }
+app_details tell_app_details(covey::context& ctx, const std::string& name) {
+    const caller who = require_submitter(ctx);
+    app_details details = state_service<app_service>().details(who.own(name));
+    for (replica_status& each : details.replicas) each.id = who.shown(each.id);
+    return details;
+}
 
 covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated) {
     app_request request{std::move(name), std::move(listen), {}, app_version{std::move(build), {}}, allow_unauthenticated};

@@ -1,4 +1,5 @@
-// The remote functions behind `peerd deploy` and `peerd app`. They need the deploy role, and any daemon may be asked unless stated.
+// The remote functions behind `peerd deploy` and `peerd app`. They need the deploy role, or are limited to a user's own
+// apps. Any daemon may be asked unless stated.
 #pragma once
 
 #include <peerd/apps/replica_policy.hpp>

@@ -70,14 +70,15 @@ std::string format_logs(const replica_logs& logs) {
 }
 
 covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string name) {
-    const job_service& jobs = for_deployer<job_service>(ctx);
-    const std::string prefix = std::string(app_job_prefix) + name + ":";
+    const caller who = require_submitter(ctx);
+    const job_service& jobs = state_service<job_service>();
+    const std::string prefix = std::string(app_job_prefix) + who.own(name) + ":";
     replica_logs logs;
     const auto read = [&] {
         for (const auto& own : log_folders(log_directory(jobs.options()), prefix))
-            logs[own.filename() / covey::util::to_hex(jobs.records().id())] = read_log_end(own);
+            logs[who.shown(own.filename() / covey::util::to_hex(jobs.records().id()))] = read_log_end(own);
         for (const auto& replica : log_folders(jobs.options().directory + "/kept-logs", prefix)) {
-            for (const auto& copy : log_folders(replica, "")) logs[replica.filename() / copy.filename()] = read_log_end(copy);
+            for (const auto& copy : log_folders(replica, "")) logs[who.shown(replica.filename() / copy.filename())] = read_log_end(copy);
         }
     };
     co_await covey::blocking(read);

@@ -1,6 +1,7 @@
 #include <peerd/apps/app_service.hpp>
 
 #include <peerd/apps/app_addresses.hpp>
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
@@ -10,6 +11,9 @@
 
 #include <algorithm>
 #include <thread>
+
+#include <filesystem>
+#include <sys/stat.h>
 
 namespace peerd {
 
@@ -61,6 +65,28 @@ const app_entry& app_service::entry_of(const std::string& name) const {
     static const app_entry nothing;
     const auto found = m_catalog.find(name);
     return found != m_catalog.end() ? found->second : nothing;
+}
+
+std::string app_service::addresses_file_of(const std::string& user) const {
+    if (user.empty()) return m_setup.addresses_file;
+    const std::filesystem::path state = std::filesystem::path(m_setup.addresses_file).parent_path().parent_path();
+    const std::filesystem::path file = (state / "users" / user).concat(app_addresses_file);
+    std::error_code full_disk;  // which the daemon reports itself
+    if (std::filesystem::create_directories(file.parent_path(), full_disk))
+        std::filesystem::permissions(file.parent_path(), std::filesystem::perms(0755), full_disk);
+    return file;
+}
+
+void app_service::write_addresses(const std::map<std::string, std::string>& all) try {
+    for (const auto& [user, text] : all) {
+        if (m_addresses.contains(user) && m_addresses[user] == text) continue;
+        covey::util::replacement file(addresses_file_of(user), {.single_writer = true});
+        if (!user.empty()) fchmod(file.get(), 0644);
+        file.write(text).commit();
+        m_addresses[user] = text;
+    }
+} catch (const std::system_error&) {
+    // The daemon reports a full disk itself, and the next read tries again.
 }
 
 covey::task<void> app_service::add_variables(const job_spec& spec, job_order& order, launch_options& launch) {
@@ -326,15 +352,13 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
         app_named(name);
         for (const app_definition* const each : entry.definitions()) versions.emplace(name, each->version_id);
     }
-    std::string addresses = describe_addresses(m_catalog, records, m_records.daemons(), m_records.id());
+    std::map<std::string, std::string> addresses = m_addresses;
+    addresses.try_emplace("");
+    for (const auto& each : m_catalog) addresses.try_emplace(owner_in(each.first));
+    for (auto& [user, text] : addresses) text = describe_addresses(m_catalog, records, m_records.daemons(), m_records.id(), user);
     lock.unlock();
     m_replicas.keep_workspaces(versions);
-    try {
-        if (m_addresses != addresses) covey::util::replacement(m_setup.addresses_file, {.single_writer = true}).write(addresses).commit();
-        m_addresses = std::move(addresses);
-    } catch (const std::system_error&) {
-        // The daemon reports a full disk itself, and the next read tries again.
-    }
+    write_addresses(addresses);
 }
 
 /// Lets a voter that has started without a majority serve what it last knew, and renews certificates from files. Blocks.

@@ -36,6 +36,8 @@ public:
 
     /// A launch step for all jobs.
     covey::task<void> add_variables(const job_spec& spec, job_order& order, launch_options& launch);
+    /// Returns the COVEY_APPS_FILE of a user, and creates its folder. Blocks.
+    std::string addresses_file_of(const std::string& user) const;
     replica_host& replicas() noexcept { return m_replicas; }
 
     /// Throws std::runtime_error unless this daemon can read the version's token and certificate.
@@ -69,6 +71,7 @@ private:
     std::vector<app_version> served_versions(const app_catalog& apps) const;
     covey::task<std::optional<record_map>> read_secrets(std::vector<app_version> versions);
     void adopt(app_catalog apps, const record_map& records, std::optional<record_map> sealed);
+    void write_addresses(const std::map<std::string, std::string>& all);
     void continue_without_records();
     std::optional<record_write> publish_keys(const record_map& records) const;
     std::vector<record_write> control_scheduled(const record_map& records, const store_status& status);
@@ -82,9 +85,9 @@ private:
     replica_host m_replicas;
     report_sender m_sender;
     covey::async_mutex m_synchronizing;
-    std::optional<std::string> m_addresses;  // as written; guarded by that
-    mutable std::mutex m_mutex;              // guards the rest
-    app_catalog m_catalog;                   // these three change under both mutexes
+    std::map<std::string, std::string> m_addresses;  // as written, by user; guarded by that
+    mutable std::mutex m_mutex;                      // guards the rest
+    app_catalog m_catalog;                           // these three change under both mutexes
     gateway_credentials m_credentials;
     std::optional<time> m_read_at;
     heard_reports m_reports;

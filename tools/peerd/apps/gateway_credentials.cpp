@@ -52,7 +52,7 @@ access_rules declared_rules(const app_version& version) {
 
 std::vector<std::string> gateway_secrets(const app_version& version) {
     std::vector<std::string> names;
-    if (version.has_token()) names.emplace_back(token_secret);
+    if (version.has_token()) names.push_back(find_token_secret(version.build.secrets));
     if (const auto from = certificate_sources(version)) {
         for (const std::string& each : {from->first, from->second}) {
             if (each.starts_with(secret_source)) names.push_back(each.substr(secret_source.size()));
@@ -92,25 +92,26 @@ void gateway_credentials::reload(const sources& from, loaded_certificate& loaded
 void gateway_credentials::refresh(const std::vector<app_version>& versions, std::optional<record_map> sealed, const secret_store& secrets) {
     if (sealed) m_sealed = std::move(*sealed);
     std::map<sources, loaded_certificate> earlier = std::exchange(m_certificates, {});
-    bool needs_token = false;
+    std::map<std::string, loaded_tokens> earlier_tokens = std::exchange(m_tokens, {});
     for (const app_version& each : versions) {
-        needs_token = needs_token || each.has_token();
         const std::optional<sources> from = certificate_sources(each);
         if (from && !m_certificates.contains(*from)) reload(*from, m_certificates[*from] = earlier[*from], secrets);
-    }
-    m_token_failure.clear();
-    if (!needs_token) return m_tokens.clear();
-    try {
-        m_tokens = tokens_in(secrets.open(token_secret, m_sealed));
-        if (m_tokens.empty()) m_token_failure = std::string("the secret ") + token_secret + " has only white space";
-    } catch (const std::runtime_error& e) {
-        m_token_failure = e.what();
+        const std::string name = find_token_secret(each.build.secrets);
+        if (name.empty() || m_tokens.contains(name)) continue;
+        loaded_tokens& tokens = m_tokens[name] = {earlier_tokens[name].accepted, {}};
+        try {
+            tokens.accepted = tokens_in(secrets.open(name, m_sealed));
+            if (tokens.accepted.empty()) tokens.failure = "the secret " + name + " has only white space";
+        } catch (const std::runtime_error& e) {
+            tokens.failure = e.what();
+        }
     }
 }
 
 access_rules gateway_credentials::rules_of(const app_version& version) const {
     access_rules rules = declared_rules(version);
-    if (rules.needs_token) rules.tokens = m_tokens;
+    if (const auto tokens = m_tokens.find(find_token_secret(version.build.secrets)); tokens != m_tokens.end())
+        rules.tokens = tokens->second.accepted;
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end()) rules.certificate = found->second.certificate;
     return rules;
@@ -119,7 +120,8 @@ access_rules gateway_credentials::rules_of(const app_version& version) const {
 std::string gateway_credentials::failure_of(const app_version& version) const {
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end() && !found->second.failure.empty()) return found->second.failure;
-    return version.has_token() ? m_token_failure : std::string();
+    const auto tokens = m_tokens.find(find_token_secret(version.build.secrets));
+    return tokens != m_tokens.end() ? tokens->second.failure : std::string();
 }
 
 }  // namespace peerd

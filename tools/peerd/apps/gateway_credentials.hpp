@@ -28,12 +28,16 @@ private:
         std::string failure;
     };
 
+    struct loaded_tokens {
+        std::vector<std::string> accepted;
+        std::string failure;
+    };
+
     std::string read_source(const std::string& source, const secret_store& secrets) const;
     void reload(const sources& from, loaded_certificate& loaded, const secret_store& secrets) const;
 
     record_map m_sealed;
-    std::vector<std::string> m_tokens;
-    std::string m_token_failure;
+    std::map<std::string, loaded_tokens> m_tokens;  // by the name of their secret
     std::map<sources, loaded_certificate> m_certificates;
 };
 

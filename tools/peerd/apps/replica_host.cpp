@@ -58,7 +58,7 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.blobs = build.blobs;
     spec.argv = build.argv;
     spec.environment = build.environment;
-    spec.environment.push_back("COVEY_APP=" + std::string(app_of_replica(spec.id)));
+    spec.environment.push_back("COVEY_APP=" + without_owner(app_of_replica(spec.id)));
     if (rollout != 0) spec.environment.emplace_back("COVEY_APP_TRIAL=1");
     spec.by = build.by;
     spec.peers = options.peers;
@@ -88,8 +88,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     if (each != nullptr && each->report.state != replica_state::ended) return each;
     each = std::make_shared<replica>();
     replica_settings own = spec.settings.replica;
-    own.needs_protocol |=
-        std::count(spec.settings.secrets.begin(), spec.settings.secrets.end(), token_secret) != 0;  // an older leader does not say
+    own.needs_protocol |= !find_token_secret(spec.settings.secrets).empty();  // an older leader does not say
     each->report.id = spec.id;
     each->report.token = token;
     each->report.version = own.version.value_or(0);
@@ -134,7 +133,7 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
         if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) launch.folder = kept->second;
         lock.unlock();
-        if (!launch.folder) launch.folder = std::make_shared<const workspace>(m_programs, spec.program);
+        if (!launch.folder) launch.folder = std::make_shared<const workspace>(m_programs, spec.program, launch.layout);
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
@@ -279,7 +278,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (is_surplus && !each.has_calls && !each.health.is_opaque()) {
         each.has_calls = true;
         const health_check& usual = each.health.check();
-        m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + std::string(app_of_replica(report.id)) + "/drain", usual.token}));
+        m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + without_owner(app_of_replica(report.id)) + "/drain", usual.token}));
     }
     const time limit = is_surplus ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
     if (cause.empty() && (m_relay.users(report.address()) != 0 || (is_surplus && each.has_calls.value_or(false)))) {

@@ -2,6 +2,9 @@
 
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/audit_log.hpp>
+#include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/user_jobs.hpp>
 #include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
@@ -78,6 +81,10 @@ bool is_manual_run(std::string_view job, const std::string& schedule) {
     return job.starts_with(prefix) && job.size() == prefix.size() + manual_digits;
 }
 
+covey::task<bool> erase_schedule(record_store& records, const std::string& name) {
+    return overwrite_records(records, {{schedule_key(name), {}}, {pinned_files_prefix + schedule_key(name), {}}});
+}
+
 covey::task<void> run_schedules(job_service& service) {
     const std::string prefix(schedules_prefix);
     std::map<std::string, std::string> reported;  // the last failure of each schedule
@@ -102,20 +109,25 @@ covey::task<void> run_schedules(job_service& service) {
 }
 
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
-    job_service& service = for_deployer<job_service>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& service = state_service<job_service>();
+    spec.id = scheduled_job_id(name, 0);
+    name = who.own(name);
     const std::string key = schedule_key(name);
     cron_expression(rule.cron).next_after(0, time_zone(rule.zone));  // throws for an invalid rule
     job_record job;
-    job.spec = std::move(spec);
-    job.spec.id = scheduled_job_id(name, 0);
+    job.spec = adopt_spec(who, std::move(spec));
     check_job_spec(job.spec);
+    if (has_third_format(job.spec)) require_third_format(service.records());
+    co_await require_shares(service.records(), job.spec);
     co_await state_service<secret_store>().reveal(job.spec.settings.secrets);
     const std::vector<std::string> files = files_of(job.spec);
     co_await service.files().replicate(files);
 
     const std::string prefix(schedules_prefix);
     const record_map all = co_await service.records().list(prefix);
-    if (all.size() >= max_schedules && !all.contains(key)) throw std::runtime_error("there are 256 schedules already; remove some");
+    if (count_records_of(owner_in(name), all, prefix) >= max_schedules && !all.contains(key))
+        throw std::runtime_error("there are 256 schedules already; remove some");
     schedule_record schedule{rule, {}, {}};
     if (all.contains(key)) {
         const schedule_record replaced = decode_schedule(all.at(key).value);
@@ -128,43 +140,54 @@ covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, sc
     changes[key] = encode_schedule(schedule);
     changes[pinned_files_prefix + key] = pin_list(files);
     co_await overwrite_records(service.records(), changes);
+    audit(who, all.contains(key) ? "schedule replace" : "schedule add", name, rule.cron);
     co_return next_firing_of(schedule);
 }
 
 covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std::string by, bool is_forced) {
-    job_service& service = for_deployer<job_service>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& service = state_service<job_service>();
+    name = who.own(name);
     const std::string key = schedule_key(name);
     const record stored = co_await service.records().get(key);
-    if (stored.version == 0) throw std::runtime_error("there is no schedule " + name + "; `peerd schedule list` lists them");
+    if (stored.version == 0) throw std::runtime_error("there is no schedule " + who.shown(name) + "; `peerd schedule list` lists them");
     const schedule_record schedule = decode_schedule(stored.value);
     const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
     if (!previous.empty() && !is_forced && schedule.rule.overlap != overlap_policy::allow)
-        throw std::runtime_error("job " + previous + " of this schedule has not ended; wait for it, or add --force");
+        throw std::runtime_error("job " + who.shown(previous) + " of this schedule has not ended; wait for it, or add --force");
     job_spec spec = decode_job(schedule.job).spec;
     spec.id = name + manual_infix + covey::util::to_hex(random_id(), manual_digits);
-    spec.by = std::move(by);
+    spec.by = who.is_user ? who.name : std::move(by);
     co_await service.submit(spec);
-    co_return spec.id;
+    audit(who, "schedule run", name, who.shown(spec.id));
+    co_return who.shown(spec.id);
 }
 
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name) {
-    auto& records = for_deployer<record_store>(ctx);
-    record_changes changes;
-    changes[schedule_key(name)] = std::nullopt;
-    changes[pinned_files_prefix + schedule_key(name)] = std::nullopt;
-    co_return co_await overwrite_records(records, changes);
+    const caller who = require_submitter(ctx);
+    name = who.own(name);
+    const bool has_existed = co_await erase_schedule(state_service<record_store>(), name);
+    if (has_existed) audit(who, "schedule remove", name);
+    co_return has_existed;
 }
 
 covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
     const std::string prefix(schedules_prefix);
-    const record_map all = co_await for_deployer<record_store>(ctx).list(prefix);
+    const caller who = require_submitter(ctx);
+    const record_map all = co_await state_service<record_store>().list(prefix);
     std::vector<schedule_summary> summaries;
     summaries.reserve(all.size());
     for (const auto& each : all) {
-        const schedule_record schedule = decode_schedule(each.second.value);
-        const std::int64_t next = next_firing_of(schedule);
-        summaries.push_back(
-            {each.first.substr(prefix.size()), schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next});
+        const std::string name = each.first.substr(prefix.size());
+        if (!who.owns(name)) continue;
+        schedule_summary& summary = summaries.emplace_back();
+        summary.name = who.shown(name);
+        try {
+            const schedule_record schedule = decode_schedule(each.second.value);
+            summary = {summary.name, schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next_firing_of(schedule)};
+        } catch (const std::exception& e) {
+            summary.program = e.what();  // it must not hide the others
+        }
     }
     co_return summaries;
 }

@@ -12,16 +12,19 @@ struct schedule_summary {
     schedule_rule rule;
     schedule_progress progress;
     std::string program;
-    std::int64_t next = 0;
+    std::int64_t next = 0;  ///< 0: the record cannot be read, and `program` says why
 };
 
 /// Returns whether the job was submitted by `peerd schedule run`.
 bool is_manual_run(std::string_view job, const std::string& schedule);
 
+/// Returns false if there is no such schedule.
+covey::task<bool> erase_schedule(record_store& records, const std::string& name);
+
 /// Runs on every daemon until it is asked to stop.
 covey::task<void> run_schedules(job_service& service);
 
-// ---- Remote functions. They need the deploy role.
+// ---- Remote functions. They need the deploy role, or are limited to a user's own.
 
 /// Returns the next firing. A schedule that is replaced keeps its progress, so that no firing runs twice or overlaps unnoticed.
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec);

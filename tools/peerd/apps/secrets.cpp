@@ -2,7 +2,9 @@
 
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/common/audit_log.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/shares.hpp>
 #include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
@@ -15,6 +17,10 @@ namespace peerd {
 namespace {
 
 constexpr std::size_t max_secrets = 1024;
+
+struct wrong_secrets_key : std::runtime_error {
+    using std::runtime_error::runtime_error;
+};
 
 std::string secret_key_of(const std::string& name) {
     check_secret_name(name);
@@ -47,7 +53,13 @@ const std::vector<covey::net::cluster_key>& secret_store::keys() const {
 covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options& launch) const {
     const std::vector<std::string> names = spec.settings.secrets;
     if (names.empty()) co_return;
-    const std::vector<std::string> variables = co_await reveal(names);
+    std::vector<std::string> variables;
+    try {
+        variables = co_await reveal(names);
+    } catch (const wrong_secrets_key& e) {
+        if (m_records.daemons().size() > 1) throw host_fault(e.what());
+        throw;
+    }
     launch.adjustments.emplace_back(
         [variables](program& what, std::uint32_t) { what.environment.insert(what.environment.end(), variables.begin(), variables.end()); });
 }
@@ -56,7 +68,27 @@ std::string secret_store::open(const std::string& name, const record_map& sealed
     const auto found = sealed.find(secret_key_of(name));
     if (found == sealed.end() || found->second.version == 0)
         throw std::runtime_error("there is no secret " + name + "; add it with peerd secret set");
-    return open_secret(keys(), name, found->second.value);
+    try {
+        return open_secret(keys(), name, found->second.value);
+    } catch (const std::runtime_error& e) {
+        throw wrong_secrets_key(e.what());
+    }
+}
+
+covey::task<std::string> secret_store::find_fault() const {
+    const std::string prefix(secrets_prefix);
+    const record_map sealed = co_await m_records.list(prefix);
+    std::size_t unreadable = 0;
+    for (const auto& each : sealed) {
+        try {
+            open(each.first.substr(prefix.size()), sealed);
+        } catch (const wrong_secrets_key&) {
+            ++unreadable;
+        }
+    }
+    if (unreadable == 0) co_return std::string();
+    if (m_keys.empty()) co_return "it has no --secrets-key, so jobs with secrets run elsewhere";
+    co_return "its --secrets-key cannot decrypt " + std::to_string(unreadable) + " of " + std::to_string(sealed.size()) + " secrets";
 }
 
 covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::string> names) const {
@@ -65,37 +97,50 @@ covey::task<std::vector<std::string>> secret_store::reveal(std::vector<std::stri
         const std::string key = secret_key_of(name);
         const record stored = co_await m_records.get(key);
         std::string value = open(name, {{key, stored}});
-        if (name == token_secret && value.find('\n') != value.npos && !tokens_in(value).empty()) value = tokens_in(value).front();
-        variables.push_back(std::string(name).append("=").append(value));
+        std::string variable = without_owner(name);
+        if (variable == token_secret && value.find('\n') != value.npos && !tokens_in(value).empty()) value = tokens_in(value).front();
+        variables.push_back(variable.append("=").append(value));
     }
     co_return variables;
 }
 
 covey::task<std::vector<std::string>> list_secrets(covey::context& ctx) {
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
     const std::string prefix(secrets_prefix);
-    const record_map all = co_await for_deployer<record_store>(ctx).list(prefix);
-    std::vector<std::string> names;
-    names.reserve(all.size());
-    for (const auto& each : all) names.push_back(each.first.substr(prefix.size()));
+    const record_map all = co_await records.list(prefix);
+    std::vector<std::string> shared, names;
+    if (who.is_user) shared = co_await shared_with(records, who.name, shared_kind::secret);
+    for (const auto& each : all) {
+        const std::string name = each.first.substr(prefix.size());
+        if (who.owns(name) || std::ranges::count(shared, name) != 0) names.push_back(who.shown(name));
+    }
     co_return names;
 }
 
 covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value) {
-    const std::vector<std::string> names = co_await list_secrets(ctx);
-    if (names.size() >= max_secrets && std::find(names.begin(), names.end(), name) == names.end())
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
+    name = who.own(name);
+    const std::string key = secret_key_of(name), owner = owner_in(name), prefix(secrets_prefix);
+    const record_map all = co_await records.list(prefix);
+    if (count_records_of(owner, all, prefix) >= max_secrets && !all.contains(key))
         throw std::runtime_error("there are 1024 secrets already; remove some");
     record_changes changes;
-    changes[secret_key_of(name)] = seal_secret(state_service<secret_store>().keys().front(), name, value);
-    const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
-    if (has_existed || name == token_secret)
-        co_await refresh_daemons(state_service<record_store>());  // gateways use the new value when this returns
+    changes[key] = seal_secret(state_service<secret_store>().keys().front(), name, value);
+    const bool has_existed = co_await overwrite_records(records, changes);
+    audit(who, has_existed ? "secret replace" : "secret set", name);
+    if (has_existed || without_owner(name) == token_secret)
+        co_await refresh_daemons(records);  // gateways use the new value when this returns
 }
 
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name) {
+    const caller who = require_submitter(ctx);
+    name = who.own(name);
     record_request request;
     request.prefixes.emplace_back(apps_prefix);
     request.prefixes.emplace_back(schedules_prefix);
-    const record_result result = co_await for_deployer<record_store>(ctx).execute(std::move(request));
+    const record_result result = co_await state_service<record_store>().execute(std::move(request));
     std::vector<std::string> users;
     for (const auto& each : result.records) {
         try {
@@ -103,7 +148,11 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
             const std::vector<std::string> names = each.first.starts_with(apps_prefix)
                                                        ? all_secrets(decode_app_definition(value).versions.front())
                                                        : decode_job(decode_schedule(value).job).spec.settings.secrets;
-            if (std::find(names.begin(), names.end(), name) != names.end()) users.emplace_back(each.first).at(each.first.find('/')) = ' ';
+            if (std::ranges::count(names, name) == 0) continue;
+            const std::size_t slash = each.first.find('/');
+            const std::string user = each.first.substr(slash + 1);
+            users.push_back(who.owns(user) ? each.first.substr(0, slash) + " " + who.shown(user)
+                                           : "another person's " + each.first.substr(0, slash));
         } catch (const std::exception&) {
             // An unreadable record must not prevent a removal.
         }
@@ -114,10 +163,13 @@ covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std
 covey::task<std::string> tell_secrets_key_path(covey::context& ctx) { co_return for_deployer<secret_store>(ctx).key_file(); }
 
 covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
-    auto& records = for_deployer<record_store>(ctx);
+    const caller who = require_submitter(ctx);
+    name = who.own(name);
     record_changes changes;
-    changes[secret_key_of(name)] = std::nullopt;
-    co_return co_await overwrite_records(records, changes);
+    changes[secret_key_of(name)] = changes[share_key(shared_kind::secret, name)] = std::nullopt;
+    const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
+    if (has_existed) audit(who, "secret remove", name);
+    co_return has_existed;
 }
 
 }  // namespace peerd

@@ -22,7 +22,9 @@ public:
     std::string open(const std::string& name, const record_map& sealed) const;
     /// Returns "NAME=value" for each name. That of token_secret is its first token.
     covey::task<std::vector<std::string>> reveal(std::vector<std::string> names) const;
-    /// A launch step that gives a job its secrets.
+    /// Returns why this daemon cannot decrypt some secrets, or an empty text.
+    covey::task<std::string> find_fault() const;
+    /// A launch step that gives a job its secrets. Throws host_fault if another daemon may have the key.
     covey::task<void> add_to_job(const job_spec& spec, launch_options& launch) const;
 
 private:
@@ -31,7 +33,7 @@ private:
     std::string m_key_file;
 };
 
-// ---- Remote functions. They need the deploy role, and none returns a secret's value.
+// ---- Remote functions. They need the deploy role, or are limited to a user's own. None returns a secret's value.
 
 covey::task<std::vector<std::string>> list_secrets(covey::context& ctx);
 covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value);

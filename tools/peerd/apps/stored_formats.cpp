@@ -1,5 +1,6 @@
 #include <peerd/apps/stored_formats.hpp>
 
+#include <peerd/common/owners.hpp>
 #include <peerd/records/record_json.hpp>
 
 #include <covey/core/endpoint.hpp>
@@ -71,7 +72,8 @@ std::optional<std::string> apply_secret_cipher(bool encrypts, const covey::net::
 
 }  // namespace
 
-void check_secret_name(const std::string& name) {
+void check_secret_name(const std::string& whole) {
+    const std::string name = check_owner_in(whole);
     const bool is_valid = !name.empty() && name.size() <= 128 && (name[0] < '0' || name[0] > '9') &&
                           name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_") == std::string::npos;
     // The text is not quoted: it may be NAME=VALUE.
@@ -133,7 +135,13 @@ schedule_record decode_schedule(std::string_view value) {
     }
 }
 
-bool app_version::has_token() const { return std::count(build.secrets.begin(), build.secrets.end(), token_secret) != 0; }
+std::string find_token_secret(const std::vector<std::string>& secrets) {
+    const auto found =
+        std::find_if(secrets.rbegin(), secrets.rend(), [](const std::string& each) { return without_owner(each) == token_secret; });
+    return found != secrets.rend() ? *found : "";
+}
+
+void app_version::keep_scheduled() { options.extras[scheduled_extra] = "1"; }
 
 bool app_definition::is_local() const {
     const replica_options& options = versions.front().options;
@@ -155,7 +163,7 @@ bool app_definition::has_third_format() const {
 
 void app_definition::keep_version_id() {
     versions.at(0).options.extras[first_id_extra] = std::to_string(version_id ^ (is_local() ? gateways[0].daemon : 0));
-    if (!is_local()) versions[0].options.extras[scheduled_extra] = "1";
+    if (!is_local()) versions[0].keep_scheduled();
 }
 
 const gateway_address* app_definition::gateway_on(daemon_id daemon) const {

@@ -22,7 +22,7 @@ inline constexpr std::string_view gateway_keys_prefix = "gateway-keys/";
 // Decoding throws std::runtime_error for damage and for a newer version.
 
 inline constexpr std::size_t max_secret_bytes = std::size_t{64} << 10;
-/// Throws std::runtime_error unless the name can be that of an environment variable.
+/// Throws std::runtime_error unless the name can be that of an environment variable. An owner may precede it.
 void check_secret_name(const std::string& name);
 /// Encrypts with AES-256-GCM. The result opens only under the same name.
 std::string seal_secret(const covey::net::cluster_key& key, const std::string& name, std::string_view value);
@@ -30,6 +30,8 @@ std::string open_secret(const std::vector<covey::net::cluster_key>& keys, const 
 
 /// The secret with the tokens of apps.
 inline constexpr const char* token_secret = "COVEY_HTTP_TOKEN";
+/// Returns the name among these that is an owner's token_secret, or an empty text.
+std::string find_token_secret(const std::vector<std::string>& secrets);
 /// Returns the tokens in its value, one for each line. Gateways accept all, and programs get the first.
 std::vector<std::string> tokens_in(std::string_view value);
 /// Begins a gateway_settings::tls_cert or tls_key that is not a file.
@@ -91,7 +93,9 @@ struct app_version {
     replica_options options;
 
     /// Returns true if it names token_secret.
-    bool has_token() const;
+    bool has_token() const { return !find_token_secret(build.secrets).empty(); }
+    /// Keeps it from being local.
+    void keep_scheduled();
 };
 
 /// A gateway is a daemon that serves an app's port.

@@ -47,6 +47,21 @@ struct signal_reset {
     }
 };
 
+/// Returns a command that restores the variables, which no longer have names that mean something to the wrappers. Their values must not be
+/// on a command line, which everybody can read.
+launching::words hide_variables(launch& what, launching::words env) {
+    if (env.empty()) throw std::runtime_error("isolating a job needs /usr/bin/env of GNU coreutils 8.31 or later");
+    std::string restored = "--";
+    for (const std::string& each : launching::assignments_of(std::exchange(what.variables, {}))) {
+        const std::string name = "V" + std::to_string(what.variables.size());
+        what.variables[name] = each;
+        restored.append(" ${").append(name).append("}");
+    }
+    env.insert(env.end(), {"--ignore-environment", "--split-string=" + restored});
+    if (what.argv[0].find('=') != std::string::npos) env.insert(env.end(), {"/bin/sh", "-c", R"(exec "$@")", "sh"});
+    return env;
+}
+
 }  // namespace
 
 std::string require_blob(program_store& store, const std::string& hash) {
@@ -88,9 +103,11 @@ void wrap_in_view(launch& what) {
         if (!is_in_image) inside.insert(inside.end(), {"/bin/sh", "-c", R"(exec "$@")", "sh"});
     }
     launching::wrapping how;
-    if (is_in_image) {
-        view.mounts.insert(reset.mounts.begin(), reset.mounts.end());
-        how.directory = std::exchange(what.directory, {});
+    if (is_in_image) view.mounts.insert(reset.mounts.begin(), reset.mounts.end());
+    if (is_in_image || view.confined) how.directory = std::exchange(what.directory, {});
+    if (view.confined) {
+        inside = hide_variables(what, is_in_image ? reset.in_image : reset.on_host);
+    } else if (is_in_image) {
         // These name the image's libraries, which the wrappers must not load.
         how.variables.insert(what.variables.extract("LD_LIBRARY_PATH"));
         auto preload = what.variables.extract("LD_PRELOAD");

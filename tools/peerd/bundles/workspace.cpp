@@ -67,9 +67,15 @@ bool check_mount_point(const std::string& root, const std::string& path) {
 
 }  // namespace
 
-workspace::workspace(program_store& store, const std::string& hash) : m_file(require_blob(store, hash)) {
+workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
+    : m_file(require_blob(store, hash)), m_is_confined(layout.is_confined) {
     if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw std::runtime_error(fault);
-    const std::optional<bundle_manifest> manifest = read_manifest(m_file);
+    std::optional<bundle_manifest> manifest = read_manifest(m_file);
+    if (!manifest && !layout.program_name.empty()) {
+        const std::string name = fs::path(layout.program_name).filename();
+        manifest.emplace().name = is_contained_path(name) ? name : "program";
+        manifest->program = hash;
+    }
     if (!manifest) return;
     if (store.directory().find_first_of(":;$") != std::string::npos)
         throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
@@ -77,6 +83,23 @@ workspace::workspace(program_store& store, const std::string& hash) : m_file(req
     if (!manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
     fill(store, *manifest);
     if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
+    if (!m_is_confined) return;
+    if (m_directory.empty()) m_directory = workspace_in_image + "/work";
+    if (m_image && !has_base() && !fs::is_directory(fs::symlink_status(m_image->root + launching::packages_path)))
+        throw std::runtime_error("invalid bundle: its packages are not a folder");
+    open_to_others();
+}
+
+/// The processes may be another user's. The parent of the folder and the store stay private.
+void workspace::open_to_others() const {
+    fs::permissions(m_folder->path(), fs::perms(0755));
+    for (const std::string each : {"/bin", "/lib", "/spare"}) {
+        if (!fs::exists(m_folder->path() + each)) continue;
+        covey::detail::images::walk(m_folder->path() + each, [](const std::string& path, const struct stat& info) {
+            if (!S_ISLNK(info.st_mode)) chmod(path.c_str(), (info.st_mode & 0777) | 0555);
+            return true;
+        });
+    }
 }
 
 workspace::workspace(const std::string& file, bool is_in_image, const bundle_options& options, const std::string& script)
@@ -170,7 +193,7 @@ std::string workspace::search_path_for(const std::string& program, const std::st
     return path;
 }
 
-std::string workspace::folder_as_seen() const { return has_base() ? workspace_in_image : m_folder->path(); }
+std::string workspace::folder_as_seen() const { return has_fixed_path() ? workspace_in_image : m_folder->path(); }
 
 std::string workspace::add_folder(program_store& store, const std::string& path) {
     if (!m_folder) m_folder.emplace(store.workspaces());
@@ -183,8 +206,8 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
         keep(store, path);
         return folder;
     }
-    const bool has_parent = check_mount_point(has_base() ? m_image->root : "", path);
-    if (!has_base()) {
+    const bool has_parent = (has_base() || !m_is_confined) && check_mount_point(has_base() ? m_image->root : "", path);
+    if (!has_fixed_path()) {
         require_bubblewrap("a volume at an absolute path needs bubblewrap and user namespaces; give it a relative path instead");
         if (fs::canonical(folder).string().starts_with(fs::weakly_canonical(path).string() + "/"))
             throw std::runtime_error("cannot put a volume at " + path + ": it would hide the job's program");
@@ -252,8 +275,8 @@ void workspace::apply(program& what) const {
     what.image = m_image;
     what.mounts = m_mounts;
     if (!m_directory.empty()) what.directory = m_directory;
-    if (m_image || !m_mounts.empty()) what.wrap = wrap_in_view;
-    if (!has_base()) return;
+    if (m_image || !m_mounts.empty() || m_is_confined) what.wrap = wrap_in_view;
+    if (!has_fixed_path()) return;
     what.folder = m_folder->path();
     if (m_is_local) what.temporary = what.folder + "/tmp";
     share_launcher_files(what);

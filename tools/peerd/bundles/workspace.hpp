@@ -20,11 +20,16 @@ namespace peerd {
 /// The daemon's COVEY_APPS_FILE, below its state directory. It has its own folder, so that a mount of that shows each replacement.
 inline constexpr const char* app_addresses_file = "/app-addresses/list";
 
+struct workspace_layout {
+    bool is_confined = false;    ///< the processes see the folder where those of an image do, and start in it
+    std::string program_name{};  ///< not empty: a plain program gets this name, because something else will start it
+};
+
 /// The folder is removed with the object. Thread-safe.
 class workspace {
 public:
     /// `hash` names a bundle or a plain program. Blocks. Throws std::runtime_error, for example if a part has been evicted.
-    workspace(program_store& store, const std::string& hash);
+    workspace(program_store& store, const std::string& hash, const workspace_layout& layout = {});
     /// For the processes of `peerd run` on its own machine, which use the original files. `file` is the absolute path of the program, and
     /// `options.built` is the image, in which `script` appears at its own path. Blocks. Throws std::runtime_error.
     workspace(const std::string& file, bool is_in_image, const bundle_options& options, const std::string& script = {});
@@ -47,10 +52,13 @@ public:
     void apply(program& what) const;
     /// Returns true if the processes see an image's files in place of the host's.
     bool has_base() const noexcept { return m_image && m_image->has_base; }
+    /// Returns true if the processes see the folder at the same path in every start.
+    bool has_fixed_path() const noexcept { return has_base() || m_is_confined; }
 
 private:
     void fill(program_store& store, const bundle_manifest& manifest);
     void use_image(const covey::detail::images::held_folder& root, bool has_base, const std::vector<std::string>& variables);
+    void open_to_others() const;
     void place_libraries(program_store& store, const bundle_manifest& manifest);
     std::string search_path_for(const std::string& program, const std::string& folder) const;
     std::string folder_as_seen() const;
@@ -64,6 +72,7 @@ private:
     std::shared_ptr<const launching::image_facts> m_image;
     std::shared_ptr<const void> m_image_hold;
     bool m_is_local = false;
+    bool m_is_confined = false;
     std::set<std::string> m_kept;
     std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths
     std::filesystem::file_time_type m_filled;

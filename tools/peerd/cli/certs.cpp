@@ -1,5 +1,7 @@
 // `peerd certs`: makes an authority for a cluster, and certificates for its peers.
+#include <peerd/access/invitations.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/owners.hpp>
 #include <peerd/common/text.hpp>
 
 #include <covey/core/error.hpp>
@@ -7,12 +9,9 @@
 #include <covey/net/detail/files.hpp>
 
 #include <nlohmann/json.hpp>
-#include <openssl/pem.h>
-#include <openssl/x509.h>
 
 #include <cstdio>
 #include <filesystem>
-#include <memory>
 
 namespace peerd {
 
@@ -36,23 +35,13 @@ void make_directory(const std::string& path) {
     if (why) throw covey::error(covey::errc::bad_argument, "directory " + path + ": " + why.message());
 }
 
-/// As `openssl x509 -fingerprint -sha256` has it, without the colons.
-std::string hash_of(const std::string& pem) {
-    const std::unique_ptr<BIO, int (*)(BIO*)> text(BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free);
-    const std::unique_ptr<X509, void (*)(X509*)> certificate(PEM_read_bio_X509(text.get(), nullptr, nullptr, nullptr), X509_free);
-    unsigned char digest[EVP_MAX_MD_SIZE];
-    unsigned size = 0;
-    if (certificate == nullptr || X509_digest(certificate.get(), EVP_sha256(), digest, &size) != 1) return {};
-    return to_hex(std::as_bytes(std::span(digest, size)));
-}
-
 /// Writes the key first, which must not be overwritten. Then prints `message` or JSON.
 int write_and_report(const authority::texts& made, const std::string& stem, bool json, const std::string& message) {
     const std::string key = stem + ".key", certificate = stem + ".crt";
     files::write_new_file({"private key file", key, {}}, made.private_key, files::read_by::owner_only);
     files::write_new_file({"certificate file", certificate, {}}, made.certificate, files::read_by::anybody);
     if (json) {
-        print_json({{"certificate", certificate}, {"private_key", key}, {"sha256", hash_of(made.certificate)}});
+        print_json({{"certificate", certificate}, {"private_key", key}, {"sha256", certificate_hash(made.certificate)}});
     } else {
         std::puts(message.c_str());
     }
@@ -75,9 +64,8 @@ int make_authority(const certs_options& options) {
 
 int issue_certificate(const certs_options& options) {
     const authority by = authority::load(options.directory + "/authority.crt", options.directory + "/authority.key");
-    using covey::net::link_role;
-    const link_role role = options.role == "call" ? link_role::call : options.role == "deploy" ? link_role::deploy : link_role::peer;
-    const covey::net::certified_name who{role, options.name};
+    if (options.role == "user") check_user_name(options.name);
+    const covey::net::certified_name who{covey::net::parse_certified_name("covey:" + options.role + "/x").value().role, options.name};
     const authority::texts made = by.issue(who, valid_for(options.days, 365));
     const std::string out = options.out.empty() ? options.directory : options.out;
     make_directory(out);
@@ -105,8 +93,9 @@ void add_certs(command_line& line) {
     issue.add_option("NAME", options.name, "Name of the machine or client")->required();
     issue
         .add_option("--role", options.role,
-                    "peer: a member; call: may observe and call exposed functions; deploy: may also start programs (peerd run --address)")
-        ->check(CLI::IsMember({"peer", "call", "deploy"}))
+                    "peer: a member; call: may observe and call exposed functions; deploy: an administrator; user: has jobs, apps and data "
+                    "of its own")
+        ->check(CLI::IsMember({"peer", "call", "deploy", "user"}))
         ->capture_default_str();
     issue.add_option("--out", options.out, "Output directory (default: DIRECTORY)")->type_name("DIRECTORY");
 }

@@ -1,5 +1,6 @@
 #include <peerd/cli/command_line.hpp>
 
+#include <peerd/cli/logins.hpp>
 #include <peerd/observe/job_sources.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
@@ -79,6 +80,8 @@ void add_mesh_options(CLI::App& command, mesh_options& options, const char* json
         ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, options);
+    command.parse_complete_callback(
+        [&command, &options] { use_login(options, command.count("--address") != 0, command.count("--cluster") != 0); });
 }
 
 void add_view_options(CLI::App& command, view_options& options) {

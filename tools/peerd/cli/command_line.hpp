@@ -16,6 +16,7 @@
 
 namespace peerd {
 
+struct up_options;
 struct view_options;
 
 /// Of all commands. `run` gives that of the program instead, and 126, 127 or 128 + a signal as shells do.
@@ -70,10 +71,15 @@ void add_json_option(CLI::App& command, bool& json, const char* what);
 void add_certificate_options(CLI::App& command, mesh_options& options);
 /// The same, and the key.
 void add_trust_options(CLI::App& command, mesh_options& options);
-/// The same, and the member to ask. With `json`, also that option.
+/// The same, and the member to ask. What is not given comes from the current login. With `json`, also that option.
 void add_mesh_options(CLI::App& command, mesh_options& options, const char* json = nullptr);
 /// The same, and --job.
 void add_view_options(CLI::App& command, view_options& options);
+
+/// Adds those of `peerd up`.
+void add_up_options(CLI::App& command, up_options& options);
+/// Adds the commands `share` and `unshare` to the group `volume` or `secret`.
+void add_share_commands(command_line& line, CLI::App& group);
 
 /// For CLI::Option::transform: accepts HOST:PORT or HOST.
 CLI::Validator as_address(std::uint16_t port = covey::detail::default_port);
@@ -110,7 +116,7 @@ command_adder add_apps, add_schedules, add_secrets;
 command_adder add_volumes, add_journals;
 command_adder add_up, add_autoscale, add_drain, add_members, add_state;
 command_adder add_top, add_calls, add_stack, add_names, add_dashboard, add_trace;
-command_adder add_keys, add_certs;
+command_adder add_setup, add_accounts, add_quotas, add_audit, add_keys, add_certs;
 command_adder add_fabric, add_settings, add_doctor, add_completion;
 
 /// What the last of `words`, those of a command line behind `peerd`, may become. A line is a word, or word, tab and help, or one of

@@ -1,9 +1,11 @@
 // `peerd stop` and `logs`.
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/job_filter.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/launch/process.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/when_all.hpp>
@@ -56,10 +58,16 @@ covey::task<bool> print_logs_of(std::vector<covey::member> machines, std::string
 
 struct jobs_options {
     mesh_options mesh;
-    std::string job;       ///< stop, logs: its id
+    job_filter chosen;     ///< stop
+    std::string job;       ///< its id
     bool follows = false;  ///< logs: until the job has ended
     log_options log;
 };
+
+/// A user has no jobs of `peerd run`.
+bool is_user_of(const mesh_options& mesh) {
+    return !mesh.certificates.empty() && has_user_role(covey::net::certificate::load(mesh.certificates)->name());
+}
 
 /// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
 std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
@@ -110,14 +118,13 @@ void refuse_app_as_job(const std::string& id, const std::string& command) {
         throw std::runtime_error(id + " is an app; use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
 }
 
-int run_stop(const jobs_options& options) {
-    refuse_app_as_job(options.job, "remove");
-    observer looking(options.mesh, "peerd-stop");
+int stop_one(observer& looking, const jobs_options& options) {
     if (const auto code = try_submitted(options.job, [&] { return stop_submitted(looking, options.mesh, options.job); })) return *code;
     std::vector<std::string> machines;
     const std::string by = own_name();
     for_each_machine(looking, [&](const covey::member& m) {
-        if (looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false)) machines.push_back(m.name());
+        if (!is_user_of(options.mesh) && looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false))
+            machines.push_back(m.name());
     });
     if (machines.empty()) {
         std::fprintf(stderr, "peerd: no job %s runs there; `peerd ps` lists those that do\n", options.job.c_str());
@@ -131,6 +138,40 @@ int run_stop(const jobs_options& options) {
     return 0;
 }
 
+/// Patterns and filters choose among the submitted jobs. Those that wait come first, so that none takes the place of a stopped one.
+std::vector<std::string> jobs_to_stop(observer& looking, const job_filter& chosen) {
+    if (chosen.states.empty() && chosen.owners.empty() && std::ranges::none_of(chosen.ids, is_job_pattern)) return chosen.ids;
+    std::vector<job_record> jobs = list_submitted(looking, false);
+    std::ranges::sort(jobs, {}, [](const job_record& each) { return std::tie(each.phase, each.spec.id); });
+    std::vector<std::string> ids;
+    for (const job_record& each : jobs) {
+        const std::string& id = each.spec.id;
+        if (!is_replica_id(id) && !is_batch_id(id) &&
+            chosen.matches(id, phase_name(each.phase), each.spec.settings.owner.value_or(each.spec.by)))
+            ids.push_back(id);
+    }
+    if (ids.empty()) throw std::runtime_error("no queued or running job matches; `peerd ps` lists them");
+    return ids;
+}
+
+int run_stop(jobs_options options) {
+    if (options.chosen.is_empty()) throw start_failure{"JOB is required, or --state or --owner; see peerd stop --help", misused};
+    for (const std::string& each : options.chosen.ids) refuse_app_as_job(each, "remove");
+    observer looking(options.mesh, "peerd-stop");
+    int code = worked;
+    for (const std::string& each : jobs_to_stop(looking, options.chosen)) {
+        options.job = each;
+        try {
+            code = std::max(code, stop_one(looking, options));
+        } catch (const std::runtime_error& e) {
+            if (dynamic_cast<const covey::error*>(&e) != nullptr && dynamic_cast<const covey::remote_error*>(&e) == nullptr) throw;
+            std::fprintf(stderr, "peerd: %s\n", words_of(e).c_str());
+            code = failed;
+        }
+    }
+    return code;
+}
+
 int run_logs(const jobs_options& options) {
     refuse_app_as_job(options.job, "logs");
     observer looking(options.mesh, "peerd-logs", following_members());
@@ -139,7 +180,8 @@ int run_logs(const jobs_options& options) {
     if (options.log.tail || options.log.has_timestamps)
         throw std::runtime_error("no job " + options.job + " was submitted, and --tail and --timestamps are only for submitted jobs");
     log_printer to(options.mesh.json);
-    const bool is_known = looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
+    const bool is_known =
+        !is_user_of(options.mesh) && looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
     to.finish();
     if (is_known) return 0;
     std::fprintf(stderr, "peerd: no logs for job %s; `peerd ps --all` lists the jobs\n", options.job.c_str());
@@ -150,9 +192,9 @@ int run_logs(const jobs_options& options) {
 
 void add_jobs(command_line& line) {
     const char* const which = "Job id, as shown by `peerd ps`";
-    auto [ends, ended] = line.add<jobs_options>("stop", "Stop a job on all its machines", run_stop);
-    ends.add_option("JOB", ended.job, which)->required();
-    add_mesh_options(ends, ended.mesh, "a JSON object");
+    auto [ends, ended] = line.add<jobs_options>("stop", "Stop jobs on all their machines", run_stop);
+    add_job_filter(ends, ended.chosen, {"queued", "running"});
+    add_mesh_options(ends, ended.mesh, "an object for each job");
 
     auto [logs, shown] = line.add<jobs_options>("logs", "Print or follow a job's output", run_logs);
     logs.footer(

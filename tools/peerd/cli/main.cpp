@@ -1,6 +1,7 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/help.hpp>
+#include <peerd/cli/logins.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <covey/core/config.hpp>
@@ -18,7 +19,9 @@ namespace {
 
 constexpr const char* footer = R"(examples:
   peerd run -n 4 ./app --its options     four processes of ./app on this machine, one mesh
-  peerd keygen cluster.key               a key, to be copied to every machine of a cluster
+  peerd init                             a new cluster; it prints the `peerd join` for further machines
+  peerd invite alice                     prints the `peerd login` for a person
+  peerd keygen cluster.key               or by hand: a key, to be copied to every machine
   peerd up --bind 10.0.0.1:7400 --key-file cluster.key
                                          this machine's member, until Ctrl-C
   peerd up --bind 10.0.0.2:7400 --join 10.0.0.1:7400 --key-file cluster.key
@@ -99,9 +102,9 @@ int run(int argc, char** argv) {
     add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_sandbox});
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
     add_group(line, "Storage", {add_volumes, add_journals});
-    add_group(line, "Cluster", {add_up, add_autoscale, add_drain, add_members, add_state});
+    add_group(line, "Cluster", {add_setup, add_up, add_autoscale, add_drain, add_members, add_state, add_quotas});
     add_group(line, "Monitoring", {add_top, add_calls, add_stack, add_names, add_dashboard, add_trace});
-    add_group(line, "Security", {add_keys, add_certs});
+    add_group(line, "Security", {add_accounts, add_audit, add_keys, add_certs});
     add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
     line.app.footer(footer);  // after the commands, which would inherit it
 
@@ -110,8 +113,14 @@ int run(int argc, char** argv) {
         return worked;
     }
     if (std::find(argv, argv + argc, std::string_view("--")) != argv + argc) accept_separator(line.app);
+    std::vector<std::string> arguments(argv + std::min(argc, 1), argv + argc);
+    if (argc > 1 && arguments[0] == "up") {
+        arguments = with_remembered_options({argv + 2, argv + argc});
+        arguments.insert(arguments.begin(), "up");
+    }
+    std::reverse(arguments.begin(), arguments.end());  // as CLI11 takes them
     try {
-        line.app.parse(argc, argv);
+        line.app.parse(arguments);
     } catch (const CLI::ParseError& e) {
         return line.app.exit(e) == 0 ? peerd::worked : peerd::misused;
     }

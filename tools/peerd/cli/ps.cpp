@@ -1,8 +1,10 @@
 // `peerd ps`.
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/job_filter.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/launch/job_report.hpp>
@@ -13,6 +15,7 @@
 #include <cstdio>
 #include <map>
 #include <numeric>
+#include <set>
 
 namespace peerd {
 
@@ -22,6 +25,7 @@ using namespace std::chrono_literals;
 
 struct ps_options {
     mesh_options mesh;
+    job_filter filter;
     bool shows_all = false;  ///< also those that have ended
 };
 
@@ -52,7 +56,9 @@ std::string duration_of_job(const known_job& job) {
 std::string text_of(const known_job& job) {
     std::string text;
     for (const auto& [name, peers] : job.machines) {
-        text += (text.empty() ? "" : ", ") + name + ":";
+        text += (text.empty() ? "" : ", ") + name;
+        if (job.submitted && is_array(job.submitted->spec)) continue;
+        text += ":";
         for (const std::uint32_t number : peers) text += " " + std::to_string(number);
         if (peers.empty()) text += " ended";
     }
@@ -72,7 +78,14 @@ void show_whole_growth(known_job& job, const job_record& ended) {
 /// The record of a submitted job replaces what the machines remember of its starts. Returns false if the records cannot be read.
 bool add_submitted(observer& looking, std::map<std::string, known_job>& all, bool with_ended) {
     try {
-        for (job_record& record : list_submitted(looking, with_ended)) {
+        std::vector<job_record> records = list_submitted(looking, with_ended);
+        std::map<std::string, std::set<std::string>> machines_of_arrays;
+        for (const job_record& each : records) {
+            if (is_batch_id(each.spec.id) && !each.shares.empty())
+                machines_of_arrays[array_of_batch(each.spec.id)].insert(each.shares[0].name);
+        }
+        for (job_record& record : records) {
+            if (is_batch_id(record.spec.id)) continue;
             known_job& job = all[record.spec.id] = {};
             job.first = {record.spec.id, record.spec.argv.at(0), record.spec.by, record.submitted_ms / 1000, record.spec.peers, {}};
             for (const job_share& share : record.shares) {
@@ -81,6 +94,8 @@ bool add_submitted(observer& looking, std::map<std::string, known_job>& all, boo
                 if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
                 if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
             }
+            for (const std::string& each : machines_of_arrays[record.spec.id])
+                job.machines.emplace_back(each, std::vector<std::uint32_t>(1));
             if (record.has_ended() && may_grow(record.spec)) show_whole_growth(job, record);
             job.submitted = std::move(record);
         }
@@ -122,11 +137,18 @@ std::vector<std::string> usage_cells(const known_job& job) {
 std::string state_text(const known_job& job) {
     if (!job.submitted) return job.is_running() ? "running" : "ended";
     const std::string& reason = job.submitted->reason;
-    if (job.submitted->phase == job_phase::stopped) return printable(reason);
-    return phase_name(job.submitted->phase) + (reason.empty() ? "" : ": " + printable(reason));
+    const std::string tasks = is_array(job.submitted->spec) ? " (" + describe_tasks(job.submitted->spec) + ")" : "";
+    if (job.submitted->phase == job_phase::stopped) return printable(reason) + tasks;
+    return phase_name(job.submitted->phase) + tasks + (reason.empty() ? "" : ": " + printable(reason));
+}
+
+std::string owner_of_known(const known_job& job) {
+    return job.submitted && job.submitted->spec.settings.owner ? *job.submitted->spec.settings.owner : job.first.by;
 }
 
 int run_ps(const ps_options& options) {
+    const job_filter& filter = options.filter;
+    const bool shows_ended = options.shows_all || !filter.states.empty() || !std::ranges::all_of(filter.ids, is_job_pattern);
     observer looking(options.mesh, "peerd-ps");
     std::map<std::string, known_job> all;
     for_each_machine(looking, [&](const covey::member& m) {
@@ -136,8 +158,17 @@ int run_ps(const ps_options& options) {
             job.machines.emplace_back(m.name(), part.here);
         }
     });
-    if (!options.shows_all) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
-    const int code = add_submitted(looking, all, options.shows_all) ? worked : failed;
+    if (!shows_ended) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
+    int code = add_submitted(looking, all, shows_ended) ? worked : failed;
+    for (const std::string& id : filter.ids) {
+        if (is_job_pattern(id) || all.contains(id)) continue;
+        std::fprintf(stderr, "peerd: no job %s is known\n", printable(id).c_str());
+        code = failed;
+    }
+    std::erase_if(all, [&filter](const auto& each) {
+        const known_job& job = each.second;
+        return !filter.matches(each.first, job.submitted ? phase_name(job.submitted->phase) : state_text(job), owner_of_known(job));
+    });
     if (options.mesh.json) {
         nlohmann::json list = nlohmann::json::array();
         for (const auto& [id, job] : all) {
@@ -146,24 +177,26 @@ int run_ps(const ps_options& options) {
             list.push_back({{"job", id},
                             {"program", job.first.program},
                             {"by", job.first.by},
+                            {"owner", owner_of_known(job)},
                             {"since", job.first.since},
                             {"peers", job.first.peers},
                             {"running", job.is_running()},
                             {"machines", std::move(machines)}});
             if (job.submitted) list.back().update(details_of(*job.submitted));
+            if (job.submitted && is_array(job.submitted->spec)) list.back()["tasks"] = tasks_json(job.submitted->spec);
         }
         print_json(list);
         return code;
     }
     if (all.empty()) {
-        if (code == worked) std::puts("no jobs are running");
+        if (code == worked) std::puts(filter.is_empty() ? "no jobs are running" : "no job matches");
         return code;
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
     const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
     if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
     for (const auto& [id, job] : all) {
-        rows.push_back({id, job.first.program, job.first.by, duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
+        rows.push_back({id, job.first.program, owner_of_known(job), duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
         if (!has_states) continue;
         rows.back().push_back(state_text(job));
         for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
@@ -179,6 +212,7 @@ void add_ps(command_line& line) {
     ps.footer(
         "MACHINES: which peers run on which machine. Peers on the machine where the job was started are children of its `peerd run`,\n"
         "and not listed.");
+    add_job_filter(ps, listed.filter, {"queued", "running", "succeeded", "failed", "stopped", "suspended"});
     ps.add_flag("--all", listed.shows_all, "Include recently finished jobs");
     add_mesh_options(ps, listed.mesh, "a JSON array");
 }

@@ -49,7 +49,10 @@ int run_schedule_add(const schedule_options& options, const CLI::App& command) {
     const covey::peer_id daemon = find_state_daemon(looking);
     try {
         const job_spec spec = prepare_spec(looking, daemon, options.job, *argv);
+        const bool replaces =
+            std::ranges::count(looking.call(covey::on(daemon), list_schedules), options.name, &schedule_summary::name) != 0;
         const std::int64_t next = looking.call(covey::on(daemon), add_schedule, options.name, rule, spec);
+        if (replaces) std::fprintf(stderr, "peerd: the schedule %s existed, and is replaced\n", options.name.c_str());
         std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(next).c_str());
         return worked;
     } catch (const start_failure& failure) {
@@ -66,7 +69,7 @@ int run_schedule_list(const mesh_options& options) {
         const schedule_progress& progress = each.progress;
         const std::string last = progress.started != 0 ? scheduled_job_id(each.name, progress.started) : "-";
         const std::string skipped = progress.skipped != 0 ? firing_text(progress.skipped) : "-";
-        const std::string next = firing_text(progress.pending != 0 ? progress.pending : each.next);
+        const std::string next = each.next == 0 ? "-" : firing_text(progress.pending != 0 ? progress.pending : each.next);
         const auto or_null = [](const std::string& text) { return text == "-" ? nlohmann::json() : nlohmann::json(text); };
         rows.push_back({each.name, printable(each.rule.cron), each.rule.zone, printable(each.program), next, last, skipped});
         json.push_back({{"name", each.name},
@@ -75,7 +78,7 @@ int run_schedule_list(const mesh_options& options) {
                         {"missed", missed_policy_names.at(static_cast<std::size_t>(each.rule.missed))},
                         {"overlap", overlap_policy_names.at(static_cast<std::size_t>(each.rule.overlap))},
                         {"program", each.program},
-                        {"next", next},
+                        {"next", or_null(next)},
                         {"last_job", or_null(last)},
                         {"last_skipped", or_null(skipped)}});
     }

@@ -7,6 +7,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include <cstdio>
 
 #include <unistd.h>
@@ -28,7 +29,10 @@ int run_secret_set(const secret_options& options) {
     if (value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
     if (value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
-    looking.call(covey::on(find_state_daemon(looking)), set_secret, options.name, value);
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const bool replaces = std::ranges::count(looking.call(covey::on(daemon), list_secrets), options.name) != 0;
+    looking.call(covey::on(daemon), set_secret, options.name, value);
+    if (replaces) std::fprintf(stderr, "peerd: the secret %s had a value, which is replaced\n", options.name.c_str());
     return worked;
 }
 
@@ -51,7 +55,7 @@ int run_secret_remove(const secret_options& options) {
     for (const std::string& user : users)
         std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
                      options.name.c_str());
-    if (!users.empty() && options.name == token_secret)
+    if (!users.empty() && without_owner(options.name) == token_secret)
         std::fputs("peerd: warning: running gateways still accept the token; to revoke it, set another\n", stderr);
     return worked;
 }
@@ -71,6 +75,7 @@ void add_secrets(command_line& line) {
     }
     auto [list, listed] = line.add<secret_options>(group, "list", "List the names of the secrets", run_secret_list);
     add_mesh_options(list, listed.mesh, "a JSON array");
+    add_share_commands(line, group);
 }
 
 }  // namespace peerd

@@ -1,4 +1,5 @@
 // `peerd state` and `backup`.
+#include <peerd/access/rights.hpp>
 #include <peerd/apps/app_records.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
@@ -48,6 +49,7 @@ int run_state(const mesh_options& options) {
         store_status status;
         std::optional<std::string> storage;
         std::string fault;
+        std::vector<std::string> limits;
         try {
             status = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_store);
             const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
@@ -55,6 +57,7 @@ int run_state(const mesh_options& options) {
             storage = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_job_storage);
             census.storages.insert(*storage);
             fault = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_host_fault);
+            if (status.leader) limits = ask_daemon(looking, m.id(), std::chrono::seconds(1), tell_host_limits);
         } catch (const std::exception&) {
             // Its role says so, the caller may not see the storage, or the daemon is too old to know of faults.
         }
@@ -66,11 +69,14 @@ int run_state(const mesh_options& options) {
         const std::string store = status.store == 0 ? "-" : to_hex(status.store);
         all.rows.push_back({id, m.name(), role, store, std::to_string(status.term), CLI::detail::join(voters, ",")});
         all.rows.back().push_back(!storage ? "-" : storage->empty() ? "default" : printable(*storage));
-        all.rows.back().push_back(fault.empty() ? "-" : printable(fault));
+        std::string shown = fault;
+        for (const std::string& each : limits) shown.append(shown.empty() ? "" : "; ").append(each);
+        all.rows.back().push_back(shown.empty() ? "-" : printable(shown));
         all.objects.push_back(
             {{"daemon", id}, {"name", m.name()}, {"role", role}, {"store", store}, {"term", status.term}, {"voters", voters}});
         all.objects.back()["storage"] = storage ? nlohmann::json(*storage) : nlohmann::json();
         all.objects.back()["fault"] = fault.empty() ? nlohmann::json() : nlohmann::json(fault);
+        all.objects.back()["limits"] = limits;
     }
     all.print(options.json);
     std::fflush(stdout);

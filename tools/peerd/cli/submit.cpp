@@ -7,9 +7,11 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/rank_spread.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/task_set.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -17,6 +19,8 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <fstream>
+#include <iostream>
 
 namespace peerd {
 
@@ -26,7 +30,10 @@ using namespace std::chrono_literals;
 
 void print_job_state(const job_record& job) {
     const nlohmann::json exit_code = job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json();
-    print_json({{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}}, -1);
+    nlohmann::json state{{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}};
+    if (is_array(job.spec)) state["tasks"] = tasks_json(job.spec);
+    if (is_array(job.spec)) state["failed_tasks"] = job.spec.settings.array.failed_tasks.value_or("");
+    print_json(state, -1);
 }
 
 struct submit_command {
@@ -39,6 +46,9 @@ submission send_submission(observer& looking, const submit_command& options, con
     const covey::peer_id daemon = find_state_daemon(looking);
     job_spec spec = prepare_spec(looking, daemon, options.job, argv);
     if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
+    if (options.resumes && !find_submitted(looking, spec.id))
+        std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
+                     spec.id.c_str());
     submission made;
     try {
         made = ask_daemon(looking, daemon, 30min, submit_job, spec, options.resumes);
@@ -76,6 +86,46 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     return report_job_end(wait_for_job(looking, mesh, id, log_options()), mesh.json);
 }
 
+/// Returns the stored form of the lines, and sets the tasks.
+std::string read_lines_option(const std::string& path, array_settings& array) {
+    std::ifstream file;
+    if (path != "-") file.open(path, std::ios::binary);
+    std::istream& in = path == "-" ? std::cin : file;
+    std::string text, piece(std::size_t{1} << 20, '\0');
+    while (in && text.size() <= task_lines::max_bytes)
+        text.append(piece, 0, static_cast<std::size_t>(in.read(piece.data(), std::ssize(piece)).gcount()));
+    try {
+        if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
+        task_lines lines = encode_task_lines(text);
+        array.tasks = lines.tasks.text();
+        return std::move(lines.stored);
+    } catch (const std::runtime_error& e) {
+        throw start_failure{"--each-line " + path + ": " + e.what(), misused};
+    }
+}
+
+void add_array_options(CLI::App& command, submit_options& options) {
+    array_settings& array = options.spec.settings.array;
+    const auto set_tasks = [&array](const std::string& text) { array.tasks = text; };
+    CLI::Option* const numbers =
+        command
+            .add_option_function<std::string>("--array", set_tasks,
+                                              "Run it once for each number, such as 1-100, which replaces {task} in its arguments")
+            ->type_name("NUMBERS")
+            ->check(check_by(task_set::parse));
+    CLI::Option* const lines =
+        command
+            .add_option("--each-line", options.lines_file,
+                        "Run it once for each line, which replaces {line} or is the last argument; - reads standard input")
+            ->type_name("FILE")
+            ->excludes(numbers);
+    for (CLI::Option* const each : {numbers, lines}) each->excludes("--peers", "--max-peers", "--ranks");
+    const auto set_limit = [&array](unsigned count) { array.parallel = count; };
+    command.add_option_function<unsigned>("--parallel", set_limit, "Most tasks of an array that run at a time")
+        ->type_name("N")
+        ->check(CLI::Range(1, 1000));
+}
+
 struct wait_command {
     mesh_options mesh;
     std::string id;
@@ -88,6 +138,30 @@ int run_wait(const wait_command& options) {
     return report_job_end(wait_for_job(looking, options.mesh, options.id, std::nullopt), options.mesh.json);
 }
 
+struct rerun_command {
+    mesh_options mesh;
+    std::string id;
+    bool detaches = false;
+};
+
+int run_rerun(const rerun_command& options) {
+    observer looking(options.mesh, "peerd-submit", following_members());
+    std::optional<job_record> job = find_submitted(looking, options.id);
+    if (!job) throw std::runtime_error("no job " + options.id + " is known; `peerd ps --all` lists the jobs");
+    if (!job->has_ended() || job->phase == job_phase::succeeded)
+        throw std::runtime_error("job " + options.id + (job->has_ended() ? " has succeeded" : " has not ended") +
+                                 ", so nothing is left to run again");
+    job_spec& spec = job->spec;
+    std::erase_if(spec.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
+    spec.settings.progress = {};
+    if (has_ranks(spec)) spec.peers = rank_range_of(spec).min;
+    ask_daemon(looking, find_state_daemon(looking), 30min, submit_job, spec, true);
+    if (!options.detaches)
+        return report_job_end(wait_for_job(looking, options.mesh, options.id, log_options{.tail = 0}), options.mesh.json);
+    std::puts(options.id.c_str());
+    return worked;
+}
+
 }  // namespace
 
 int report_job_end(const job_record& job, bool json) {
@@ -96,6 +170,8 @@ int report_job_end(const job_record& job, bool json) {
     } else if (job.phase != job_phase::succeeded) {
         const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
         std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
+        if (is_array(job.spec))
+            std::fprintf(stderr, "peerd: `peerd rerun %s` runs the tasks that have not succeeded\n", job.spec.id.c_str());
     }
     return job.exit_code;
 }
@@ -128,6 +204,20 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
         check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));
         require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
     }
+    bundle lines;
+    if (!options.lines_file.empty()) {
+        const std::string stored = read_lines_option(options.lines_file, spec.settings.array);
+        hasher hash;
+        hash.add(stored);
+        spec.settings.array.lines = lines.hash = lines.program = hash.finish();
+        lines.blobs.push_back({lines.hash, stored.size(), {}, stored});
+    }
+    if (spec.settings.array.parallel && !is_array(spec)) throw start_failure{"--parallel needs --array or --each-line", misused};
+    // An earlier version would run the program once, and at once.
+    for (const covey::member& each : has_third_format(spec) ? state_daemons(looking) : std::vector<covey::member>()) {
+        if (!each.label(job_format_label))
+            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for arrays and --after; upgrade its peerd");
+    }
     job_outline outline{spec.environment, has_ranks(spec)};
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
     const bundle files = collect_command_line(spec.argv, options.bundle, outline);
@@ -135,6 +225,9 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
+    if (lines.blobs.empty()) return spec;
+    looking.self().run(send_bundle(daemon, lines));
+    spec.blobs.push_back(lines.hash);
     return spec;
 }
 
@@ -176,7 +269,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->type_name("N");
     const CLI::Option* const restarts =
         add_count("--max-restarts,--restarts", spec.max_restarts,
-                  "Restarts after the main process or a rank has failed; --ranks raises the default to 3", 0, 1000000);
+                  "Restarts after the main process, a rank or a task has failed; --ranks raises the default to 3", 0, 1000000);
     add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
     const auto set_ranks = [&spec, restarts](const std::string& range) {
         spec.peers = spec.settings.ranks.emplace(parse_rank_range(range)).min;
@@ -190,6 +283,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->excludes("--peers")
         ->excludes("--max-peers");
     add_ranks_per_host_option(command, [&spec](unsigned count) { spec.settings.ranks_per_host = count; });
+    add_array_options(command, options);
     add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
     add_count("--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
     add_count("--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());
@@ -229,6 +323,11 @@ void add_submit(command_line& line) {
     submit.add_flag("-d,--detach", job.detaches, "Print the id and return once the job is recorded");
     submit.add_flag("--resume", job.resumes, "If the job has ended without success, run it again with this program and options")
         ->needs("--id");
+    submit
+        .add_option("--after", job.job.spec.settings.after, "Start only when that job has succeeded, and fail if it fails; may be repeated")
+        ->type_name("ID")
+        ->allow_extra_args(false)
+        ->check(check_by(check_job_id));
     add_submit_options(submit, job.job);
     add_output_option(submit, job.job.spec.settings);
     add_json_option(submit, job.job.mesh.json, "one object per line");
@@ -236,6 +335,12 @@ void add_submit(command_line& line) {
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
     wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
     add_mesh_options(wait, awaited.mesh, "a JSON object");
+
+    auto [rerun, again] =
+        line.add<rerun_command>("rerun", "Run a failed or stopped job again; of an array, the tasks that have not succeeded", run_rerun);
+    rerun.add_option("JOB", again.id, "The job's id")->required()->check(check_by(check_job_id));
+    rerun.add_flag("-d,--detach", again.detaches, "Print the id and return once the job is recorded");
+    add_mesh_options(rerun, again.mesh, "one object per line");
 }
 
 }  // namespace peerd

@@ -19,6 +19,7 @@ struct submit_options {
     std::vector<std::string> where;        ///< "name=value"
     std::vector<std::string> secrets;
     bundle_options bundle;
+    std::string lines_file;       ///< of --each-line
     std::uint32_t max_peers = 0;  ///< 0: the job does not grow
     bool keeps_volume_versions = false;
 };

@@ -46,7 +46,8 @@ void add_state_options(CLI::App& up, state_options& options) {
         ->needs(directory);
     add_seconds(up, "--replace-after", options.replace_after_s, "Seconds after which a spare daemon replaces a silent voter", {2, 1 << 30})
         ->needs(directory);
-    add("--trust-daemon", options.trusted, "With certificates: the name of a daemon that may share records and assign jobs", "NAME")
+    add("--trust-daemon", options.trusted, "With certificates: the name of a daemon that may share records and assign jobs; * for all",
+        "NAME")
         ->delimiter(',');
     up.add_flag("--create-store", options.creates_store, "Be the first daemon although it has --join; give it to one daemon only")
         ->needs(directory);
@@ -86,11 +87,7 @@ up_options with_scaling_defaults(up_options options, bool has_bind) {
 
 }  // namespace
 
-void add_up(command_line& line) {
-    const auto run = [&line](const up_options& options) {
-        return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
-    };
-    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
+void add_up_options(CLI::App& command, up_options& up) {
     add_value(command, "--bind", "ADDRESS:PORT", up.mesh.address, "Listen address; port 0 picks a free port", "COVEY_BIND")
         ->transform(as_address())
         ->capture_default_str();
@@ -125,6 +122,9 @@ void add_up(command_line& line) {
         ->excludes("--worker");
     add_value(command, "--secrets-key", "FILE", up.secrets_key_file,
               "Key that encrypts secrets, from peerd keygen; the same on all daemons");
+    add_value(command, "--share-path", "DIRECTORY", up.shared_paths, "Folder of this host that the jobs of users can read; may be repeated")
+        ->needs("--state-dir")
+        ->check(CLI::ExistingDirectory);
     add_value(command, "--drain-timeout", "DURATION", up.drain_timeout_s,
               "Time that workers have to move their work after SIGTERM (default 25s)", covey::detail::drain_timeout_variable)
         ->transform(as_seconds())
@@ -134,6 +134,18 @@ void add_up(command_line& line) {
         ->check(check_by([](const std::string& text) { covey::detail::parse_node_types(text); }));
     add_trust_options(command, up.mesh);
     add_json_option(command, up.mesh.json, "one object per line");
+}
+
+void add_up(command_line& line) {
+    const auto run = [&line](const up_options& options) {
+        return run_up(with_scaling_defaults(options, line.app.get_subcommand("up")->count("--bind") != 0));
+    };
+    auto [command, up] = line.add<up_options>("up", "Run this machine's daemon, a seed of the mesh, until SIGINT or SIGTERM", run);
+    command.footer("After `peerd init` or `peerd join`, it needs no options: the state directory remembers them.");
+    add_up_options(command, up);
+    add_value(command, "--authority-key", "FILE", up.authority_key_file,
+              "Private key of the --authority, with which this daemon serves invitations")
+        ->needs("--state-dir", "--authority");
 }
 
 }  // namespace peerd

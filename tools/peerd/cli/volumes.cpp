@@ -196,6 +196,7 @@ void add_volumes(command_line& line) {
         return std::string(text.empty() ? "it is empty" : "");
     });
     erase.syntax.add_flag("--forget", erase.options.forgets, "Delete no file, but forget which lost daemon had the volume")->excludes(part);
+    add_share_commands(line, group);
 }
 
 }  // namespace peerd

@@ -1,12 +1,17 @@
 #include <peerd/common/observer.hpp>
 
+#include <covey/call/service.hpp>
 #include <covey/net/asio_environment.hpp>
 #include <covey/sched/pool.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/util/files.hpp>
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <cstdlib>
+#include <fstream>
+#include <iterator>
 #include <optional>
 #include <string_view>
 #include <thread>
@@ -108,7 +113,28 @@ covey::peer_config config_of(const mesh_options& options, const char* name, std:
     config.name = name;
     config.role = covey::member_role::observer;
     config.settings = std::move(settings);
+    if (options.refuses_calls) config.on_start = [](covey::peer& joining) { joining.services().calls().refuse_calls(); };
     return config;
+}
+
+/// Lets later commands reach the cluster when the machine that they know is down.
+void remember_addresses(const std::string& path, const covey::mesh::view& seen) try {
+    constexpr std::size_t max_addresses = 8;
+    std::vector<std::string> known;
+    std::ifstream file(path);
+    for (std::string line; std::getline(file, line);) known.push_back(line);
+    std::vector<std::string> all;
+    for (const covey::member& m : seen.members) {
+        if (m.label("state") && !m.label("covey.worker") && all.size() < max_addresses) all.push_back(to_string(m.address()));
+    }
+    const auto is_known = [&known](const std::string& each) { return std::ranges::count(known, each) != 0; };
+    if (all.empty() || (std::ranges::all_of(all, is_known) && std::ranges::count(all, known.at(0)) != 0)) return;
+    std::ranges::copy_if(known, std::back_inserter(all), [&all](const std::string& each) { return std::ranges::count(all, each) == 0; });
+    covey::util::replacement updated(path);
+    for (std::size_t i = 0; i < std::min(all.size(), 2 * max_addresses); ++i) updated.write(all[i] + "\n");
+    updated.commit();
+} catch (const std::system_error&) {
+    // The command does not depend on it.
 }
 
 }  // namespace
@@ -167,7 +193,9 @@ covey::mesh::view observer::view() {
     std::optional<covey::error> why;
     for (const covey::endpoint& e : self().env().resolve(m_options.address)) {
         try {
-            return self().run(self().view_at(e));
+            covey::mesh::view seen = self().run(self().view_at(e));
+            if (!m_options.address_book.empty()) remember_addresses(std::exchange(m_options.address_book, {}), seen);
+            return seen;
         } catch (const covey::error& failure) {
             if (!why) why = failure;
         }

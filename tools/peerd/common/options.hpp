@@ -15,7 +15,9 @@ struct mesh_options {
     std::string key_file;                    ///< empty: no key
     covey::net::certificate_files certificates;
     std::string cluster = "covey";
-    bool json = false;  ///< for programs
+    bool json = false;           ///< for programs
+    std::string address_book{};  ///< a file in which the addresses of the daemons are remembered; may be empty
+    bool refuses_calls = false;  ///< its members are not trusted
 };
 
 /// Programs of `peerd run --address`.
@@ -30,7 +32,7 @@ struct deploy_options {
 struct state_options {
     std::string directory;             ///< empty: the daemon keeps nothing
     std::string storage;               ///< a directory or s3:// URL for jobs; empty: below `directory`
-    std::vector<std::string> trusted;  ///< certificate names of the other daemons
+    std::vector<std::string> trusted;  ///< certificate names of the other daemons; "*": all peers
     unsigned cpus = 0;                 ///< for submitted jobs; 0: all
     unsigned lease_s = 15;
     unsigned replace_after_s = 60;  ///< a voter that is silent for so long is replaced

@@ -1,5 +1,6 @@
 #include <peerd/daemon/daemon.hpp>
 
+#include <peerd/access/rights.hpp>
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
@@ -9,6 +10,7 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/daemon/membership_log.hpp>
+#include <peerd/daemon/sharing_services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/demand.hpp>
 #include <peerd/hosting/host_checks.hpp>
@@ -20,6 +22,7 @@
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
+#include <covey/call/detail/admission.hpp>
 #include <covey/call/detail/node_types.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
@@ -133,7 +136,11 @@ public:
                      m_files_changed.set();
                  }),
           m_storage(options.state, options.scaling.is_worker),
-          m_volumes(m_jobs, host, m_storage) {}
+          m_volumes(m_jobs, host, m_storage),
+          m_sharing(options, m_records, m_storage, host, config) {}
+
+    /// Call it before the peer has links.
+    void attach(covey::service_host& services) { m_sharing.attach(services); }
 
     void start(covey::peer& self) {
         const std::string address = to_string(self.address());
@@ -141,9 +148,11 @@ public:
         m_records.attach(self);
         covey::scope& tasks = m_tasks.emplace(self.root_context());
         const bool has_no_storage = m_options.scaling.is_worker && m_options.state.storage.empty();
+        host_report identity = identity_of(m_options, m_records, self);
+        if (m_sharing.confines()) identity.labels[confinement_label] = "yes";
         job_runner& runner = m_runner.emplace(
             m_host, tasks,
-            job_runner::setup{identity_of(m_options, m_records, self),
+            job_runner::setup{std::move(identity),
                               address.substr(0, address.rfind(':')),
                               has_no_storage ? no_storage : storage_of(m_options.state),
                               log_directory(m_options.state),
@@ -163,6 +172,7 @@ public:
             m_files, runner, m_secrets, tasks,
             app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
                                addresses_file, m_apps_changed, m_app_records_changed, m_leader.has_news()});
+        m_sharing.start(self);
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
@@ -172,6 +182,7 @@ public:
         tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
         tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
+        if (!m_options.mesh.certificates.empty()) tasks.spawn(repeat([this] { return m_sharing.refresh(); }, m_never, 1s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
         tasks.spawn(repeat([this] { return as_task([this] { m_apps->update(); }); }, m_apps_changed, 250ms));
@@ -202,8 +213,10 @@ public:
 private:
     covey::task<void> prepare_launch(const job_spec& spec, job_order& order, launch_options& launch) {
         co_await m_files.fetch_for_launch(files_of(spec));
+        co_await m_sharing.admit(spec, order.count, launch);
         co_await m_apps->add_variables(spec, order, launch);
         co_await m_secrets.add_to_job(spec, launch);
+        co_await m_sharing.add_user_folders(spec, *m_apps, launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
         co_await add_workspace(m_files.store(), spec.program, launch);
@@ -239,6 +252,7 @@ private:
     job_service m_jobs;
     own_storage m_storage;
     job_volumes m_volumes;
+    sharing_services m_sharing;
     std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;
@@ -305,6 +319,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (has_state) config.add_label(std::string(volume_format_label) + "=3");
+    if (has_state) config.add_label(std::string(job_format_label) + "=3");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;
@@ -314,6 +329,8 @@ int run_up(const up_options& options) {
     covey::peer self(config, [&](covey::peer& joining) {
         if (host != nullptr) provide(joining.services(), *host);
         provide(joining.services(), reports, relay);
+        joining.services().get<covey::detail::admission>()->set_call_rule(may_call);
+        if (state) state->attach(joining.services());
         set_default_node_types(joining.services(), node_types);
     });
     std::optional<autoscaler> scaler;

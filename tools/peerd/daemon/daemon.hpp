@@ -27,10 +27,15 @@ struct up_options {
     state_options state;
     scaling_options scaling;
     std::string secrets_key_file;
-    std::string node_types;  ///< of an external autoscaler
+    std::string authority_key_file;         ///< not empty: the daemon makes and redeems invitations
+    std::vector<std::string> shared_paths;  ///< which the jobs of users can read
+    std::string node_types;                 ///< of an external autoscaler
     unsigned drain_timeout_s = default_drain_timeout_s;
     bool refuses_jobs = false;
 };
+
+/// The file beside the authority's key with the name of the administrator whom `peerd init` has made.
+inline constexpr const char* first_administrator_file = "first-administrator";
 
 /// Is a member until SIGINT or SIGTERM, then leaves; tells of every change. Returns the exit code, 0 unless it could not
 /// begin. Throws covey::error. Call it from the main thread of a process without others.

@@ -70,9 +70,9 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
 
 covey::task<void> add_workspace(program_store& store, std::string hash, launch_options& launch) {
     const auto open = [&] {
-        if (!launch.folder) launch.folder = std::make_shared<const workspace>(store, hash);
+        if (!launch.folder) launch.folder = std::make_shared<const workspace>(store, hash, launch.layout);
         // An image's /tmp has a short path wherever it is, so it can be on the disk that was chosen for programs.
-        if (!launch.folder->has_base()) launch.scratch = launching::make_temporary_folder();
+        if (!launch.folder->has_fixed_path()) launch.scratch = launching::make_temporary_folder();
         if (!launch.scratch) launch.scratch = std::make_shared<const scratch_directory>(store.workspaces());
     };
     co_await covey::blocking(open);

@@ -1,5 +1,6 @@
 #include <peerd/hosting/deploy.hpp>
 
+#include <peerd/common/audit_log.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/job_host.hpp>
@@ -39,6 +40,8 @@ job_host& host_for(const covey::context& ctx) {
     return here;
 }
 
+job_host& host_for_submitter(const covey::context& ctx) { return caller_of(ctx).is_user ? host() : host_for(ctx); }
+
 /// Ends the job when nobody hears of it any more.
 class hearer {
 public:
@@ -56,6 +59,11 @@ private:
 
 void require_deploy_role(const covey::context& ctx) { host_for(ctx); }
 
+caller require_submitter(const covey::context& ctx) {
+    host_for_submitter(ctx);
+    return caller_of(ctx);
+}
+
 covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces) {
     for (;;) {
         const std::optional<std::string> piece = co_await pieces.next();
@@ -67,22 +75,23 @@ covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<st
 }
 
 covey::task<bool> has_program(covey::context& ctx, std::string hash) {
-    job_host& here = host_for(ctx);
+    job_host& here = host_for_submitter(ctx);
     const auto look = [&] { return here.programs().find(hash).has_value(); };
     co_return co_await covey::blocking(look);
 }
 
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces) {
-    program_store::arrival arriving = host_for(ctx).programs().receive(hash, bytes);
+    program_store::arrival arriving = host_for_submitter(ctx).programs().receive(hash, bytes);
     co_await keep_pieces(arriving, pieces);
 }
 
-bool takes_ranks(covey::context& ctx) { return !host_for(ctx).is_closing(); }
+bool takes_ranks(covey::context& ctx) { return !host_for_submitter(ctx).is_closing(); }
 
 bool takes_ranks_per_host(covey::context& ctx) { return takes_ranks(ctx); }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     job_host& here = host_for(ctx);
+    const caller who = caller_of(ctx);
     launch_options launch;
     launch.runs_ranks = order.key.empty();
     happening failure{happening::what::failed, order.first, 1, {}};
@@ -100,6 +109,7 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     const hearer until_then(here, job);
     // Whoever looks after this machine can read who ran what on it.
     const job_part what = job->describe();
+    audit(who, "run", what.job, what.program);
     const auto shown = [](const std::string& text) { return covey::net::printable(text, 200); };
     std::fprintf(stderr, "job %s of %s: %zu of %u peers of %s\n", shown(what.job).c_str(), shown(what.by).c_str(), what.here.size(),
                  what.peers, shown(what.program).c_str());
@@ -120,6 +130,7 @@ covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, 
     job_host& here = host_for(ctx);
     const std::shared_ptr<hosted_job> found = here.find(job);
     if (found == nullptr || found->has_ended()) co_return false;
+    if (!by.empty()) audit(caller_of(ctx), "job stop", job);
     if (!by.empty()) here.say_stopped(*found, by);
     here.end(*found, now, true);
     co_return true;
@@ -151,10 +162,12 @@ covey::stream<happening> tell_log(covey::context& ctx, std::string job, bool fol
     }
 }
 
-std::vector<job_part> tell_jobs(covey::context&) {
+std::vector<job_part> tell_jobs(covey::context& ctx) {
+    if (caller_of(ctx).is_user) return {};  // the records have all of its jobs
     std::vector<job_part> all;
     for (const std::shared_ptr<hosted_job>& job : host().jobs()) all.push_back(job->describe());
-    std::erase_if(all, [](const job_part& each) { return each.job.starts_with("app:"); });  // `peerd app` lists those
+    // Replicas and batches are parts of apps and arrays.
+    std::erase_if(all, [](const job_part& each) { return each.job.starts_with("app:") || each.job.find('+') != std::string::npos; });
     return all;
 }
 

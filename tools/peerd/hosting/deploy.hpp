@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/bundles/program_store.hpp>
+#include <peerd/common/callers.hpp>
 #include <peerd/common/options.hpp>
 #include <peerd/launch/happening.hpp>
 
@@ -79,6 +80,8 @@ class job_host;
 
 /// Throws std::runtime_error unless the caller may start programs here.
 void require_deploy_role(const covey::context& ctx);
+/// The same, but it also admits a user, whose programs run only as submitted jobs and apps.
+caller require_submitter(const covey::context& ctx);
 
 /// Adds all pieces to the file, and keeps it.
 covey::task<void> keep_pieces(program_store::arrival& arriving, covey::stream<std::string>& pieces);

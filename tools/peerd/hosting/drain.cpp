@@ -1,5 +1,6 @@
 #include <peerd/hosting/drain.hpp>
 
+#include <peerd/common/audit_log.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/job_scaling.hpp>
 #include <peerd/launch/process_group.hpp>
@@ -62,6 +63,7 @@ public:
 
 covey::stream<std::uint64_t> drain_daemon(covey::context& ctx, std::uint32_t timeout_s) {
     require_deploy_role(ctx);
+    audit(caller_of(ctx), "drain", {});
     const drain_request request(timeout_s);
     co_await drain_here().ended.wait();
     co_yield std::uint64_t{drain_here().killed.load()};

@@ -57,6 +57,7 @@ program describe_hosted_program(const job_order& order, const launch_options& op
     for (const auto& adjust : options.adjustments) adjust(p, number);
     options.folder->apply(p);
     use_scratch(p, options.scratch);
+    for (const auto& wrap : options.wrappers) wrap(p);
     return p;
 }
 

@@ -48,6 +48,7 @@ std::optional<unsigned> max_restarts_of(const job_order& order) {
 hosted_job::hosted_job(job_order order, launch_options launch) : m_order(std::move(order)), m_launch(std::move(launch)) {
     m_pause.set_paused(false);
     m_order.environment.push_back(m_pause.variable());
+    m_launch.adjustments.emplace_back([file = m_pause.file()](program& process, std::uint32_t) { process.named_fds.push_back(file); });
     m_launch.adjustments.insert(m_launch.adjustments.begin(), job_scaling::launch_step(m_order.job, m_launch.has_main));
     for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
 }
@@ -94,6 +95,11 @@ std::uint64_t hosted_job::log_end() const {
 }
 
 void hosted_job::add(happening what) {
+    if (!m_launch.output_filter) return add_filtered(std::move(what));
+    for (happening& each : m_launch.output_filter(std::move(what))) add_filtered(std::move(each));
+}
+
+void hosted_job::add_filtered(happening what) {
     m_monitor->record(what);
     {
         const std::lock_guard lock(m_mutex);
@@ -383,6 +389,7 @@ void job_host::reap(hosted_job& job) {
     });
     if (!job.m_processes.empty()) return;
     job.m_launch.adjustments.clear();
+    job.m_launch.wrappers.clear();
     job.m_launch.folder.reset();
     job.m_launch.scratch.reset();
     job.m_key.reset();
@@ -422,7 +429,8 @@ void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
 void job_host::name_discarded_files(hosted_job& job, const hosted_job::peer_process& ended) {
     const auto is_left = [&ended](std::uint32_t number) { return number != ended.number; };
     const bool is_last = job.m_launch.has_main ? ended.number == 0 : std::ranges::none_of(job.describe().here, is_left);
-    const std::string names = is_last && !job.id().starts_with("app:") ? job.m_launch.folder->name_new_files() : "";
+    const bool is_later_batch = job.id().find('+') != std::string::npos && !job.id().ends_with("+1");
+    const std::string names = is_last && !is_later_batch && !job.id().starts_with("app:") ? job.m_launch.folder->name_new_files() : "";
     if (names.empty()) return;
     job.add({happening::what::error_output, ended.number, 0,
              std::string(ended.has_open_error_line ? "\n" : "") + "peerd: warning: the working directory is discarded, with " + names +

@@ -1,6 +1,7 @@
 // The processes that a machine runs for jobs of others.
 #pragma once
 
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
@@ -28,7 +29,6 @@ namespace peerd {
 
 class cgroup_tree;
 class memory_watch;
-class workspace;
 
 class hosted_job;
 
@@ -55,6 +55,13 @@ struct launch_options {
     std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
     /// Has the program. It is applied after the adjustments.
     std::shared_ptr<const workspace> folder;
+    workspace_layout layout;
+    /// The user that confined processes become, and who must own their files; 0: this process's.
+    std::uint32_t other_user = 0;
+    /// Applied last, as the adjustments are.
+    std::vector<std::function<void(program&)>> wrappers;
+    /// Takes each piece of output, and returns what is to be reported in its place. It gets the end of a process too. May be empty.
+    std::function<std::vector<happening>(happening)> output_filter;
     /// For the temporary files of all its processes; may be null.
     scratch_folder scratch;
     /// The time between SIGTERM and SIGKILL.
@@ -117,6 +124,7 @@ private:
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
     void add(happening what);
+    void add_filtered(happening what);
     /// It does not run any more, which has been told.
     void forget(std::uint32_t peer);
     void cut_log();

@@ -59,6 +59,7 @@ std::function<void(program&, std::uint32_t)> job_scaling::launch_step(const std:
     files.all.push_back({has_main ? job : "", file});
     return [file](program& process, std::uint32_t) {
         process.environment.push_back(file->variable());
+        process.named_fds.push_back(file->m_file.get());
         // For a signal that reaches the worker before the daemon.
         if (value_in(process.environment, covey::detail::drain_timeout_variable)) return;
         process.environment.push_back(std::string(covey::detail::drain_timeout_variable) + "=" +

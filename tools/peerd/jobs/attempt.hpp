@@ -4,6 +4,9 @@
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/task_batch.hpp>
+
+#include <covey/task/async_mutex.hpp>
 
 namespace peerd {
 
@@ -42,6 +45,16 @@ enum class attempt_wish : std::uint8_t {
     drop,  ///< it is forgotten once it is over
 };
 
+/// The log of a start. The batches of an array share one.
+struct attempt_log {
+    attempt_log(const std::string& root, const std::string& id, log_start start) : writer(root, id, start) {}
+
+    std::mutex mutex;  // guards the next two
+    job_log_writer writer;
+    std::set<std::string> own_lines;  ///< that an array's log has
+    covey::async_mutex saving;
+};
+
 struct job_attempt {
     job_attempt(job_assignment given, attempt_policy its_policy) : assignment(std::move(given)), policy(its_policy) {
         report.id = assignment.spec.id;
@@ -58,6 +71,7 @@ struct job_attempt {
     attempt_wish wish = attempt_wish::run;
     attempt_report report;
     std::shared_ptr<hosted_job> processes;
+    std::shared_ptr<task_batch> batch;  ///< may be null
     std::chrono::milliseconds time_limit_end = std::chrono::milliseconds::max();
     bool has_timed_out = false;
     std::string stopped_by, last_errors, last_line;  ///< of a replica
@@ -65,7 +79,7 @@ struct job_attempt {
     // Only the attempt's own task uses these, without the mutex.
     std::shared_ptr<job_companion> companion;
     std::optional<happening> main_end;  ///< held back until the companion has finished
-    std::optional<job_log_writer> log;
+    std::shared_ptr<attempt_log> log;
 };
 
 }  // namespace peerd

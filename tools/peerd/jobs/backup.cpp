@@ -1,5 +1,6 @@
 #include <peerd/jobs/backup.hpp>
 
+#include <peerd/common/audit_log.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -13,7 +14,9 @@ namespace peerd {
 /// Returns all records as they were at one moment.
 covey::task<record_map> export_records(covey::context& ctx) {
     const std::string everything;
-    co_return co_await for_deployer<record_store>(ctx).list(everything);
+    require_deploy_role(ctx);
+    audit(caller_of(ctx), "backup", {});
+    co_return co_await state_service<record_store>().list(everything);
 }
 
 backup_summary write_backup(observer& looking, const std::string& directory) {

@@ -64,7 +64,7 @@ covey::task<void> job_agent::hand_back() const {
 
 void wake_runner(covey::context& ctx) { for_daemon<job_agent>(ctx).has_news.set(); }
 
-std::string tell_host_fault(covey::context& ctx) { return for_deployer<job_agent>(ctx).runner.fault(); }
+std::string tell_host_fault(covey::context& ctx) { return for_submitter<job_agent>(ctx).runner.fault(); }
 
 }  // namespace peerd
 

@@ -24,7 +24,7 @@ private:
 
 /// A remote function for the leader, which asks a daemon to report now.
 void wake_runner(covey::context& ctx);
-/// A remote function that needs the deploy role. Returns why this daemon takes no jobs, or an empty text.
+/// A remote function for administrators and users. Returns why this daemon takes no jobs, or an empty text.
 std::string tell_host_fault(covey::context& ctx);
 
 }  // namespace peerd

@@ -1,6 +1,7 @@
 // The part of job_runner that starts the processes of one attempt, follows them and writes their log.
 #include <peerd/jobs/job_runner.hpp>
 
+#include <peerd/bundles/image.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/records/record_store.hpp>
@@ -55,8 +56,9 @@ job_order job_runner::order_of(const attempt& each) const {
     order.program = spec.program;
     order.argv = spec.argv;
     order.environment.push_back(std::string(max_restarts_variable) + "=32");
-    order.environment.insert(order.environment.end(), {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + spec.id, "COVEY_JOB_TOKEN=" + token,
-                                                       "COVEY_JOB_STORAGE=" + m_setup.storage});
+    order.environment.insert(order.environment.end(),
+                             {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + without_owner(array_of_batch(spec.id)),
+                              "COVEY_JOB_TOKEN=" + token, "COVEY_JOB_STORAGE=" + m_setup.storage});
     // A daemon of an earlier version keeps only the setting when it resumes a job.
     if (spec.settings.history.instance) order.environment.push_back(instance_variable + ("=" + *spec.settings.history.instance));
     order.environment.insert(order.environment.end(), spec.environment.begin(), spec.environment.end());
@@ -76,15 +78,29 @@ job_order job_runner::order_of(const attempt& each) const {
 }
 
 /// Blocks.
-job_log_writer& job_runner::log_of(attempt& each) const {
+attempt_log& job_runner::log_of(attempt& each) const {
+    constexpr std::size_t max_idle_array_logs = 16;
+    if (each.log) return *each.log;
     check_job_id(each.report.id);
-    const log_start start{each.assignment.spec.settings.history.first_log_segment(), each.assignment.token, each.has_main()};
-    return each.log ? *each.log : each.log.emplace(m_setup.log_directory, each.report.id, start);
+    const std::string id = array_of_batch(each.report.id);
+    const std::uint64_t first = each.assignment.spec.settings.history.first_log_segment();
+    if (id == each.report.id) {
+        each.log = std::make_shared<attempt_log>(m_setup.log_directory, id, log_start{first, each.assignment.token, each.has_main()});
+        return *each.log;
+    }
+    const std::lock_guard lock(m_array_logs_mutex);
+    std::shared_ptr<attempt_log>& shared = m_array_logs[{id, first}];
+    if (!shared) shared = std::make_shared<attempt_log>(m_setup.log_directory, id, log_start{first});
+    each.log = shared;
+    if (m_array_logs.size() > max_idle_array_logs)
+        std::erase_if(m_array_logs, [](const auto& open) { return open.second.use_count() <= 1; });
+    return *each.log;
 }
 
 /// Blocks. Takes the text of output.
 void job_runner::write_to_log(attempt& each, happening& what) const {
-    job_log_writer& log = log_of(each);
+    const std::lock_guard writing(log_of(each).mutex);
+    job_log_writer& log = each.log->writer;
     const std::int64_t now = wall_clock_ms();
     if (each.policy.is_replica && what.peer == 0) {
         constexpr std::size_t max_error_bytes = 1000;
@@ -111,7 +127,7 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     log.end_lines(what.peer, now);
     if (what.kind == happening::what::crashed && what.peer != 0) log.append({now, what.peer, true, crash_line(what.text)});
     if (what.kind == happening::what::failed) log.append({now, what.peer, true, own_log_line("cannot start: " + what.text)});
-    if (each.policy.runs_ranks) return;  // `save_log` ends the log
+    if (each.policy.runs_ranks || each.batch) return;  // `save_log` ends the log of ranks
     const bool has_lacked_memory = what.kind == happening::what::ended && each.processes->has_main_lacked_memory();
     if (has_lacked_memory && what.peer == 0 && !each.policy.is_replica)
         log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
@@ -121,7 +137,13 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
 
 /// Blocks.
 void job_runner::append_own_line(attempt& each, const std::string& line) const try {
-    log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
+    constexpr std::size_t max_remembered_lines = 1000;
+    attempt_log& log = log_of(each);
+    const std::lock_guard lock(log.mutex);
+    if (log.own_lines.contains(line)) return;
+    if (is_batch_id(each.report.id) && log.own_lines.size() < max_remembered_lines) log.own_lines.insert(line);
+    log.writer.end_lines(each.assignment.share.first, wall_clock_ms());
+    log.writer.append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
 } catch (const std::exception&) {
     // The job does not depend on its log.
 }
@@ -138,13 +160,18 @@ covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
 /// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
 covey::task<void> job_runner::save_log(attempt& each) {
     const auto sync = [&each]() -> std::optional<std::uint64_t> {
-        if (!each.log) return std::nullopt;
-        each.log->finish(each.policy.runs_ranks && each.processes && !each.processes->has_succeeded());
-        return each.log->sync();
+        const std::lock_guard lock(each.log->mutex);
+        if (!is_batch_id(each.report.id))
+            each.log->writer.finish(each.policy.runs_ranks && each.processes && !each.processes->has_succeeded());
+        return each.log->writer.sync();
     };
+    const std::string id = array_of_batch(each.report.id);
     try {
-        const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
-        if (first && each.policy.is_scheduled) co_await m_setup.copy_log(each.report.id, *first);
+        if (each.log) {
+            const auto alone = co_await each.log->saving.lock();
+            const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
+            if (first && each.policy.is_scheduled) co_await m_setup.copy_log(id, *first);
+        }
     } catch (const std::exception&) {
         // The job does not depend on its log.
     }
@@ -152,6 +179,20 @@ covey::task<void> job_runner::save_log(attempt& each) {
     if (each.stage != attempt_stage::saving_log) co_return;
     each.stage = attempt_stage::running;
     m_setup.on_change();
+}
+
+covey::task<void> job_runner::prepare_batch(attempt& each, launch_options& options) {
+    const job_spec& spec = each.assignment.spec;
+    std::shared_ptr<task_batch> batch;
+    const auto read = [&] {
+        const std::optional<std::string>& lines = spec.settings.array.lines;
+        batch = std::make_shared<task_batch>(spec, each.assignment.token, lines ? require_blob(m_host.programs(), *lines) : "");
+    };
+    co_await covey::blocking(read);
+    options.wrappers.emplace_back([batch](program& what) { batch->wrap(what); });
+    options.output_filter = [batch](happening what) { return batch->filter(std::move(what)); };
+    const std::lock_guard lock(m_mutex);
+    each.batch = std::move(batch);
 }
 
 covey::task<void> job_runner::launch(attempt& each) {
@@ -168,7 +209,10 @@ covey::task<void> job_runner::launch(attempt& each) {
                            program& process, std::uint32_t number) { grant_resources(process, needs, share, number, is_rank); };
     if (each.policy.is_scheduled) options.adjustments.emplace_back(grant);
     options.log = [this, &each](const std::string& line) { append_own_line(each, line); };
+    options.layout.is_confined = !owner_in(spec.id).empty();
+    if (options.layout.is_confined || is_batch_id(spec.id)) options.layout.program_name = spec.argv.at(0);
     co_await m_setup.prepare(spec, order, options);
+    if (is_batch_id(spec.id)) co_await prepare_batch(each, options);
     options.log = nullptr;
     if (const auto& left = spec.settings.history.left_storage; left && each.has_main()) {
         std::string warning = "warning: the last start used the default storage of daemon " + *left + ". Unless " + m_setup.identity.name +
@@ -179,8 +223,9 @@ covey::task<void> job_runner::launch(attempt& each) {
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over()) co_return;
     if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
-    std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(), order.count,
-                 order.peers, covey::net::printable(spec.argv[0], 200).c_str());
+    if (!each.batch)
+        std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(),
+                     order.count, order.peers, covey::net::printable(spec.argv[0], 200).c_str());
     if (spec.settings.time_limit_s && each.policy.is_essential) each.time_limit_end = steady_ms() + as_limit(*spec.settings.time_limit_s);
     std::shared_ptr<job_companion> companion = std::move(options.companion);
     each.processes = m_host.start(std::move(order), std::move(options));
@@ -240,10 +285,7 @@ covey::task<void> job_runner::follow(attempt& each) {
 
 /// Blocks.
 void job_runner::log_for_companion(attempt& each) const {
-    for (const std::string& line : each.companion->take_log_lines()) {
-        log_of(each).end_lines(each.assignment.share.first, wall_clock_ms());
-        log_of(each).append({wall_clock_ms(), each.assignment.share.first, true, own_log_line(line)});
-    }
+    for (const std::string& line : each.companion->take_log_lines()) append_own_line(each, line);
 }
 
 covey::task<void> job_runner::finish_companion(attempt& each) {
@@ -254,7 +296,9 @@ covey::task<void> job_runner::finish_companion(attempt& each) {
         note_rank_failure(each, 1, "on " + m_setup.identity.name + ": " + failure, INT64_MAX - 1);
     }
     std::optional<happening>& ended = each.main_end;
-    if (ended && !failure.empty()) {
+    if (each.batch && !failure.empty()) {
+        each.batch->fail_all();
+    } else if (ended && !failure.empty()) {
         ended->text = ended->status == 0 ? failure : ended->text + "; " + failure;
         if (ended->status == 0) ended->status = W_EXITCODE(1, 0);
     }

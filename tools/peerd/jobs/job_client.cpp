@@ -4,6 +4,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_agent.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
@@ -14,6 +15,8 @@
 #include <ctime>
 #include <thread>
 
+#include <unistd.h>
+
 namespace peerd {
 
 namespace {
@@ -21,15 +24,6 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr auto reconnect_timeout = 10min;
-
-std::string timestamp_text(std::int64_t time_ms) {
-    const std::time_t seconds = time_ms / 1000;
-    std::tm parts{};
-    gmtime_r(&seconds, &parts);
-    char text[64];
-    const std::string whole(text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S.", &parts));
-    return whole + std::to_string(1000 + time_ms % 1000).substr(1) + "Z";
-}
 
 /// Reads the logs that the daemons have of one job, each from where it last stopped.
 class log_follower {
@@ -158,6 +152,36 @@ private:
     std::multimap<std::int64_t, log_piece> m_collected;  // whole lines, by time
 };
 
+/// Shows on standard error how far an array is: as a bar on a terminal, and otherwise as a line every ten seconds.
+class task_progress {
+public:
+    /// Call it before anything else is printed.
+    void hide() {
+        if (std::exchange(m_is_drawn, false)) std::fputs("\r\033[K", stderr);
+    }
+
+    void show(const job_record& job) {
+        constexpr std::uint64_t width = 24;
+        const array_settings& tasks = job.spec.settings.array;
+        if (!is_array(job.spec)) return;
+        if (m_is_terminal && !job.has_ended()) {
+            const std::uint64_t ended = tasks.succeeded.value_or(0) + tasks.failed.value_or(0);
+            std::string bar(std::min(width, ended * width / std::max<std::uint64_t>(tasks.total.value_or(1), 1)), '#');
+            bar.resize(width, '.');
+            std::fprintf(stderr, "[%s] %s", bar.c_str(), describe_tasks(job.spec).c_str());
+            m_is_drawn = true;
+        } else if (job.has_ended() || steady_ms() >= m_next_line) {
+            std::fprintf(stderr, "peerd: job %s: %s\n", job.spec.id.c_str(), describe_tasks(job.spec).c_str());
+            m_next_line = steady_ms() + 10s;
+        }
+    }
+
+private:
+    const bool m_is_terminal = isatty(STDERR_FILENO) != 0;
+    bool m_is_drawn = false;
+    std::chrono::milliseconds m_next_line = steady_ms() + 10s;
+};
+
 class job_waiter {
 public:
     job_waiter(observer& first, mesh_options mesh, std::string id, log_follower* log)
@@ -170,6 +194,10 @@ public:
             try {
                 job = poll();
             } catch (const std::exception& e) {
+                m_progress.hide();
+                if (const auto* const refusal = dynamic_cast<const covey::error*>(&e);
+                    refusal != nullptr && refusal->code() == covey::errc::auth_failed)
+                    throw;
                 if (steady_ms() - answered > reconnect_timeout) throw covey::error(covey::errc::unreachable, words_of(e));
                 if (!std::exchange(m_is_cut_off, true)) std::fprintf(stderr, "peerd: %s; retrying\n", words_of(e).c_str());
                 m_looking = nullptr;
@@ -177,11 +205,12 @@ public:
                 continue;
             }
             if (!job) throw std::runtime_error("job " + m_id + " is no longer known");
-            if (job->has_ended()) return std::move(*job);
             answered = steady_ms();
             m_is_cut_off = false;
             if (job->phase == job_phase::queued && !job->reason.empty() && std::exchange(m_reason, job->reason) != job->reason)
                 std::fprintf(stderr, "peerd: job %s is queued: %s\n", m_id.c_str(), printable(job->reason).c_str());
+            m_progress.show(*job);
+            if (job->has_ended()) return std::move(*job);
             std::this_thread::sleep_for(pause);
         }
     }
@@ -199,6 +228,7 @@ private:
             if (std::count(m_addresses.begin(), m_addresses.end(), address) == 0) m_addresses.push_back(address);
         }
         std::optional<job_record> job = ask_daemon(*m_looking, daemons[0].id(), records_deadline, find_job, m_id);
+        m_progress.hide();
         if (m_log != nullptr && job) m_log->poll(*m_looking, *job, daemons, job->has_ended());
         return job;
     }
@@ -211,10 +241,20 @@ private:
     std::vector<std::string> m_addresses;
     std::size_t m_attempt = 0;
     std::string m_reason;
+    task_progress m_progress;
     bool m_is_cut_off = false;
 };
 
 }  // namespace
+
+std::string timestamp_text(std::int64_t time_ms) {
+    const std::time_t seconds = time_ms / 1000;
+    std::tm parts{};
+    gmtime_r(&seconds, &parts);
+    char text[64];
+    const std::string whole(text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S.", &parts));
+    return whole + std::to_string(1000 + time_ms % 1000).substr(1) + "Z";
+}
 
 std::optional<job_record> find_submitted(observer& looking, const std::string& id) {
     const std::vector<covey::member> daemons = state_daemons(looking);

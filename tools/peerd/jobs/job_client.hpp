@@ -19,6 +19,9 @@ auto ask_daemon(observer& looking, covey::peer_id daemon, covey::duration deadli
     return looking.call(covey::on(daemon, {.deadline = deadline}), std::forward<Args>(args)...);
 }
 
+/// Returns a time in UTC, such as 2026-01-31T12:00:00.250Z.
+std::string timestamp_text(std::int64_t time_ms);
+
 /// Returns the daemons with a state directory, the one that was asked first.
 std::vector<covey::member> state_daemons(observer& looking);
 /// Prefers a daemon without a fault, which can store a program. Throws std::runtime_error if there is none at all.

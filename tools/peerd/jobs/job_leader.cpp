@@ -14,8 +14,6 @@ namespace peerd {
 
 namespace {
 
-constexpr std::size_t ended_jobs_max = 1000;
-
 covey::task<void> wake_daemon(covey::peer_id daemon) {
     try {
         co_await covey::remote(covey::on(daemon, {.deadline = std::chrono::seconds(1)}), wake_runner);
@@ -37,6 +35,7 @@ bool job_leader::lead() {
     } else if (!m_scheduler || m_term != status.term) {
         m_scheduler.emplace(steady_ms(), m_storage);
         m_term = status.term;
+        m_may_have_ended_jobs = true;
         for (const covey::member& m : m_records.daemons()) wake(m.id());
     }
     return status.is_leader;
@@ -69,10 +68,13 @@ covey::task<void> job_leader::schedule() {
     job_scheduler::decision decided;
     const auto plan = [&] {
         m_before_plan(*m_scheduler);
+        m_scheduler->see_quotas(m_records.local_copy(quotas_prefix));
+        if (std::exchange(m_may_have_ended_jobs, false)) m_scheduler->see_ended_jobs(m_records.local_copy(ended_jobs_prefix));
         active = m_records.local_copy(active_jobs_prefix);
         decided = m_scheduler->plan(active, steady_ms(), wall_clock_ms());
     };
     co_await covey::blocking(plan);
+    m_may_have_ended_jobs = decided.has_ended_jobs;
     if (!decided.writes.empty()) {
         record_request request;
         request.writes = decided.writes;
@@ -94,11 +96,10 @@ covey::task<void> job_leader::schedule() {
 
 covey::task<void> job_leader::forget_old_jobs() {
     record_request request;
-    for (const auto& [key, stored] : m_records.local_copy(ended_jobs_prefix)) request.writes.push_back({key, stored.version, std::nullopt});
-    if (request.writes.size() <= ended_jobs_max) co_return;
-    std::sort(request.writes.begin(), request.writes.end(),
-              [](const record_write& a, const record_write& b) { return a.expected_version < b.expected_version; });
-    request.writes.resize(request.writes.size() - ended_jobs_max);
+    m_scheduler->see_ended_jobs(m_records.local_copy(ended_jobs_prefix));
+    m_may_have_ended_jobs = false;
+    request.writes = forget_oldest_jobs(m_scheduler->ended());
+    if (request.writes.empty()) co_return;
     co_await m_records.execute_here(std::move(request));
 }
 

@@ -42,6 +42,7 @@ private:
     std::optional<job_scheduler> m_scheduler;
     std::uint64_t m_term = 0;
     bool m_is_closed = false;
+    bool m_may_have_ended_jobs = true;               // of which the scheduler does not know
     std::map<std::string, std::string> m_announced;  // what the hosts of each job were last woken for
 };
 

@@ -191,10 +191,12 @@ const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec) 
 
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle) {
     const job_record* ahead = nullptr;
-    for (std::size_t i = 0; i < hosts.size(); ++i) {
-        if (!idle[i].fits(job.spec) || !may_use_storage(job, idle[i].host->storage)) continue;
-        const job_record* const here = job_ahead_on(hosts[i], job.spec);
-        if (here == nullptr) hosts[i].kept_for.push_back(&job);
+    auto next = hosts.begin();
+    for (const host_capacity& each : idle) {
+        while (next->host != each.host) ++next;
+        if (!each.fits(job.spec) || !may_use_storage(job, each.host->storage)) continue;
+        const job_record* const here = job_ahead_on(*next, job.spec);
+        if (here == nullptr) next->kept_for.push_back(&job);
         if (ahead == nullptr) ahead = here;
     }
     return ahead;

@@ -35,6 +35,7 @@ std::uint32_t count_peers(const std::vector<job_share>& shares);
 /// Returns the waiting job for which this daemon is kept from `spec`, or null.
 const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec);
 /// Keeps the daemons on which a waiting job could run for it. Returns a job for which one of them is kept already, or null.
+/// `idle`: some of `hosts`, in the same order and without their jobs.
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle);
 
 /// Marks a replica that shares its daemon with another while a fixed daemon has none. An app that is changing, or whose starts have

@@ -1,6 +1,7 @@
 #include <peerd/jobs/job_record.hpp>
 
 #include <peerd/hosting/rank_spread.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 
@@ -8,6 +9,7 @@
 
 #include <algorithm>
 #include <array>
+#include <csignal>
 #include <stdexcept>
 
 namespace peerd {
@@ -17,8 +19,11 @@ namespace {
 constexpr char job_format_version = 1;
 /// The layout is the same. Earlier versions would run such a job as an ordinary one if they could read it.
 constexpr char ranks_format_version = 2;
+/// Likewise.
+constexpr char third_format_version = 3;
+constexpr std::size_t max_awaited_jobs = 100;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
-constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ", "cannot start on "};
+constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ", "cannot start on ", "is held "};
 
 }  // namespace
 
@@ -27,6 +32,17 @@ std::string make_reason(reason_kind kind, const std::string& rest) { return reas
 reason_kind kind_of_reason(const job_record& job) {
     const auto* const found = std::ranges::find_if(reason_phrases, [&job](const char* phrase) { return job.reason.starts_with(phrase); });
     return static_cast<reason_kind>(found - reason_phrases.data());
+}
+
+void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
+    job.phase = phase;
+    job.exit_code = exit_code;
+    job.reason = std::move(reason);
+    job.ended_ms = wall_ms;
+}
+
+void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
+    finish_job(job, job_phase::stopped, 128 + SIGTERM, "stopped by " + job.stopped_by, wall_ms);
 }
 
 const char* phase_name(job_phase phase) noexcept {
@@ -41,7 +57,19 @@ const char* phase_name(job_phase phase) noexcept {
     return "unknown";
 }
 
-void check_job_id(const std::string& id) {
+std::string owner_of(const job_spec& spec) {
+    std::string user = owner_in(spec.id);
+    return !user.empty() ? user : spec.settings.owner.value_or(spec.by);
+}
+
+bool has_third_format(const job_spec& spec) {
+    return !owner_in(spec.id).empty() || is_array(spec) || is_batch_id(spec.id) || !spec.settings.after.empty();
+}
+
+void check_job_id(const std::string& whole) {
+    const std::size_t sign = whole.find('+');
+    const bool is_batch = sign != whole.npos && whole.size() - sign < 20 && whole.find_first_not_of("0123456789", sign + 1) == whole.npos;
+    const std::string id = check_owner_in(is_batch ? array_of_batch(whole) : whole);
     const auto is_alphanumeric = [](char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9'); };
     const bool is_replica = is_replica_id(id) && std::count(id.begin(), id.end(), ':') == 2;
     const auto is_allowed = [&](char c) { return is_alphanumeric(c) || c == '.' || c == '_' || c == '-' || (is_replica && c == ':'); };
@@ -66,6 +94,10 @@ void check_job_variable(const std::string& variable) {
 void check_job_spec(const job_spec& spec) {
     check_job_id(spec.id);
     if (is_replica_id(spec.id)) throw std::runtime_error("job ids that begin with app: are for the replicas of apps");
+    if (is_batch_id(spec.id) || spec.settings.array.batch) throw std::runtime_error("job ids with a + are for the batches of arrays");
+    if (is_array(spec)) check_array(spec);
+    if (spec.settings.after.size() > max_awaited_jobs) throw std::runtime_error("a job waits for at most 100 others");
+    for (const std::string& each : spec.settings.after) check_job_id(each);
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
@@ -95,11 +127,14 @@ std::map<std::string, std::string> daemons_used_by(const job_record& job) {
 std::string encode_job(const job_record& job) {
     covey::byte_buffer encoded;
     covey::wire::encode(encoded, job);
-    return std::string(1, has_ranks(job.spec) ? ranks_format_version : job_format_version).append(covey::as_text(encoded.view()));
+    const char version = has_third_format(job.spec) ? third_format_version
+                         : has_ranks(job.spec)      ? ranks_format_version
+                                                    : job_format_version;
+    return std::string(1, version).append(covey::as_text(encoded.view()));
 }
 
 job_record decode_job(std::string_view value) {
-    if (value.empty() || (value[0] != job_format_version && value[0] != ranks_format_version))
+    if (value.empty() || value[0] < job_format_version || value[0] > third_format_version)
         throw std::runtime_error("a job record has a format that needs a newer peerd");
     job_record job;
     covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);

@@ -1,6 +1,7 @@
 // Submitted jobs as the record store keeps them. Both structs are stored formats: add to `settings` instead of adding members.
 #pragma once
 
+#include <peerd/common/owners.hpp>
 #include <peerd/jobs/job_settings.hpp>
 #include <peerd/records/records.hpp>
 
@@ -24,10 +25,21 @@ inline bool is_replica_id(std::string_view id) noexcept { return id.starts_with(
 /// Returns the NAME in a replica's id.
 inline std::string_view app_of_replica(std::string_view id) { return id.substr(0, id.rfind(':')).substr(app_job_prefix.size()); }
 
+/// The tasks of an array run in batches: jobs with the ids "ID+NUMBER", which no user can submit either, and which leave no record.
+inline bool is_batch_id(std::string_view id) noexcept { return id.find('+') != id.npos; }
+/// Returns any other id as it is.
+inline std::string array_of_batch(std::string_view id) { return std::string(id.substr(0, id.find('+'))); }
+
+/// In a daemon's labels: it knows owners, arrays and --after.
+inline constexpr const char* job_format_label = "job-format";
+
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;
 /// The exit code by which a program asks not to be restarted.
 inline constexpr int suspended_exit_code = 75;
+
+/// A job fails when so many starts in a row were refused.
+inline constexpr std::uint64_t max_refusals = 20;
 
 /// What the submitter asks for.
 struct job_spec {
@@ -79,15 +91,27 @@ struct job_record {
     bool has_ended() const noexcept { return phase > job_phase::running; }
 };
 
-/// A record has no member for the kind of its `reason`. It stores these three as the phrase with which that begins.
-enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, other };
+inline bool is_array(const job_spec& spec) noexcept {
+    return spec.settings.array.total.has_value() || spec.settings.array.tasks.has_value();
+}
+/// Returns whose share of the cluster the job uses: the name in a certificate, or else the one that its submitter has given.
+std::string owner_of(const job_spec& spec);
+/// Returns true if earlier versions would run it wrongly.
+bool has_third_format(const job_spec& spec);
+
+/// A record has no member for the kind of its `reason`. It stores these four as the phrase with which that begins.
+enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, other };
 std::string make_reason(reason_kind kind, const std::string& rest);
 reason_kind kind_of_reason(const job_record& job);
+
+void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms);
+void finish_stopped_job(job_record& job, std::int64_t wall_ms);
 
 const char* phase_name(job_phase phase) noexcept;
 /// Throws std::runtime_error for a specification that cannot be run.
 void check_job_spec(const job_spec& spec);
-/// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit, or is a replica's.
+/// Throws std::runtime_error unless it has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit, or is a replica's
+/// or a batch's. An owner may precede that.
 void check_job_id(const std::string& id);
 
 /// Returns the name of "NAME" or "NAME=value". Throws std::runtime_error if it is empty.

@@ -1,6 +1,7 @@
 #include <peerd/jobs/job_runner.hpp>
 
 #include <peerd/hosting/host_faults.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/records/record_store.hpp>
 
@@ -136,6 +137,7 @@ void job_runner::settle(attempt& each, attempt_outcome state, int exit_code, std
         exit_code = timed_out_exit_code;
         reason = time_limit_reason(each.assignment.spec);
     }
+    if (each.batch) each.report.key = encode_task_results(each.batch->exit_codes());
     each.report.state = m_is_closing ? attempt_outcome::lost : state;
     each.report.exit_code = exit_code;
     each.report.reason = m_is_closing ? "daemon " + m_setup.identity.name + " shut down" : std::move(reason);
@@ -175,6 +177,10 @@ void job_runner::check_lease() {
 
 void job_runner::enforce_time_limits() {
     for (const auto& each : m_attempts) {
+        // The limit applies to each task of a batch.
+        if (const setting& limit = each->assignment.spec.settings.time_limit_s; limit && each->batch)
+            each->time_limit_end = std::max<std::chrono::milliseconds>(
+                each->time_limit_end, each->batch->last_end() + std::chrono::seconds(std::min<std::uint64_t>(*limit, UINT32_MAX)));
         if (each->is_over() || steady_ms() < each->time_limit_end || std::exchange(each->has_timed_out, true)) continue;
         if (each->policy.runs_ranks)
             note_rank_failure(*each, timed_out_exit_code, time_limit_reason(each->assignment.spec), wall_clock_us());

@@ -87,7 +87,8 @@ private:
     covey::task<void> follow(attempt& each);
     covey::task<void> finish_companion(attempt& each);
     void log_for_companion(attempt& each) const;
-    job_log_writer& log_of(attempt& each) const;
+    attempt_log& log_of(attempt& each) const;
+    covey::task<void> prepare_batch(attempt& each, launch_options& options);
     void write_to_log(attempt& each, happening& what) const;
     void append_own_line(attempt& each, const std::string& line) const;
     covey::task<void> add_to_log(attempt& each, std::string line);
@@ -96,6 +97,9 @@ private:
     job_host& m_host;
     covey::scope& m_tasks;
     const setup m_setup;
+    mutable std::mutex m_array_logs_mutex;
+    /// By id and instance. They stay open between batches, because each writer begins a segment.
+    mutable std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<attempt_log>> m_array_logs;
     mutable std::mutex m_mutex;  // guards the rest, and the attempts
     std::vector<std::shared_ptr<attempt>> m_attempts;
     /// The ids and tokens of the latest ranks that have started here. They must not start again while the others go on.

@@ -1,81 +1,23 @@
 #include <peerd/jobs/job_scheduler.hpp>
 
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
-#include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_ranks.hpp>
-
-#include <covey/util/assert.hpp>
-#include <covey/util/backoff.hpp>
 
 #include <algorithm>
 #include <csignal>
 #include <cstdlib>
 #include <exception>
-#include <iterator>
 #include <optional>
-#include <tuple>
 
 namespace peerd {
 
 namespace {
 
-constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
-
-constexpr std::uint64_t max_refusals = 20;
-constexpr std::int64_t refusal_pause_ms = 30'000;
-
-/// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
-void note_job_history(job_record& job, const host_report& main) {
-    job_history& history = job.spec.settings.history;
-    history.left_storage.reset();
-    const bool had_default = !job.shares.empty() && !history.storage;
-    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) history.left_storage = job.shares[0].name;
-    if (!main.storage.empty()) history.storage = main.storage;
-    for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
-}
-
-std::string describe_needs(const job_spec& spec) {
-    std::string text = std::to_string(spec.peers) + (spec.peers == 1 ? " peer" : " peers");
-    const char* separator = " with ";
-    const auto add = [&](const std::string& name, const std::string& value) {
-        text.append(std::exchange(separator, ", ")).append(name).append("=").append(value);
-    };
-    if (spec.needs.cpus != 0) add("cpus", std::to_string(spec.needs.cpus));
-    if (spec.needs.gpus != 0) add("gpus", std::to_string(spec.needs.gpus));
-    if (spec.needs.memory_mib != 0) add("memory_mib", std::to_string(spec.needs.memory_mib));
-    for (const auto& [name, count] : spec.needs.custom) add(name, std::to_string(count));
-    for (const auto& [name, value] : spec.where) add(name, value);
-    if (ranks_per_host_of(spec) != 0) add("ranks_per_host", std::to_string(ranks_per_host_of(spec)));
-    return text;
-}
-
-std::string describe_wait(const job_spec& spec, const std::string& node_types) {
-    return (node_types.empty() ? "waits for capacity" : make_reason(reason_kind::waits_for_node, node_types)) + " for " +
-           describe_needs(spec);
-}
-
-void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms) {
-    job.phase = phase;
-    job.exit_code = exit_code;
-    job.reason = std::move(reason);
-    job.ended_ms = wall_ms;
-}
-
-void finish_stopped_job(job_record& job, std::int64_t wall_ms) {
-    finish_job(job, job_phase::stopped, 128 + SIGTERM, "stopped by " + job.stopped_by, wall_ms);
-}
+constexpr std::size_t max_new_batches = 256;  // in one plan
 
 std::string cannot_start_reason(const job_share& share, const std::string& cause) {
     return make_reason(reason_kind::cannot_start, share.name + ": " + cause);
-}
-
-/// Forgets the refusals whose pause is over, also by a clock that was set back. Returns true if some remain.
-bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
-    const auto is_over = [wall_ms](const auto& each) {
-        return std::abs(wall_ms - static_cast<std::int64_t>(each.second)) >= refusal_pause_ms;
-    };
-    std::erase_if(progress.refused_at_ms, is_over);
-    return !progress.refused_at_ms.empty();
 }
 
 /// A first start that was refused leaves no storage that the job would be tied to.
@@ -185,10 +127,6 @@ std::string who_stops(const job_record& job) {
     return job.stopped_by.empty() && job.spec.settings.progress.withdrawn ? "the scheduler" : job.stopped_by;
 }
 
-bool is_ahead_in_queue(const job_record* a, const job_record* b) {
-    return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
-}
-
 void job_scheduler::hear(host_report report, time now) {
     host& known = m_hosts[report.daemon];
     // A lower number that persists comes from a restored state directory.
@@ -197,6 +135,7 @@ void job_scheduler::hear(host_report report, time now) {
     known.has_fault = report.labels.erase(fault_label) != 0;
     known.runs_replicas = report.labels.erase(replicas_label) != 0;
     known.runs_ranks = report.labels.erase(ranks_label) != 0;
+    known.confines = report.labels.erase(confinement_label) != 0;
     known.report = std::move(report);
     known.heard = now;
 }
@@ -224,7 +163,8 @@ std::vector<job_assignment> job_scheduler::assignments(daemon_id daemon, const r
                 const auto index = static_cast<unsigned>(&share - job.shares.data());
                 for (std::string& each : host_variables(start, job.spec.peers, index, static_cast<unsigned>(job.shares.size())))
                     all.back().spec.environment.push_back(std::move(each));
-            } else if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job)) {
+            } else if (const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
+                       main != nullptr && !is_batch_id(job.spec.id)) {
                 all.back().key = main->key;
             }
         }
@@ -314,13 +254,6 @@ bool job_scheduler::follow_refusals(job_record& job, std::int64_t wall_ms) const
     return false;
 }
 
-bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
-    return std::any_of(m_hosts.begin(), m_hosts.end(), [&spec](const auto& each) {
-        const host_report& daemon = each.second.report;
-        return each.second.has_fault && host_capacity{&daemon, daemon.capacity, daemon.gpus, 0}.fits(spec);
-    });
-}
-
 void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) const {
     if (job.phase == job_phase::queued) {
         if (!job.stopped_by.empty()) finish_stopped_job(job, wall_ms);
@@ -349,90 +282,85 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     if (std::string why = why_lost(job, job.shares[0], now); !why.empty()) requeue(job, std::move(why), wall_ms);
 }
 
-/// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
-void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
-    constexpr std::int64_t longest_backoff_ms = restart_backoff.max / time(1);
-    std::vector<host_capacity> empty;
-    for (const auto& [id, each] : m_hosts) {
-        if (takes_jobs(each, now)) empty.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
-    }
-    std::vector<host_capacity> hosts = empty;
-    std::vector<job_record*> queue;
+/// Afterwards an array is queued or has ended, and a batch is running or has ended.
+void job_scheduler::follow_arrays(std::vector<job_record>& jobs, std::int64_t wall_ms) const {
+    std::map<std::string, job_record*> arrays;
     for (job_record& job : jobs) {
-        if (job.phase == job_phase::running) reserve_shares(hosts, job);
-        const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
-        if (job.phase == job_phase::queued && !backs_off) queue.push_back(&job);
+        if (is_array(job.spec)) arrays[job.spec.id] = &job;
     }
-    std::sort(queue.begin(), queue.end(), is_ahead_in_queue);
-    const auto runs_no_replicas = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; };
-    const auto runs_no_ranks = [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; };
-    for (job_record* const job : queue) {
-        std::vector<host_capacity> open;
-        const bool was_refused = expire_refusals(job->spec.settings.progress, wall_ms);
-        std::copy_if(hosts.begin(), hosts.end(), std::back_inserter(open), [job](const host_capacity& each) {
-            if (job->spec.settings.progress.refused_at_ms.contains(each.host->daemon)) return false;
-            return each.fits(job->spec) && job_ahead_on(each, job->spec) == nullptr;
-        });
-        // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
-        if (is_replica_id(job->spec.id) || !job->spec.settings.volumes.empty()) std::erase_if(open, runs_no_replicas);
-        if (is_replica_id(job->spec.id)) note_crowding(open, job->spec, jobs);
-        const bool fits_old_daemons = has_ranks(job->spec) && !place_job(open, *job).empty();
-        if (has_ranks(job->spec)) std::erase_if(open, runs_no_ranks);
-        std::vector<job_share> shares = place_job(open, *job);
-        if (shares.empty() && was_refused) continue;  // its reason says so
-        const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(job->spec).max;
-        if (is_small && now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
-        if (shares.empty() && fits_old_daemons && !is_small) {
-            job->reason = "waits for daemons whose peerd is new enough for --ranks";
-        } else if (shares.empty() && types_for(*job).empty() && would_fit_faulty_daemon(job->spec) && place_job(empty, *job).empty()) {
-            job->reason = "waits for a daemon without a fault; see peerd state";
-        } else if (shares.empty() && !could_ever_run(job->spec, m_wishes.types, now)) {
-            job->reason = make_reason(reason_kind::fits_nowhere, describe_needs(job->spec) + ", even when idle");
-            if (!m_wishes.types.empty())
-                job->reason += types_for(*job).empty() ? ", and no node type suits it" : ", and max allows too few nodes";
-        } else if (shares.empty() && types_for(*job).empty() && place_job(empty, *job).empty()) {
-            job->reason = job->spec.settings.history.storage ? "waits for daemons with the --storage that it started with; see peerd state"
-                                                             : "waits for enough daemons with the same --storage; see peerd state";
-        } else if (shares.empty()) {
-            const job_record* const ahead = keep_hosts_for(*job, hosts, empty);
-            job->reason = ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job->spec, types_for(*job));
-        } else {
-            assert_valid_start(*job, shares, jobs);
-            for (const job_share& share : shares) COVEY_ASSERT(takes_jobs(m_hosts.at(share.daemon), now));
-            job->phase = job_phase::running;
-            note_job_history(*job, m_hosts.at(shares[0].daemon).report);
-            job->spec.peers = count_peers(shares);
-            job->shares = std::move(shares);
-            // The clock keeps tokens growing when an id is used again after its record is gone.
-            job->token = std::max(job->token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(wall_ms, 0)));
-            job->started_ms = wall_ms;
-            job->reason.clear();
-            job->spec.settings.progress.withdrawn.reset();
-            job->spec.settings.progress.failed_workers.reset();
-            reserve_shares(hosts, *job);
+    for (job_record& batch : jobs) {
+        if (!is_batch_id(batch.spec.id) || batch.phase == job_phase::running) continue;
+        const attempt_report* const attempt = batch.shares.empty() ? nullptr : attempt_on(batch.shares[0].daemon, batch);
+        std::optional<std::vector<int>> exit_codes;
+        if (attempt != nullptr && attempt->state == attempt_report::outcome::exited) exit_codes = decode_task_results(attempt->key);
+        if (const auto array = arrays.find(array_of_batch(batch.spec.id)); array != arrays.end())
+            end_batch(*array->second, batch, exit_codes, wall_ms);
+        batch.phase = job_phase::stopped;
+    }
+    for (job_record& batch : jobs) {
+        if (!is_batch_id(batch.spec.id) || batch.has_ended() || !batch.stopped_by.empty()) continue;
+        const auto array = arrays.find(array_of_batch(batch.spec.id));
+        batch.stopped_by = array != arrays.end() ? who_stops(*array->second) : "the scheduler";
+    }
+    for (const auto& [id, array] : arrays) {
+        array->phase = job_phase::queued;
+        conclude_array(*array, wall_ms);
+    }
+}
+
+/// A suspended job may yet succeed.
+void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t wall_ms) const {
+    if (std::ranges::all_of(jobs, [](const job_record& job) { return job.spec.settings.after.empty(); })) return;
+    std::map<std::string_view, job_phase> active;
+    for (const job_record& job : jobs) active[job.spec.id] = job.phase;
+    const auto phase_of = [&](const std::string& id) -> std::optional<job_phase> {
+        if (const auto found = active.find(id); found != active.end()) return found->second;
+        const auto found = m_ended.find(id);
+        return found != m_ended.end() ? std::optional(found->second.phase) : std::nullopt;
+    };
+    for (job_record& job : jobs) {
+        std::vector<std::string>& after = job.spec.settings.after;
+        if (job.has_ended() || after.empty()) continue;
+        std::erase_if(after, [&](const std::string& id) { return phase_of(id) == job_phase::succeeded; });
+        job.reason = after.empty() ? "" : make_reason(reason_kind::held, "until job " + after[0] + " has succeeded");
+        for (const std::string& id : after) {
+            const std::optional<job_phase> phase = phase_of(id);
+            if (phase && phase != job_phase::failed && phase != job_phase::stopped) continue;
+            const char* const outcome = !phase ? "is no longer known" : phase == job_phase::failed ? "has failed" : "was stopped";
+            finish_job(job, job_phase::failed, 1, "it did not start, because job " + id + " " + outcome, wall_ms);
         }
     }
-    std::erase_if(hosts, runs_no_replicas);
-    mark_crowded_replicas(jobs, hosts, wall_ms);
 }
 
 job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {
     std::vector<job_record> jobs = decode_jobs(active);
-    for (job_record& job : jobs) follow(job, now, wall_ms);
+    jobs.reserve(jobs.size() + max_new_batches);
+    for (job_record& job : jobs) {
+        if (!is_array(job.spec)) follow(job, now, wall_ms);
+    }
+    follow_arrays(jobs, wall_ms);
+    follow_awaited(jobs, wall_ms);
     for (job_record& job : jobs) {
         if (may_grow(job.spec)) remove_ended_workers(job, now);
     }
     start_queued(jobs, now, wall_ms);
+    for (job_record& job : jobs) {
+        if (!is_array(job.spec) || job.spec.settings.array.running.value_or(0) == 0) continue;
+        job.phase = job_phase::running;
+        if (kind_of_reason(job) != reason_kind::held) job.reason.clear();
+    }
     add_extra_workers(jobs, now);
     decision decided;
     for (job_record& job : jobs) {
         meter(job, now, wall_ms);
         const std::string key = active_jobs_prefix + job.spec.id;
-        const record& stored = active.at(key);
+        const auto found = active.find(key);
+        static const record none;
+        const record& stored = found != active.end() ? found->second : none;
         std::string value = encode_job(job);
         if (job.has_ended()) {
             decided.writes.push_back({key, stored.version, std::nullopt});
-            if (is_replica_id(job.spec.id)) continue;
+            if (is_replica_id(job.spec.id) || is_batch_id(job.spec.id)) continue;
             decided.writes.push_back({ended_jobs_prefix + job.spec.id, 0, std::move(value)});
             decided.has_ended_jobs = true;
         } else if (value != stored.value) {

@@ -5,7 +5,10 @@
 #pragma once
 
 #include <peerd/jobs/cluster_load.hpp>
+#include <peerd/jobs/fair_shares.hpp>
 #include <peerd/jobs/job_record.hpp>
+
+#include <covey/util/backoff.hpp>
 
 #include <chrono>
 #include <cstdlib>
@@ -31,6 +34,8 @@ struct attempt_report {
     static constexpr std::int32_t refused_exit_code = -1;
     bool is_refused() const noexcept { return state == outcome::lost && exit_code == refused_exit_code; }
 
+    // A batch has no workers, so its `key` holds the exit codes of its tasks.
+
     /// A share of ranks sets `exit_code` and `reason` as soon as one has failed, while the others still run. Ranks have no key, so that
     /// member holds the time, in microseconds since 1970. Without a failure of its own it is the maximum. @{
     void set_failure_time(std::int64_t at_us) { key = std::to_string(at_us); }
@@ -42,6 +47,8 @@ struct attempt_report {
 inline constexpr const char* fault_label = "covey.fault";
 /// Likewise: the daemon can run the replicas of apps, unlike those of earlier versions.
 inline constexpr const char* replicas_label = "covey.replicas";
+/// Likewise: the daemon can confine the jobs of users.
+inline constexpr const char* confinement_label = "covey.confines";
 
 struct host_report {
     daemon_id daemon = 0;
@@ -101,6 +108,12 @@ public:
     /// `wall_ms` counts from 1970, and may jump.
     decision plan(const record_map& active, time now, std::int64_t wall_ms) const;
 
+    /// Call them before `plan`; the second only if a job may have ended since its last call. @{
+    void see_quotas(const record_map& records) { m_quotas = decode_quotas(records); }
+    void see_ended_jobs(const record_map& records) { update_ended_jobs(m_ended, records); }
+    /// @}
+    const ended_jobs& ended() const noexcept { return m_ended; }
+
     void hear(host_activity activity, time now);
     /// Call it before `plan` and `load`, with the version of the autoscaler's record. `read` is called if that has changed.
     void see_autoscaler(std::uint64_t version, const std::function<autoscaler_wishes()>& read, time now);
@@ -116,6 +129,7 @@ private:
         bool has_fault = false;
         bool runs_replicas = false;
         bool runs_ranks = false;
+        bool confines = false;
     };
     /// A new leader needs so long to hear all daemons.
     static constexpr time first_reports_time{1500};
@@ -126,7 +140,16 @@ private:
     void follow_ranks(job_record& job, time now, std::int64_t wall_ms) const;
     void follow(job_record& job, time now, std::int64_t wall_ms) const;
     bool follow_refusals(job_record& job, std::int64_t wall_ms) const;
+    void follow_arrays(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
+    void follow_awaited(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
+
+    // In job_scheduler_queue.cpp.
+    struct placement_round;
     bool would_fit_faulty_daemon(const job_spec& spec) const;
+    std::vector<job_share> place(job_record& job, placement_round& round) const;
+    std::string explain_wait(const job_record& job, placement_round& round) const;
+    void start(job_record& job, std::vector<job_share> shares, placement_round& round) const;
+    /// May add batches, for which `jobs` must have the capacity.
     void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
 
     // In job_scheduler_scaling.cpp.
@@ -147,19 +170,20 @@ private:
     time m_since;
     std::string m_node_storage;
     std::map<daemon_id, host> m_hosts;
+    quota_table m_quotas;
+    ended_jobs m_ended;
     autoscaler_wishes m_wishes;
     std::uint64_t m_wishes_version = 0;
     time m_wishes_until{};
 };
+
+inline constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
 
 /// Returns false if the job is tied to another --storage, because it has started with one or is running.
 bool may_use_storage(const job_record& job, const std::string& storage);
 
 /// Returns who wants the processes of a running job to end, which may be the scheduler, or an empty text.
 std::string who_stops(const job_record& job);
-
-/// The order of the queue: by priority, then by age.
-bool is_ahead_in_queue(const job_record* a, const job_record* b);
 
 /// Decodes job records, and skips those that this build cannot read.
 std::vector<job_record> decode_jobs(const record_map& records);

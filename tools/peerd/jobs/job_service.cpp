@@ -1,7 +1,13 @@
 #include <peerd/jobs/job_service.hpp>
 
+#include <peerd/common/audit_log.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/user_jobs.hpp>
 #include <peerd/launch/job_report.hpp>
+#include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/sched/blocking.hpp>
@@ -14,7 +20,7 @@ namespace peerd {
 
 namespace {
 
-constexpr std::size_t active_jobs_max = 1000;
+constexpr std::size_t max_alike_jobs = 1000, max_jobs_of_owner = 2000, max_active_jobs = 20'000;
 constexpr int record_attempts_max = 20;
 
 /// A resumed job keeps its storage, its logs, its cost and the order of its tokens.
@@ -45,6 +51,33 @@ covey::task<stored_job> read_job(record_store& records, const std::string& id) {
     co_return found;
 }
 
+/// A sweep that has filled its part of the queue keeps out neither other people nor its owner's other work.
+void check_queue_limits(const job_spec& spec, const std::vector<job_record>& active) {
+    const std::string owner = owner_of(spec);
+    const auto kind = [](const job_spec& of) { return std::tie(of.priority, of.needs.cpus, of.needs.gpus, of.needs.memory_mib, of.where); };
+    std::size_t own = 0, alike = 0;
+    for (const job_record& each : active) {
+        if (is_batch_id(each.spec.id) || owner_of(each.spec) != owner) continue;
+        ++own;
+        if (kind(each.spec) == kind(spec)) ++alike;
+    }
+    const std::string remedy = " are queued or running; wait for some to end, or submit many tasks as one job with --array";
+    if (alike >= max_alike_jobs) throw std::runtime_error("1000 such jobs of " + printable(owner) + remedy);
+    if (own >= max_jobs_of_owner) throw std::runtime_error("2000 jobs of " + printable(owner) + remedy);
+    if (active.size() >= max_active_jobs) throw std::runtime_error("20000 jobs" + remedy);
+}
+
+/// Only a resumed job can be awaited by those that it waits for.
+void check_for_cycle(const job_spec& spec, const std::vector<job_record>& active) {
+    std::set<std::string> awaited(spec.settings.after.begin(), spec.settings.after.end());
+    for (std::size_t known = 0; std::exchange(known, awaited.size()) != awaited.size();) {
+        for (const job_record& each : active) {
+            if (awaited.contains(each.spec.id)) awaited.insert(each.spec.settings.after.begin(), each.spec.settings.after.end());
+        }
+    }
+    if (awaited.contains(spec.id)) throw std::runtime_error("--after would make job " + without_owner(spec.id) + " wait for itself");
+}
+
 }  // namespace
 
 std::string storage_of(const state_options& options) {
@@ -60,6 +93,28 @@ std::string storage_of(const state_options& options) {
     return storage;
 }
 
+covey::task<void> job_service::check_admission(const job_spec& spec) {
+    if (has_third_format(spec)) require_third_format(records());
+    co_await require_shares(records(), spec);
+    for (const std::string& each : spec.settings.after) {
+        const stored_job awaited = co_await read_job(records(), each);
+        if (!awaited.job || is_replica_id(each) || is_batch_id(each))
+            throw std::runtime_error("--after: no job " + without_owner(each) + " is known; `peerd ps --all` lists the jobs");
+    }
+    record_request request;
+    request.prefixes = {active_jobs_prefix, quotas_prefix};
+    record_result found = co_await records().execute(request);
+    record_map quotas(found.records.lower_bound(quotas_prefix), found.records.end());
+    found.records.erase(found.records.lower_bound(quotas_prefix), found.records.end());
+    const std::vector<job_record> active = decode_jobs(found.records);
+    check_queue_limits(spec, active);
+    check_for_cycle(spec, active);
+    if (const quota limits = quota_of(decode_quotas(quotas), spec); limits.room_for(spec.needs, {}) < spec.peers) {
+        throw std::runtime_error("the job does not fit the quota of " + printable(owner_of(spec)) + ": " + limits.text() +
+                                 (limits.memory_mib && spec.needs.memory_mib == 0 ? "; reserve its memory with --memory-mib" : ""));
+    }
+}
+
 covey::task<submission> job_service::submit(job_spec spec, bool resume) {
     check_job_spec(spec);
     submission made;
@@ -73,9 +128,11 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
             made.job = std::move(*found.job);
             co_return made;
         }
-        const record_map active = co_await records().list(active_jobs_prefix);
-        if (active.size() >= active_jobs_max) throw std::runtime_error("1000 jobs are queued or running; wait for some to end");
         made.job.spec = spec;
+        if (found.job && is_array(found.job->spec) != is_array(spec))
+            throw std::runtime_error("job " + without_owner(spec.id) + " had other tasks; resume it with the same, or use another --id");
+        if (is_array(spec)) begin_array(made.job.spec, found.job ? &*found.job : nullptr);
+        co_await check_admission(made.job.spec);
         made.job.shares.clear();
         if (found.job) {
             inherit_job_history(made.job, *found.job);
@@ -125,24 +182,45 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
 }
 
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume) {
-    co_return co_await for_deployer<job_service>(ctx).submit(std::move(spec), resume);
+    const caller who = require_submitter(ctx);
+    spec = adopt_spec(who, std::move(spec));
+    submission made = co_await state_service<job_service>().submit(std::move(spec), resume);
+    if (made.is_new) audit(who, resume ? "job resume" : "job submit", made.job.spec.id, made.job.spec.argv.at(0));
+    made.job = show_job(who, std::move(made.job));
+    co_return made;
 }
 
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id) {
-    co_return co_await for_deployer<job_service>(ctx).find(std::move(id));
+    const caller who = require_submitter(ctx);
+    id = who.own(id);
+    std::optional<job_record> job = co_await state_service<job_service>().find(std::move(id));
+    if (job) job = show_job(who, std::move(*job));
+    co_return job;
 }
 
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by) {
-    co_return co_await for_deployer<job_service>(ctx).stop(std::move(id), std::move(by));
+    const caller who = require_submitter(ctx);
+    id = who.own(id);
+    if (who.is_user) by = who.name;
+    std::optional<job_record> job = co_await state_service<job_service>().stop(id, std::move(by));
+    if (job) audit(who, "job stop", id);
+    if (job) job = show_job(who, std::move(*job));
+    co_return job;
 }
 
-covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended) {
+covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended) {
+    const caller who = caller_of(ctx);
     std::vector<job_record> jobs = co_await state_service<job_service>().list(with_ended);
+    std::erase_if(jobs, [&who](const job_record& each) { return !who.owns(each.spec.id); });
     for (job_record& job : jobs) {
+        job = show_job(who, std::move(job));
         job.spec.argv.resize(1);
         job.spec.environment.clear();
         job_settings all = std::exchange(job.spec.settings, {});
         job_settings& shown = job.spec.settings;
+        shown.owner = all.owner;
+        for (const auto count : {&array_settings::total, &array_settings::succeeded, &array_settings::failed, &array_settings::running})
+            shown.array.*count = all.array.*count;
         shown.history.usage = all.history.usage;
         shown.history.instance = all.history.instance;
         if (job.has_ended() && all.max_peers > job.spec.peers) {
@@ -157,17 +235,41 @@ covey::task<std::vector<job_record>> list_jobs(covey::context&, bool with_ended)
     co_return jobs;
 }
 
-std::string tell_job_storage(covey::context& ctx) { return given_storage(for_deployer<job_service>(ctx).options()); }
+std::string tell_job_storage(covey::context& ctx) { return given_storage(for_submitter<job_service>(ctx).options()); }
 
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from) {
-    const std::string directory = log_directory(for_deployer<job_service>(ctx).options());
+    const std::string directory = log_directory(for_submitter<job_service>(ctx).options());
+    id = caller_of(ctx).own(id);
     check_job_id(id);
     const auto read = [&] { return read_job_log(directory, id, from); };
     co_return co_await covey::blocking(read);
 }
 
+covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits) {
+    auto& records = for_deployer<record_store>(ctx);
+    const caller who = caller_of(ctx);
+    if (owner.empty() || owner.size() > 200) throw std::runtime_error("a quota needs the name of an owner, as `peerd ps` shows it");
+    require_third_format(records);
+    record_changes changes;
+    changes[quotas_prefix + owner] = limits.is_unlimited() ? std::nullopt : std::optional(encode_quota(limits));
+    co_await overwrite_records(records, changes);
+    audit(who, limits.is_unlimited() ? "quota remove" : "quota set", owner, limits.text());
+}
+
+covey::task<quota_table> list_quotas(covey::context& ctx) {
+    const caller who = require_submitter(ctx);
+    const std::string prefix = quotas_prefix;
+    const record_map records = co_await state_service<record_store>().list(prefix);
+    quota_table quotas = decode_quotas(records);
+    const std::string applied = quotas.contains(who.name) ? who.name : all_users;
+    if (who.is_user) std::erase_if(quotas, [&applied](const auto& each) { return each.first != applied; });
+    co_return quotas;
+}
+
 }  // namespace peerd
 
+template struct covey::expose<peerd::set_quota>;
+template struct covey::expose<peerd::list_quotas>;
 template struct covey::expose<peerd::submit_job>;
 template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;

@@ -4,6 +4,7 @@
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/deploy.hpp>
+#include <peerd/jobs/fair_shares.hpp>
 #include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
@@ -39,6 +40,8 @@ public:
     covey::task<std::optional<job_record>> stop(std::string id, std::string by);
 
 private:
+    covey::task<void> check_admission(const job_spec& spec);
+
     const state_options m_options;
     job_files& m_files;
     const std::function<void()> m_on_change;
@@ -67,6 +70,13 @@ Service& for_deployer(const covey::context& ctx) {
     return state_service<Service>();
 }
 
+/// The same, if the caller has that role or is a user. The function must limit a user to what that owns.
+template <class Service>
+Service& for_submitter(const covey::context& ctx) {
+    require_submitter(ctx);
+    return state_service<Service>();
+}
+
 /// The same, if the caller is a trusted daemon.
 template <class Service>
 Service& for_daemon(const covey::context& ctx) {
@@ -80,7 +90,7 @@ Service& for_daemon_or_deployer(const covey::context& ctx) {
     return ctx.caller_role() == covey::net::link_role::peer ? for_daemon<Service>(ctx) : for_deployer<Service>(ctx);
 }
 
-// ---- Remote functions. They need the deploy role.
+// ---- Remote functions. They need the deploy role, or are limited to a user's own jobs.
 
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
@@ -90,5 +100,9 @@ covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_curs
 std::string tell_job_storage(covey::context& ctx);
 /// Open to every role, so it leaves out arguments, environment, most settings and a failure's output.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
+/// An unlimited quota removes the owner's. Only administrators may call it.
+covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits);
+/// A user gets only those that apply to it.
+covey::task<quota_table> list_quotas(covey::context& ctx);
 
 }  // namespace peerd

@@ -61,6 +61,21 @@ struct gateway_settings {
     friend bool operator==(const gateway_settings&, const gateway_settings&) = default;
 };
 
+/// Sets of tasks are the texts of a task_set.
+struct array_settings {
+    std::optional<std::string> tasks;  ///< all; only an array has this
+    std::optional<std::string> lines;  ///< the hash of its task_lines
+    setting parallel;                  ///< the most tasks that run at a time
+    std::optional<std::string> batch;  ///< the tasks of a batch, which only that has
+
+    // What the scheduler keeps.
+    setting total, succeeded, failed, running;  ///< numbers of tasks
+    std::optional<std::string> waiting_tasks, failed_tasks;
+    std::map<std::uint64_t, std::uint64_t> retries;  ///< of the tasks that have failed and wait or run again
+    setting batches, batch_size, lost_at_ms;
+    setting abort_code;  ///< with job_progress::withdrawn
+};
+
 /// What a resumed job keeps.
 struct job_history {
     /// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. Earlier versions set none.
@@ -97,7 +112,10 @@ struct job_settings {
     std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since;
     std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;
-    setting setbacks;  ///< how often its schedule has followed a clock that was set back
+    setting setbacks;                  ///< how often its schedule has followed a clock that was set back
+    std::optional<std::string> owner;  ///< the name in the certificate of the administrator who has submitted it
+    std::vector<std::string> after;    ///< the jobs that must still succeed before it starts
+    array_settings array;
     replica_settings replica;
     gateway_settings gateway;
     job_history history;

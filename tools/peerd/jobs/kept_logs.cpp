@@ -161,7 +161,8 @@ covey::task<void> keep_log_segment(covey::context& ctx, std::string id, daemon_i
 }
 
 covey::task<std::map<daemon_id, log_page>> tell_kept_logs(covey::context& ctx, std::string id, std::map<daemon_id, log_cursor> from) {
-    const std::filesystem::path root = kept_logs_root(for_deployer<job_service>(ctx));
+    const std::filesystem::path root = kept_logs_root(for_submitter<job_service>(ctx));
+    id = caller_of(ctx).own(id);
     check_job_id(id);
     std::map<daemon_id, log_page> pages;
     const auto read = [&] {

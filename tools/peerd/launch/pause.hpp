@@ -16,6 +16,7 @@ public:
     /// The entry for a child's environment.
     std::string variable() const { return "COVEY_PAUSE_FILE=" + m_path; }
     void set_paused(bool paused) const noexcept { covey::detail::pause_file(m_path).set_paused(paused); }
+    int file() const noexcept { return m_file.get(); }
 
 private:
     descriptor m_file;

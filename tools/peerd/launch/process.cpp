@@ -86,6 +86,7 @@ void become(const program& what, const launch& how, char* const* argv, char* con
 #endif
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
+    for (const int each : what.named_fds) fcntl(each, F_SETFD, what.confined ? 0 : FD_CLOEXEC);
     if (!prepare()) return;
     if (what.within && what.within->user && setns(what.within->user.get(), CLONE_NEWUSER) != 0) return;
     if (what.within && setns(what.within->mounts.get(), CLONE_NEWNS) != 0) return;
@@ -140,6 +141,10 @@ void use_scratch(program& what, const scratch_folder& scratch) {
 launch launch_of(const program& what) {
     launch made = launching::derive_launch(what, launching::inspect_host());
     launching::create_files(made);
+    if (what.confined) {
+        for (const std::string& each : {what.folder + "/home", what.folder + "/work", what.temporary})
+            launching::give_folder(each, what.other_user());
+    }
     if (what.wrap != nullptr) what.wrap(made);
     // Entering a mount namespace leads to its root.
     if (what.within && made.directory.empty()) made.directory = covey::detail::images::absolute_path(".");

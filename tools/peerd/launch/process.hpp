@@ -55,11 +55,15 @@ struct program : launching::launch_request {
     bool pipes_output = false, pipes_errors = false;  ///< although it is not detached
     bool has_default_signals = false;                 ///< otherwise it ignores those that this process does, as under nohup
     int inherited_fd = -1;                            ///< one more descriptor that the program gets, under the same number
-    int launcher_fd = -1;                             ///< the same for its end of the launcher socket
-    bool reports_address = false;                     ///< it gets COVEY_READY_FD, for process_group::read_address
-    bool is_preferred_oom_victim = false;             ///< without memory, the kernel kills it rather than this process
-    std::shared_ptr<const mount_namespace> within;    ///< may be null
-    std::shared_ptr<control_group> cgroup;            ///< for it alone; may be null
+    std::vector<int> named_fds;            ///< those that its variables name as this process's; it gets them only if it is confined
+    int launcher_fd = -1;                  ///< the same for its end of the launcher socket
+    bool reports_address = false;          ///< it gets COVEY_READY_FD, for process_group::read_address
+    bool is_preferred_oom_victim = false;  ///< without memory, the kernel kills it rather than this process
+    std::shared_ptr<const mount_namespace> within;  ///< may be null
+    std::shared_ptr<control_group> cgroup;          ///< for it alone; may be null
+
+    /// Returns the user that it becomes, or 0 if it stays this process's.
+    std::uint32_t other_user() const noexcept { return confined ? confined->user : 0; }
 };
 
 /// The program could not be started: one line for a person, and the exit code that shells use (127: not found, 126: found,

@@ -153,6 +153,14 @@ process_group::process_group(program what)
         ready = open_child_pipe(m_ready);
         what.environment.push_back("COVEY_READY_FD=" + std::to_string(ready.get()));
     }
+    if (const uid_t user = what.other_user(); user != 0) {
+        // The program opens these again, as /dev/stdout or below /proc/self/fd.
+        std::vector<int> reopened = what.named_fds;
+        reopened.insert(reopened.end(), {out.get(), err.get(), what.inherited_fd});
+        for (const int each : reopened) {
+            if (each >= 0 && fchown(each, user, user) != 0) throw_errno("fchown");
+        }
+    }
     const std::string oom_score = what.is_preferred_oom_victim ? raised_oom_score() : "";
     m_pid = spawn(what, [&] {
         if (m_cgroup && !m_cgroup->enter()) return false;

@@ -1,5 +1,6 @@
 #include <peerd/observe/job_relay.hpp>
 
+#include <peerd/common/callers.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/process_table.hpp>
@@ -21,7 +22,13 @@ namespace peerd {
 struct job_relay::inspection {
     explicit inspection(const job_monitor::mesh_access& access)
         : key(secret_file(access.key, secret::of_one_child)),
-          reader({access.address, "/proc/self/fd/" + std::to_string(key.get()), {}, access.cluster.empty() ? "covey" : access.cluster}) {}
+          reader({access.address,
+                  "/proc/self/fd/" + std::to_string(key.get()),
+                  {},
+                  access.cluster.empty() ? "covey" : access.cluster,
+                  false,
+                  {},
+                  true}) {}
 
     const descriptor key;
     std::timed_mutex in_use;
@@ -42,16 +49,18 @@ job_relay& relay_here() {
     return *here;
 }
 
-daemon_report describe_jobs(launcher_reports& offers, bool with_logs) {
+daemon_report describe_jobs(launcher_reports& offers, const caller& who, bool with_logs) {
     const process_table processes;
     daemon_report host{processes.of_process(getpid()), usable_cpus(), {}};
     const std::int64_t oldest_end = wall_clock_ms() - std::chrono::milliseconds(ended_job_shown_for).count();
     for (const auto& monitor : job_monitor::hosted()) {
+        if (!who.owns(monitor->job())) continue;
         job_report report = monitor->report(processes);
         if (report.ended_ms != 0 && report.ended_ms < oldest_end) continue;
         if (std::optional<job_report> offered = offers.read(report)) host.jobs.push_back(std::move(*offered));
         host.jobs.push_back(std::move(report));
     }
+    for (job_report& each : host.jobs) each.job = who.shown(each.job);
     if (!with_logs) std::for_each(host.jobs.begin(), host.jobs.end(), withhold_log);
     return host;
 }
@@ -120,20 +129,25 @@ void job_relay::end_idle_inspections() {
 
 covey::task<daemon_report> describe_host(covey::context& ctx) {
     launcher_reports& offers = relay_here().offers();
-    const auto describe = [&offers, with_logs = offers.may_deploy(ctx)] { return describe_jobs(offers, with_logs); };
+    const caller who = caller_of(ctx);
+    const auto describe = [&offers, &who, with_logs = who.is_user || offers.may_deploy(ctx)] {
+        return describe_jobs(offers, who, with_logs);
+    };
     co_return co_await covey::blocking(describe);
 }
 
-covey::task<mesh_sample> inspect_job(covey::context&, std::string job) {
-    return inspect(std::move(job), [](mesh_reader& reader) { return reader.sample(); });
+covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job) {
+    return inspect(caller_of(ctx).own(job), [](mesh_reader& reader) { return reader.sample(); });
 }
 
-covey::task<covey::span_list> spans_of_job(covey::context&, std::string job, covey::peer_id member) {
-    return inspect(std::move(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
+covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job, covey::peer_id member) {
+    return inspect(caller_of(ctx).own(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
 }
 
 covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job) {
-    if (!relay_here().offers().may_deploy(ctx)) co_return std::vector<failed_call>();
+    const caller who = caller_of(ctx);
+    job = who.own(job);
+    if (!who.is_user && !relay_here().offers().may_deploy(ctx)) co_return std::vector<failed_call>();
     const auto read = [](mesh_reader& reader) { return reader.failed_calls(); };
     co_return co_await inspect(std::move(job), read);
 }

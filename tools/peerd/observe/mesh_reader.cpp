@@ -31,7 +31,7 @@ covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool
         if (has_metrics) news.rdma = co_await self.rdma_statistics_of(who);
         if (has_metrics) news.registered = co_await self.metrics_of(who);
     } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
+        if (e.code() != covey::errc::unknown_function && e.code() != covey::errc::auth_failed) throw;  // a daemon's name everybody's apps
     }
     news.has_actors = has_actors;
     if (!has_actors) co_return news;

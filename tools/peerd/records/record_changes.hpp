@@ -1,8 +1,10 @@
 // Helpers for the owners of records: secrets, schedules and apps.
 #pragma once
 
+#include <peerd/common/owners.hpp>
 #include <peerd/records/record_store.hpp>
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <stdexcept>
@@ -32,8 +34,15 @@ inline covey::task<bool> overwrite_records(record_store& records, record_changes
     throw std::runtime_error("the record store did not confirm the change; try again");
 }
 
+/// Counts the records below the prefix whose names have that owner.
+inline std::size_t count_records_of(const std::string& owner, const record_map& records, std::string_view prefix) {
+    return static_cast<std::size_t>(
+        std::ranges::count_if(records, [&](const auto& each) { return owner_in(each.first.substr(prefix.size())) == owner; }));
+}
+
 /// For the names of schedules and apps. Throws std::runtime_error.
-inline void check_record_name(const std::string& name) {
+inline void check_record_name(const std::string& whole) {
+    const std::string name = check_owner_in(whole);
     const bool is_valid = !name.empty() && name.size() <= 64 && name.find_first_of("._-") != 0 &&
                           name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == std::string::npos;
     if (!is_valid) throw std::runtime_error("a name has 1 to 64 letters, digits, '.', '_' and '-', and begins with a letter or digit");

@@ -112,7 +112,10 @@ struct record_store::state {
         const auto names_it = [id](const std::string& name) {
             return covey::net::certified_name{covey::net::link_role::peer, name}.may_be(id);
         };
-        return !has_certificates || id == self.load()->id() || std::any_of(options.trusted.begin(), options.trusted.end(), names_it);
+        if (!has_certificates || id == self.load()->id()) return true;
+        const std::lock_guard lock(removed_mutex);
+        return std::ranges::none_of(removed, names_it) &&
+               (std::ranges::count(options.trusted, "*") != 0 || std::ranges::any_of(options.trusted, names_it));
     }
 
     std::vector<covey::member> daemons() const {
@@ -163,6 +166,9 @@ struct record_store::state {
     std::uint64_t logged_foreign_store = 0;
     bool is_closed = false;
     bool is_origin_noted = false;
+
+    mutable std::mutex removed_mutex;
+    std::vector<std::string> removed;  // certificate names
 
     mutable std::mutex status_mutex;  // guards the rest
     store_status status;
@@ -368,6 +374,11 @@ record_map record_store::local_copy(const std::string& prefix) const {
     const std::lock_guard lock(m_state->replica_mutex);
     copy_records(m_state->replica.records(), prefix, records);
     return records;
+}
+
+void record_store::distrust(std::vector<std::string> names) {
+    const std::lock_guard lock(m_state->removed_mutex);
+    m_state->removed = std::move(names);
 }
 
 void record_store::require_daemon(const covey::context& ctx) const {

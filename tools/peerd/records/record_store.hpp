@@ -84,6 +84,8 @@ public:
     record_map local_copy(const std::string& prefix) const;
     /// Returns the live, trusted daemons with a state directory, including this one.
     std::vector<covey::member> daemons() const;
+    /// Replaces the certificate names of the daemons that have been removed.
+    void distrust(std::vector<std::string> names);
     /// Throws std::runtime_error unless the caller is a trusted daemon.
     void require_daemon(const covey::context& ctx) const;
 

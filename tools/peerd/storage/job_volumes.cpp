@@ -46,6 +46,9 @@ covey::task<storage_site> locate_patiently(std::string name) {
     }
 }
 
+/// Replicas and batches write side by side, so none fences another off.
+bool has_fellow_writers(const job_spec& spec) { return is_replica_id(spec.id) || is_batch_id(spec.id); }
+
 covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
 
 }  // namespace
@@ -57,11 +60,11 @@ public:
         : m_owner(owner),
           m_tasks(tasks),
           m_interval(std::min<std::uint64_t>(spec.settings.commit_every_s.value_or(default_commit_seconds), INT32_MAX)),
-          m_leads(order.first == 0 && !is_replica_id(spec.id)),
+          m_leads(order.first == 0 && !has_fellow_writers(spec)),
           m_is_alone(max_peers_of(spec) <= order.count),
           m_commits_jointly(has_ranks(spec) && !m_is_alone) {
         m_result->job = spec.id;
-        m_result->token = is_replica_id(spec.id) ? 0 : token;
+        m_result->token = has_fellow_writers(spec) ? 0 : token;
     }
 
     covey::task<void> mount(const job_spec& spec, launch_options& launch) {
@@ -70,7 +73,7 @@ public:
         std::vector<std::string> folders;
         const std::function<void()> make = [&] {
             program_store& programs = m_owner.m_host.programs();
-            m_workspace = std::make_shared<workspace>(programs, spec.program);
+            m_workspace = std::make_shared<workspace>(programs, spec.program, launch.layout);
             for (const volume_mount& each : mounts) folders.push_back(m_workspace->add_folder(programs, each.path));
             for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         };
@@ -81,7 +84,7 @@ public:
             co_await m_volumes.back().fetch(&m_owner.m_cache, owner_of_volumes(spec), m_leads && !spec.settings.history.daemons.empty());
         }
         const mounted_volume::logger to_log = [this](const std::string& line) { log(line); };
-        m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), to_log);
+        m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), launch.other_user, to_log);
         if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
         if (m_placed.mounts) launch.adjustments.emplace_back([within = m_placed.mounts](program& p, std::uint32_t) { p.within = within; });
         launch.folder = m_workspace;
@@ -146,8 +149,9 @@ private:
                                                 ? std::make_shared<remote_storage>(records.self(), site.daemon, site.name)
                                                 : m_owner.m_storage.backend());
         const std::string owner = owner_of_volumes(spec);
-        volumes::volume_store store(storage.sub(volume_folder(how.name)), {journal_name(spec), m_result->token, how.version ? owner : "",
-                                                                           is_replica_id(spec.id) ? owner : "job " + spec.id});
+        volumes::volume_store store(storage.sub(volume_folder(how.name)),
+                                    {journal_name(spec), m_result->token, how.version ? owner : "",
+                                     is_replica_id(spec.id) ? owner : "job " + array_of_batch(spec.id)});
         store.prefer_first_format(find_daemon_of_first_format(records.daemons()).has_value());
         to.emplace_back(how, std::move(store), [this](const std::string& line) { log(line); });
         m_result->volumes.push_back(how.name);
@@ -163,7 +167,8 @@ private:
                 return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");
             });
         };
-        m_outputs.back().track({m_placed.top_as_seen(), "work", "", wants}, m_workspace->has_base() ? "" : m_workspace->path() + "/work");
+        m_outputs.back().track({m_placed.top_as_seen(), "work", "", wants},
+                               m_workspace->has_fixed_path() ? "" : m_workspace->path() + "/work");
     }
 
     /// Returns why that has failed, or an empty text.
@@ -182,7 +187,7 @@ private:
             if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
                 log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
         }
-        if (!outputs.committed().empty()) log("the output is kept; fetch it with: peerd volume get " + outputs.how().name);
+        if (!outputs.committed().empty()) log("the output is kept; fetch it with: peerd volume get " + without_owner(outputs.how().name));
         co_return std::string();
     }
 

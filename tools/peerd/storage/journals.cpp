@@ -7,7 +7,8 @@
 namespace peerd {
 
 std::string journal_name(const job_spec& spec) {
-    return spec.settings.history.instance ? spec.id + "@" + *spec.settings.history.instance : spec.id;
+    const std::string id = array_of_batch(spec.id);
+    return spec.settings.history.instance ? id + "@" + *spec.settings.history.instance : id;
 }
 
 covey::durable::detail::table read_journal(covey::peer& self, const covey::storage::store& store) {

@@ -1,24 +1,46 @@
 #include <peerd/storage/storage_access.hpp>
 
+#include <peerd/common/audit_log.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/storage/user_storage.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/durable/detail/volume_store.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/storage/detail/keys.hpp>
 
+#include <algorithm>
 #include <set>
 
 namespace peerd {
 
 namespace {
 
+/// With a key, daemons and commands have the same role.
+bool is_command(const covey::context& ctx) {
+    return std::ranges::none_of(state_service<record_store>().daemons(),
+                                [&ctx](const covey::member& each) { return each.id() == ctx.caller(); });
+}
+
+/// Commands write the keys themselves, so the log tells their changes by those.
+void audit_storage(const caller& who, remote_storage::operation what, const storage_key& key) {
+    using enum remote_storage::operation;
+    namespace stored = covey::durable::detail;
+    const bool is_version = key.rest.starts_with("/" + std::string(stored::version_prefix));
+    if (!key.is_volume && what == remove) audit(who, "journal remove", key.name, {}, true);
+    if (key.is_volume && what == remove && is_version) audit(who, "volume remove versions", key.name, {}, true);
+    if (key.is_volume && (what == put || what == create) && is_version) audit(who, "volume commit", key.name);
+    if (key.is_volume && what == put && !is_version) audit(who, "volume write", key.name, {}, true);
+    if (key.is_volume && what == remove && key.rest == "/" + std::string(stored::deleting_key)) audit(who, "volume remove", key.name);
+}
+
+}  // namespace
+
 remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_storage::operation what, const std::string& key,
                                        covey::bytes_view value) {
     using enum remote_storage::operation;
     using covey::storage::write_mode;
-    covey::storage::detail::check_key(what == list || what == folders ? key + "x" : key, "key");
-    if (!key.starts_with("volumes/") && !key.starts_with("jobs/")) throw std::runtime_error("a daemon serves only volumes and journals");
     remote_storage::reply result;
     switch (what) {
         case put: result.ok = storage.write(key, {}, value, write_mode::replace); return result;
@@ -34,13 +56,34 @@ remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_
     throw std::runtime_error("this operation on storage needs a newer daemon");
 }
 
-}  // namespace
-
 covey::task<remote_storage::reply> use_storage(covey::context& ctx, remote_storage::operation what, std::string key,
                                                covey::storage::bytes value) {
-    auto& storage = for_daemon_or_deployer<own_storage>(ctx);
-    const auto apply = [&] { return apply_to_storage(*storage.backend(), what, key, value); };
-    co_return co_await covey::blocking(apply);
+    using enum remote_storage::operation;
+    const caller who = caller_of(ctx);
+    auto& storage = who.is_user ? state_service<own_storage>() : for_daemon_or_deployer<own_storage>(ctx);
+    const bool is_listing = what == list || what == folders;
+    covey::storage::detail::check_key(is_listing ? key + "x" : key, "key");
+    storage_key target = split_storage_key(key);
+    const bool lists_all = is_listing && target.name.empty();
+    const std::string given_folder = target.folder();
+    target.name = lists_all ? with_owner(who.is_user ? who.name : "", "") : who.stored(target.name);
+    std::vector<std::string> shared;
+    if (who.is_user) shared = co_await check_storage_rights(who, target, what);
+    const auto apply = [&] {
+        if (!target.is_volume && !owner_in(target.name).empty()) return apply_to_user_journals(storage, what, target, given_folder);
+        remote_storage::reply result = apply_to_storage(*storage.backend(), what, target.folder() + target.rest, value);
+        for (std::string& each : result.keys) {
+            if (what == list) each.replace(0, target.folder().size(), given_folder);
+        }
+        for (const std::string& name : shared) {
+            const std::string folder = name + "/" + std::string(covey::durable::detail::version_prefix);
+            if (!storage.backend()->list("volumes/" + folder).empty()) result.keys.push_back(who.shown(name) + "/versions");
+        }
+        return result;
+    };
+    remote_storage::reply result = co_await covey::blocking(apply);
+    if (((result.ok && (what == put || what == create)) || what == remove) && is_command(ctx)) audit_storage(who, what, target);
+    co_return result;
 }
 
 own_storage::own_storage(const state_options& options, bool is_worker)

@@ -21,6 +21,8 @@ public:
 
     /// Returns --storage; empty for the default.
     const std::string& given() const noexcept { return m_given; }
+    /// Returns the directory or URL.
+    const std::string& location() const noexcept { return m_location; }
     /// A worker has no default storage.
     bool exists() const noexcept { return !m_location.empty(); }
     /// Opens it at the first use. Throws covey::error.
@@ -63,6 +65,13 @@ private:
     const std::string m_name;
     const covey::duration m_deadline;
 };
+
+/// Blocks.
+remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_storage::operation what, const std::string& key,
+                                       covey::bytes_view value);
+/// A remote function for daemons and commands. A user reaches its own journals, and the volumes that it owns or that are shared with it.
+covey::task<remote_storage::reply> use_storage(covey::context& ctx, remote_storage::operation what, std::string key,
+                                               covey::storage::bytes value);
 
 /// Returns the sorted folders that directly hold a key with this prefix, without the prefix. Blocks.
 std::vector<std::string> folders_of(covey::storage::backend& storage, const std::string& prefix);

@@ -1,8 +1,10 @@
 #include <peerd/storage/volume_catalog.hpp>
 
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/audit_log.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/shares.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/journals.hpp>
@@ -123,8 +125,12 @@ bool names_volume(const job_settings& settings, const std::string& name) {
     return std::any_of(mounts.begin(), mounts.end(), [&](const volume_mount& each) { return each.name == name; });
 }
 
-[[noreturn]] void refuse_deletion(const std::string& name, const std::string& user) {
-    throw std::runtime_error("the volume " + name + " is used by " + user + "; stop or remove that first");
+/// `user`: such as "job ID".
+[[noreturn]] void refuse_deletion(const caller& who, const std::string& name, const std::string& user) {
+    const std::size_t space = user.find(' ');
+    const std::string kind = user.substr(0, space), rest = user.substr(space + 1);
+    throw std::runtime_error("the volume " + who.shown(name) + " is used by " +
+                             (who.owns(rest) ? kind + " " + who.shown(rest) : "another person's " + kind) + "; stop or remove that first");
 }
 
 struct volume_user {
@@ -201,13 +207,15 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
 }
 
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
-    auto& records = for_deployer<record_store>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
     const std::string none, prefix(volume_records);
     std::vector<storage_site> sites = co_await ask_all_sites(none);
     const record_map homes = co_await records.list(prefix);
     for (const auto& each : homes) {
+        if (!who.owns(each.first.substr(prefix.size()))) continue;
         storage_site home = decode_volume_home(each.second.value);
-        home.failure = "it is not running, and has the volume " + each.first.substr(prefix.size());
+        home.failure = "it is not running, and has the volume " + who.shown(each.first.substr(prefix.size()));
         if (std::none_of(sites.begin(), sites.end(), [&](const storage_site& site) { return site.daemon == home.daemon; }))
             sites.push_back(home);
     }
@@ -215,12 +223,24 @@ covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
 }
 
 covey::task<storage_site> find_volume(covey::context& ctx, std::string name, bool creates) {
-    require_deploy_role(ctx);
-    return locate_volume(std::move(name), creates);
+    const caller who = require_submitter(ctx);
+    name = who.stored(name);
+    if (!who.owns(name)) {
+        // A command tries NAME@VERSION as a name first.
+        const std::vector<std::string> shared = co_await shared_with(state_service<record_store>(), who.name, shared_kind::volume);
+        const std::string base = name.substr(0, name.rfind('@'));
+        if (std::ranges::count(shared, name) == 0 && std::ranges::count(shared, base) != 0) co_return storage_site();
+        co_await require_access(state_service<record_store>(), who.name, shared_kind::volume, name,
+                                creates ? share_access::write : share_access::read);
+    }
+    storage_site site = co_await locate_volume(std::move(name), creates);
+    if (who.is_user) site.users.clear();
+    co_return site;
 }
 
 covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name) {
-    const std::vector<volume_user> users = co_await read_volume_users(for_deployer<record_store>(ctx));
+    name = require_submitter(ctx).own(name);
+    const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     std::vector<covey::durable::detail::volume_pin> pins;
     for (const volume_user& user : users) {
         for (const volume_mount& each : volume_mounts(user.settings)) {
@@ -231,27 +251,34 @@ covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(co
 }
 
 covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    const std::vector<volume_user> users = co_await read_volume_users(for_deployer<record_store>(ctx));
+    const caller who = require_submitter(ctx);
+    name = who.own(name);
+    const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     for (const volume_user& each : users) {
         if (each.is_current &&
             (names_volume(each.settings, name) || std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0))
-            refuse_deletion(name, each.description);
+            refuse_deletion(who, name, each.description);
     }
     // Processes may outlast their job's record.
     const std::vector<storage_site> sites = co_await ask_all_sites(name);
     for (const storage_site& each : sites) {
-        if (!each.users.empty()) refuse_deletion(name, "job " + each.users[0] + " on " + each.name);
+        if (!each.users.empty()) refuse_deletion(who, name, "job " + each.users[0] + " on " + each.name);
     }
 }
 
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon) {
-    auto& records = for_deployer<record_store>(ctx);
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
+    name = who.own(name);
     const std::string key = std::string(volume_records) + name;
     const record stored = co_await records.get(key);
-    if (stored.version == 0 || (daemon != 0 && decode_volume_home(stored.value).daemon != daemon)) co_return false;
+    const bool forgets = stored.version != 0 && (daemon == 0 || decode_volume_home(stored.value).daemon == daemon);
     record_changes changes;
-    changes[key] = std::nullopt;
-    co_return co_await overwrite_records(records, changes);
+    if (forgets) changes[key] = std::nullopt;
+    if (forgets || (daemon != 0 && stored.version == 0)) changes[share_key(shared_kind::volume, name)] = std::nullopt;
+    if (!changes.empty()) co_await overwrite_records(records, changes);
+    if (forgets && daemon == 0) audit(who, "volume forget", name);
+    co_return forgets;
 }
 
 }  // namespace peerd

@@ -32,7 +32,7 @@ std::vector<storage_site> distinct_storages(const std::vector<storage_site>& sit
 /// covey::errc::unreachable if it may be on a daemon that is away, and std::runtime_error if several storages have one of that name.
 covey::task<storage_site> locate_volume(std::string name, bool creates);
 
-// ---- Remote functions. They need the deploy role.
+// ---- Remote functions. They need the deploy role, or are limited to a user's own and shared volumes.
 
 /// Asks all daemons, the called one first. Also returns those that are away and are known to have volumes.
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx);
@@ -41,7 +41,7 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
 covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by);
 /// Returns the versions that jobs, schedules and the builds of apps mount.
 covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name);
-/// Removes the record of a volume if it names that daemon; with 0, any daemon. Returns whether it did.
+/// Removes the record of a volume if it names that daemon; with 0, any daemon. Returns whether it did. Its shares end too.
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon);
 
 }  // namespace peerd

@@ -24,7 +24,9 @@ std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::
 std::string owner_of_volumes(const job_spec& spec);
 inline std::string owner_for_app(std::string_view app) { return "app " + std::string(app); }
 /// Returns the volume that gets the files of --output.
-inline std::string output_volume_of(const std::string& job) { return "output-" + job; }
+inline std::string output_volume_of(const std::string& job) {
+    return with_owner(owner_in(job), "output-" + without_owner(array_of_batch(job)));
+}
 /// Adds a path of --output. Throws std::runtime_error unless it is within the working directory.
 void add_output_path(job_settings& settings, const std::string& text);
 

@@ -44,13 +44,19 @@ shared_mounts plan_sharing(const std::list<mounted_volume>& all, const std::vect
 }  // namespace
 
 covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
-                                          mounted_volume::logger log) {
+                                          std::uint32_t other_user, mounted_volume::logger log) {
     const std::string& top = in->path();
     placed_volumes placed;
     mount_privilege how = mount_privilege::root;
     bool is_refused = false;
     const std::function<void()> mount = [&] {
         placed.top = volumes::open_folder(top);
+        // An overlay shows the owners that its layers have when it is mounted.
+        launching::give_folder(top + "/work", other_user);
+        for (const std::string& each : folders) launching::give_folder(each, other_user);
+        for (const mounted_volume& each : *all) {
+            if (each.tree() != nullptr) launching::give_folder(each.tree()->layer, other_user);
+        }
         for (const mount_privilege each : {mount_privilege::root, mount_privilege::user}) {
             const shared_mounts mounts = plan_sharing(*all, folders, top, how = each);
             if (mounts.overlays.empty() && mounts.read_only.empty()) return;
@@ -66,6 +72,8 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
         const bool is_shared = placed.mounts && may_share(each, how);
         if (!is_shared && each.tree() != nullptr) co_await each.copy_to(folder);
         const std::function<void()> track = [&] {
+            if (!is_shared && other_user != 0 && lchown(folder.c_str(), 0, 0) == 0)
+                launching::give_folder(folder, other_user);  // with its copy
             if (!is_shared && each.how().is_read_only) {
                 log("warning: this host allows no mounts, so the volume " + each.how().name + " is a copy, whose changes are discarded");
             } else if (!is_shared && each.tree() != nullptr && is_large_tree(*each.tree())) {
@@ -73,7 +81,7 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
                     (is_refused ? "this host allows no overlay" : "it has folders and the daemon is not root") +
                     "; with :ro after its path, a job that only reads it may need no copy");
             }
-            const bool is_temporary = !each.how().path.starts_with('/') && !in->has_base();
+            const bool is_temporary = !each.how().path.starts_with('/') && !in->has_fixed_path();
             if (each.how().is_read_only) return;
             each.track({placed.top_as_seen(), folder.substr(top.size() + 1), is_shared ? top : ""},
                        is_temporary ? std::filesystem::canonical(folder).string() : "");

@@ -16,8 +16,8 @@ struct placed_volumes {
     int top_as_seen() const noexcept { return (mounts ? mounts->top : top).get(); }
 };
 
-/// `folders`: what `add_folder` has returned for each. The result must outlive the volumes' commits.
+/// `folders`: what `add_folder` has returned for each. `other_user`: as in launch_options. The result must outlive the volumes' commits.
 covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
-                                          mounted_volume::logger log);
+                                          std::uint32_t other_user, mounted_volume::logger log);
 
 }  // namespace peerd

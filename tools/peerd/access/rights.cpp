@@ -1,0 +1,69 @@
+#include <peerd/access/rights.hpp>
+
+#include <peerd/access/invitations.hpp>
+#include <peerd/apps/secrets.hpp>
+#include <peerd/hosting/confinement.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/core/hash.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <algorithm>
+
+namespace peerd {
+
+namespace {
+
+/// Each of these limits a user to what it owns, or says nothing about anybody's work. A new function is closed until it is added here.
+constexpr std::string_view functions_for_users[] = {
+    // Machines
+    "covey::detail::tell_call_statistics", "covey::detail::tell_names", "covey::detail::tell_rdma_statistics",
+    "covey::detail::tell_running", "covey::detail::tell_waiting", "peerd::describe_host", "peerd::tell_audit_log", "peerd::tell_capacity",
+    "peerd::tell_host_fault", "peerd::tell_host_limits", "peerd::tell_job_storage", "peerd::tell_store",
+    // Jobs
+    "peerd::bundle_format", "peerd::failed_calls_of_job", "peerd::find_job", "peerd::has_program", "peerd::inspect_job", "peerd::list_jobs",
+    "peerd::list_quotas", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program", "peerd::takes_ranks",
+    "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_jobs", "peerd::tell_kept_logs",
+    // Apps, schedules and secrets
+    "peerd::add_schedule", "peerd::check_app_gateway", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users",
+    "peerd::list_secrets", "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule",
+    "peerd::scale_app", "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_replica_logs",
+    // Storage
+    "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
+    "peerd::set_share", "peerd::survey_storage", "peerd::use_storage"};
+
+}  // namespace
+
+bool may_call(const covey::net::certified_name& who, const covey::function_entry& function) {
+    const auto is_called = [name = function.general_name.load()](std::string_view each) { return covey::fnv1a(each) == name; };
+    if (terms_of(who)) return is_called("peerd::redeem_invitation");
+    return !has_user_role(who) || std::ranges::any_of(functions_for_users, is_called);
+}
+
+covey::task<std::vector<audit_entry>> tell_audit_log(covey::context& ctx, std::uint32_t limit) {
+    constexpr std::uint32_t max_entries = 100'000;
+    const caller who = require_submitter(ctx);
+    limit = std::min(limit, max_entries);
+    const auto read = [&who, limit, &log = state_service<audit_log>()] { return log.read(who, limit); };
+    std::vector<audit_entry> entries = co_await covey::blocking(read);
+    for (audit_entry& each : entries) {
+        if (!owner_in(each.object).empty()) each.object = who.shown(each.object);
+    }
+    co_return entries;
+}
+
+covey::task<std::vector<std::string>> tell_host_limits(covey::context& ctx) {
+    const auto& secrets = for_submitter<secret_store>(ctx);
+    std::vector<std::string> limits;
+    if (const auto* const confinement = find_service<job_confinement>(); confinement != nullptr && !confinement->obstacle().empty())
+        limits.push_back("it takes no jobs of users, because it cannot isolate them: " + confinement->obstacle());
+    std::string fault = co_await secrets.find_fault();
+    if (!fault.empty()) limits.push_back(std::move(fault));
+    co_return limits;
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::tell_audit_log>;
+template struct covey::expose<peerd::tell_host_limits>;

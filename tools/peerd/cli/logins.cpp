@@ -1,0 +1,202 @@
+#include <peerd/cli/logins.hpp>
+
+#include <peerd/access/accounts.hpp>
+#include <peerd/common/text.hpp>
+
+#include <covey/process/detail/image_files.hpp>
+#include <covey/util/files.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+
+#include <netdb.h>
+#include <sys/socket.h>
+
+namespace peerd {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* machine_folder = "/cluster";
+
+/// Returns an empty text without a home.
+std::string folder_of_user(const char* variable, const char* usual) {
+    const char* const chosen = std::getenv(variable);
+    if (chosen != nullptr && *chosen == '/') return std::string(chosen) + "/covey";
+    const char* const home = std::getenv("HOME");
+    return home != nullptr && *home == '/' ? std::string(home) + usual + "/covey" : "";
+}
+
+std::string logins_folder() {
+    const std::string top = folder_of_user("XDG_CONFIG_HOME", "/.config");
+    return top.empty() ? top : top + "/logins";
+}
+
+void write_private_folder(const std::string& path, const std::map<std::string, std::string>& files) {
+    const std::string unfinished = path + ".new";
+    covey::detail::images::remove_tree(unfinished);
+    if (!covey::detail::images::make_private_directory(unfinished))
+        throw std::runtime_error("cannot create the private folder " + unfinished);
+    for (const auto& [name, text] : files)
+        covey::util::replacement((fs::path(unfinished) / name).string(), {.mode = 0600}).write(text).commit();
+    covey::detail::images::remove_tree(path);
+    fs::rename(unfinished, path);
+}
+
+std::string join_lines(const std::vector<std::string>& lines) {
+    std::string text;
+    for (const std::string& each : lines) text.append(each).append("\n");
+    return text;
+}
+
+std::vector<std::string> read_lines(const std::string& path) {
+    std::vector<std::string> lines;
+    std::ifstream file(path);
+    for (std::string line; std::getline(file, line);) {
+        if (!line.empty()) lines.push_back(line);
+    }
+    return lines;
+}
+
+bool is_listening(const std::string& address) {
+    const std::size_t colon = address.rfind(':');
+    std::string host = address.substr(0, colon);
+    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    addrinfo hints{};
+    hints.ai_socktype = SOCK_STREAM;
+    addrinfo* first = nullptr;
+    if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0) return false;
+    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
+    const covey::util::descriptor probe(socket(first->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    const timeval limit{1, 0};
+    setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+    return connect(probe.get(), first->ai_addr, first->ai_addrlen) == 0;
+}
+
+std::string name_of_option(const std::string& argument) { return argument.substr(0, argument.find('=')); }
+
+}  // namespace
+
+std::string default_state_directory() {
+    const std::string top = folder_of_user("XDG_STATE_HOME", "/.local/state");
+    return top.empty() ? top : top + "/daemon";
+}
+
+std::string save_login(const credentials& given, const std::string& cluster) {
+    constexpr std::size_t authority_digits = 8;
+    if (logins_folder().empty()) throw std::runtime_error("there is no place for the login; set HOME");
+    const std::string name = given.name + "@" + certificate_hash(given.authority).substr(0, authority_digits);
+    std::string folder = logins_folder() + "/" + name;
+    write_private_folder(folder, {{"authority.crt", given.authority},
+                                  {"person.crt", given.certificate},
+                                  {"person.key", given.private_key},
+                                  {"addresses", join_lines(given.addresses)},
+                                  {"cluster", cluster + "\n"}});
+    choose_login(name);
+    return folder;
+}
+
+std::vector<std::string> saved_logins() {
+    std::vector<std::string> names;
+    std::error_code missing;
+    for (const auto& each : fs::directory_iterator(logins_folder(), missing)) {
+        if (fs::exists(each.path() / "person.key", missing)) names.push_back(each.path().filename());
+    }
+    std::ranges::sort(names);
+    return names;
+}
+
+std::string current_login() {
+    const std::vector<std::string> lines = logins_folder().empty() ? std::vector<std::string>() : read_lines(logins_folder() + "/current");
+    return lines.empty() ? "" : lines[0];
+}
+
+void choose_login(const std::string& name) {
+    std::vector<std::string> names = saved_logins();
+    std::erase_if(names, [&name](const std::string& each) { return each != name && !each.starts_with(name + "@"); });
+    if (names.size() != 1)
+        throw std::runtime_error(printable(name, 40) + " is neither a whole invitation nor one of the logins that `peerd login` lists");
+    covey::util::replacement(logins_folder() + "/current").write(names[0] + "\n").commit();
+}
+
+void use_login(mesh_options& options, bool has_address, bool has_cluster) {
+    if (!options.key_file.empty() || !options.certificates.empty() || current_login().empty()) return;
+    const std::string folder = logins_folder() + "/" + current_login() + "/";
+    const std::vector<std::string> addresses = read_lines(folder + "addresses"), cluster = read_lines(folder + "cluster");
+    if (addresses.empty() || cluster.empty())
+        throw std::runtime_error("the login in " + folder + " is incomplete; use `peerd login` again");
+    // Only a mesh on loopback can do without a key.
+    const bool is_local =
+        options.address.starts_with("127.") || options.address.starts_with("localhost:") || options.address.starts_with("[::1]");
+    if (has_address && is_local && std::ranges::count(addresses, options.address) == 0) return;
+    options.certificates = {folder + "person.crt", folder + "person.key", folder + "authority.crt"};
+    if (!has_cluster) options.cluster = cluster[0];
+    if (has_address) return;
+    const auto answering = addresses.size() > 1 ? std::ranges::find_if(addresses, is_listening) : addresses.end();
+    options.address = answering != addresses.end() ? *answering : addresses[0];
+    options.address_book = folder + "addresses";
+}
+
+void require_unused_state(const std::string& directory) {
+    if (directory.empty()) throw std::runtime_error("there is no place for the daemon's state; set HOME, or give --state-dir");
+    make_state_directory(directory);
+    if (!fs::exists(directory + machine_folder) && !fs::exists(directory + "/state.db")) return;
+    throw std::runtime_error(directory + " already belongs to a cluster; start its daemon with `peerd up" +
+                             (directory == default_state_directory() ? "" : " --state-dir " + directory) +
+                             "`, or give another --state-dir");
+}
+
+void save_machine(const std::string& directory, const credentials& given, std::map<std::string, std::string> files,
+                  const std::vector<std::string>& options) {
+    files.insert({{"authority.crt", given.authority},
+                  {"machine.crt", given.certificate},
+                  {"machine.key", given.private_key},
+                  {"cluster.key", given.cluster_key},
+                  {"options.json", nlohmann::json{{"version", 1}, {"options", options}}.dump(2) + "\n"}});
+    if (!given.secrets_key.empty()) files["secrets.key"] = given.secrets_key;
+    write_private_folder(directory + machine_folder, files);
+}
+
+std::vector<std::string> with_remembered_options(std::vector<std::string> given) {
+    const auto find = [&given](const std::string& name) {
+        return std::ranges::find_if(given, [&name](const std::string& each) { return name_of_option(each) == name; });
+    };
+    std::string directory = default_state_directory();
+    if (const auto at = find("--state-dir"); at != given.end()) {
+        directory = *at != "--state-dir" ? at->substr(at->find('=') + 1) : at + 1 != given.end() ? at[1] : "";
+    } else {
+        // It describes another daemon.
+        for (const char* const each : {"--bind", "--join", "--key-file", "--certificate", "--help", "-h"}) {
+            if (find(each) != given.end()) return given;
+        }
+        for (const char* const each : {"COVEY_BIND", "COVEY_JOIN", "COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE"}) {
+            if (std::getenv(each) != nullptr) return given;
+        }
+    }
+    std::ifstream file(directory + machine_folder + "/options.json");
+    if (directory.empty() || !file) return given;
+    const std::string folder = fs::absolute(directory + machine_folder + "/");
+    std::vector<std::string> all;
+    try {
+        const nlohmann::json stored = nlohmann::json::parse(file);
+        if (stored.at("version") != 1) throw std::runtime_error(folder + "options.json needs a newer peerd");
+        stored.at("options").get_to(all);
+    } catch (const nlohmann::json::exception& e) {
+        throw std::runtime_error("cannot read " + folder + "options.json: " + e.what());
+    }
+    all.insert(all.end(), {"--state-dir=" + directory, "--trust-daemon=*", "--key-file=" + folder + "cluster.key",
+                           "--authority=" + folder + "authority.crt", "--certificate=" + folder + "machine.crt",
+                           "--private-key=" + folder + "machine.key"});
+    if (fs::exists(folder + "secrets.key")) all.push_back("--secrets-key=" + folder + "secrets.key");
+    if (fs::exists(folder + "authority.key")) all.push_back("--authority-key=" + folder + "authority.key");
+    std::erase_if(all, [&](const std::string& each) { return find(name_of_option(each)) != given.end(); });
+    all.insert(all.end(), given.begin(), given.end());
+    return all;
+}
+
+}  // namespace peerd

@@ -1,0 +1,32 @@
+// What `peerd init`, `join` and `login` leave on a machine, so that later commands need no options.
+#pragma once
+
+#include <peerd/access/invitations.hpp>
+
+#include <map>
+
+namespace peerd {
+
+/// $XDG_STATE_HOME/covey/daemon, or in ~/.local/state.
+std::string default_state_directory();
+
+/// Keeps a person's credentials below $XDG_CONFIG_HOME/covey or ~/.config/covey, and makes them the current ones. Returns their folder.
+std::string save_login(const credentials& given, const std::string& cluster);
+/// Returns the names of the saved logins, and the current one or an empty text. @{
+std::vector<std::string> saved_logins();
+std::string current_login();
+/// @}
+/// Throws std::runtime_error if none has that name.
+void choose_login(const std::string& name);
+/// Fills in the current login, unless the options have a key or a certificate, or `has_address` and that is another cluster's.
+void use_login(mesh_options& options, bool has_address, bool has_cluster);
+
+/// Throws std::runtime_error if the state directory already belongs to a cluster.
+void require_unused_state(const std::string& directory);
+/// Keeps a machine's credentials, further files and its options of `peerd up`, all or none of them.
+void save_machine(const std::string& directory, const credentials& given, std::map<std::string, std::string> files,
+                  const std::vector<std::string>& options);
+/// Returns the arguments of `peerd up` with those that its state directory remembers. The given ones replace those.
+std::vector<std::string> with_remembered_options(std::vector<std::string> given);
+
+}  // namespace peerd

@@ -1,0 +1,131 @@
+#include <peerd/hosting/confinement.hpp>
+
+#include <peerd/bundles/image.hpp>
+
+#include <covey/util/tool.hpp>
+
+#include <algorithm>
+#include <filesystem>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+using launching::mount_kind;
+
+/// Far above the numbers that systems give to people, services and containers.
+constexpr std::uint32_t confined_user = 0x7fff'c07e;
+
+bool is_below(const std::string& path, const std::string& folder) { return (path + "/").starts_with(folder + "/"); }
+
+launching::mount mask_for(bool is_folder) {
+    return is_folder ? launching::mount{mount_kind::in_memory} : launching::mount{mount_kind::read_only, "/dev/null"};
+}
+
+/// A job that stays the daemon's user could read what that user or its groups have been granted.
+void mask_private_settings(launching::mount_table& mounts) {
+    namespace fs = std::filesystem;
+    std::error_code failure, unknown;
+    for (fs::recursive_directory_iterator at("/etc", fs::directory_options::skip_permission_denied, failure), end; at != end;
+         at.increment(failure)) {
+        const fs::file_status status = at->symlink_status(unknown);
+        if ((status.permissions() & fs::perms::others_read) != fs::perms::none) continue;
+        at.disable_recursion_pending();
+        if (access(at->path().c_str(), R_OK) == 0 || access(at->path().c_str(), X_OK) == 0)
+            mounts[at->path()] = mask_for(fs::is_directory(status));
+    }
+}
+
+void add_devices(program& what) {
+    const bool has_gpus = !what.gpus.value_or("").empty();
+    for (const std::string& name : covey::detail::images::names_in("/dev")) {
+        if (name == "infiniband" || (has_gpus && name.starts_with("nvidia")))
+            what.mounts["/dev/" + name] = {mount_kind::devices, "/dev/" + name};
+    }
+}
+
+/// The program cannot see the daemon's descriptors, so its variables name its own copies.
+void pass_launcher_files(program& what) {
+    const std::string own = "=/proc/" + std::to_string(getpid()) + "/fd/";
+    for (const int each : what.named_fds) {
+        for (std::string& variable : what.environment) {
+            if (variable.ends_with(own + std::to_string(each))) variable.replace(variable.rfind(own), own.size(), "=/proc/self/fd/");
+        }
+    }
+}
+
+/// Returns null where the processes of a job cannot share one.
+scratch_folder make_shared_memory_folder(std::uint32_t user) {
+    const std::string parent = "/dev/shm/covey-jobs-" + std::to_string(geteuid());
+    if (!covey::detail::images::make_private_directory(parent) || covey::detail::images::type_of(parent) != S_IFDIR) return nullptr;
+    auto folder = std::make_shared<const scratch_directory>(parent);
+    covey::detail::images::make_directories(folder->path() + "/shm");
+    launching::give_folder(folder->path() + "/shm", user);
+    return folder;
+}
+
+}  // namespace
+
+job_confinement::job_confinement(setup how) : m_setup(std::move(how)), m_user(launching::is_full_root() ? confined_user : 0) {
+    m_setup.private_paths.push_back(launching::inspect_host().home);
+    for (std::string& each : m_setup.shared_paths) each = std::filesystem::canonical(each);
+    try {
+        m_obstacle = launching::bubblewrap_obstacle();
+        if (m_obstacle.empty()) try_with_program();
+    } catch (const std::runtime_error& failure) {
+        m_obstacle = failure.what();
+    }
+}
+
+launching::mount_table job_confinement::list_mounts() const {
+    launching::mount_table mounts;
+    if (m_user == 0) mask_private_settings(mounts);
+    std::vector<std::string> visible = m_setup.shared_paths;
+    for (const std::string& each : visible) mounts[each] = {mount_kind::read_only, each};
+    visible.insert(visible.end(), std::begin(launching::confinement::system_folders), std::end(launching::confinement::system_folders));
+    for (const std::string& each : m_setup.private_paths) {
+        std::error_code missing;
+        const std::string path = std::filesystem::canonical(each, missing);
+        const auto is_around = [&path](const std::string& folder) { return is_below(path, folder) && path != folder; };
+        if (!missing && std::ranges::any_of(visible, is_around)) mounts[path] = mask_for(std::filesystem::is_directory(path));
+    }
+    return mounts;
+}
+
+void job_confinement::try_with_program() const {
+    const scratch_folder scratch = launching::make_temporary_folder();
+    if (!scratch) throw std::runtime_error("no temporary folder can be written; set TMPDIR");
+    std::filesystem::permissions(scratch->path(), std::filesystem::perms(0755));
+    program probe;
+    probe.argv = {"/bin/sh", "-c", R"(: > "$TMPDIR/probe" && test $$ -lt 10)"};
+    probe.directory = "/";
+    probe.mounts = list_mounts();
+    probe.confined = launching::confinement{"probe", m_user};
+    probe.wrap = wrap_in_view;
+    use_scratch(probe, scratch);
+    const launch how = launch_of(probe);
+    covey::util::tool(how.argv, {.variables = launching::assignments_of(how.variables), .timeout = std::chrono::seconds(30)})
+        .finish("a program does not start in namespaces of its own, which needs unprivileged user namespaces");
+}
+
+void job_confinement::apply(launch_options& launch, const std::string& owner, std::uint32_t count) const {
+    if (!m_obstacle.empty()) throw host_fault("this daemon cannot isolate the jobs of users: " + m_obstacle);
+    launch.other_user = m_user;
+    const scratch_folder memory = count > 1 ? make_shared_memory_folder(m_user) : nullptr;
+    launch.wrappers.emplace_back(
+        [confined = launching::confinement{owner, m_user}, mounts = list_mounts(), memory, shared = m_setup.shared_paths](program& what) {
+            what.confined = confined;
+            const bool is_in_image = what.image && what.image->has_base;
+            for (const auto& each : mounts) {
+                const auto is_around = [&each](const std::string& folder) { return is_below(each.first, folder); };
+                if (!is_in_image || std::ranges::any_of(shared, is_around)) what.mounts.insert(each);
+            }
+            if (memory) what.mounts["/dev/shm"] = {mount_kind::writable, memory->path() + "/shm"};
+            add_devices(what);
+            pass_launcher_files(what);
+        });
+}
+
+}  // namespace peerd

@@ -1,0 +1,43 @@
+// Jobs with --array or --each-line, as the scheduler sees them. No I/O.
+//
+// An array has no processes. It waits in the queue, and each time that it is placed it starts a batch: a job that runs some of the tasks
+// one after another, for about a second. So short tasks share the cost of a start, and other jobs get their turn after each batch.
+// Every task is waiting, in one batch, succeeded or failed.
+#pragma once
+
+#include <peerd/jobs/job_record.hpp>
+#include <peerd/jobs/task_set.hpp>
+
+#include <nlohmann/json_fwd.hpp>
+
+namespace peerd {
+
+/// After this time a batch starts no further task.
+inline constexpr std::int64_t batch_time_ms = 1000;
+
+/// The exit codes of a batch's first tasks. A daemon reports them as the key of its attempt. @{
+std::string encode_task_results(const std::vector<int>& exit_codes);
+std::vector<int> decode_task_results(std::string_view text);
+/// @}
+
+/// Throws std::runtime_error for an array that cannot be run.
+void check_array(const job_spec& spec);
+/// Sets what the scheduler keeps. With the record of an earlier run, which may be null, the tasks that have succeeded are left out. Throws
+/// std::runtime_error if that had other tasks.
+void begin_array(job_spec& spec, const job_record* earlier);
+
+/// Returns the number of tasks that could start now.
+std::uint64_t startable_tasks(const job_record& array);
+/// Moves waiting tasks into a new job that is queued.
+job_record make_batch(job_record& array);
+/// Takes the outcome of a batch that no longer runs. `exit_codes`: nothing if its daemon was lost or has refused it.
+void end_batch(job_record& array, const job_record& batch, const std::optional<std::vector<int>>& exit_codes, std::int64_t wall_ms);
+/// Ends the array if no batch runs and none will.
+void conclude_array(job_record& array, std::int64_t wall_ms);
+
+/// Returns a text such as "40 of 100 tasks done, 2 failed, 4 running".
+std::string describe_tasks(const job_spec& array);
+/// Returns the numbers "total", "succeeded", "failed" and "running".
+nlohmann::json tasks_json(const job_spec& array);
+
+}  // namespace peerd

@@ -1,0 +1,190 @@
+// The part of job_scheduler that starts queued jobs, or says why they wait.
+#include <peerd/jobs/job_scheduler.hpp>
+
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_arrays.hpp>
+#include <peerd/jobs/job_placement.hpp>
+#include <peerd/jobs/job_ranks.hpp>
+
+#include <covey/util/assert.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+#include <iterator>
+
+namespace peerd {
+
+struct job_scheduler::placement_round {
+    std::vector<job_record>& jobs;
+    time now;
+    std::int64_t wall_ms;
+    fair_queue queue;
+    std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
+};
+
+namespace {
+
+constexpr std::int64_t refusal_pause_ms = 30'000;
+
+/// Call it before the job's shares are replaced by those of a start whose main peer is on `main`.
+void note_job_history(job_record& job, const host_report& main) {
+    job_history& history = job.spec.settings.history;
+    history.left_storage.reset();
+    const bool had_default = !job.shares.empty() && !history.storage;
+    if (had_default && (job.shares[0].daemon != main.daemon || !main.storage.empty())) history.left_storage = job.shares[0].name;
+    if (!main.storage.empty()) history.storage = main.storage;
+    for (const job_share& share : job.shares) note_earlier_daemon(job.spec, share);
+}
+
+std::string describe_needs(const job_spec& spec) {
+    std::string text = std::to_string(spec.peers) + (spec.peers == 1 ? " peer" : " peers");
+    const char* separator = " with ";
+    const auto add = [&](const std::string& name, const std::string& value) {
+        text.append(std::exchange(separator, ", ")).append(name).append("=").append(value);
+    };
+    if (spec.needs.cpus != 0) add("cpus", std::to_string(spec.needs.cpus));
+    if (spec.needs.gpus != 0) add("gpus", std::to_string(spec.needs.gpus));
+    if (spec.needs.memory_mib != 0) add("memory_mib", std::to_string(spec.needs.memory_mib));
+    for (const auto& [name, count] : spec.needs.custom) add(name, std::to_string(count));
+    for (const auto& [name, value] : spec.where) add(name, value);
+    if (ranks_per_host_of(spec) != 0) add("ranks_per_host", std::to_string(ranks_per_host_of(spec)));
+    return text;
+}
+
+std::string describe_wait(const job_spec& spec, const std::string& node_types) {
+    return (node_types.empty() ? "waits for capacity" : make_reason(reason_kind::waits_for_node, node_types)) + " for " +
+           describe_needs(spec);
+}
+
+/// Forgets the refusals whose pause is over, also by a clock that was set back. Returns true if some remain.
+bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
+    const auto is_over = [wall_ms](const auto& each) {
+        return std::abs(wall_ms - static_cast<std::int64_t>(each.second)) >= refusal_pause_ms;
+    };
+    std::erase_if(progress.refused_at_ms, is_over);
+    return !progress.refused_at_ms.empty();
+}
+
+}  // namespace
+
+bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
+    return std::any_of(m_hosts.begin(), m_hosts.end(), [&spec](const auto& each) {
+        const host_report& daemon = each.second.report;
+        return each.second.has_fault && host_capacity{&daemon, daemon.capacity, daemon.gpus, 0}.fits(spec);
+    });
+}
+
+/// Returns no shares if it must wait, and then sets its reason.
+std::vector<job_share> job_scheduler::place(job_record& job, placement_round& round) const {
+    job_spec& spec = job.spec;
+    const quota limits = quota_of(m_quotas, spec);
+    const std::uint64_t allowed = limits.room_for(spec.needs, round.queue.held_by_owner(spec));
+    if (allowed < spec.peers) {
+        job.reason = make_reason(reason_kind::held, "by the quota of " + owner_of(spec) + ": " + limits.text());
+        return {};
+    }
+    const bool was_refused = expire_refusals(spec.settings.progress, round.wall_ms);
+    std::vector<host_capacity> open;
+    std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) {
+        const host& daemon = m_hosts.at(each.host->daemon);
+        // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
+        if (!daemon.runs_replicas && (is_replica_id(spec.id) || !spec.settings.volumes.empty())) return false;
+        if (!daemon.confines && !owner_in(spec.id).empty()) return false;
+        if (is_array(spec) && !each.host->labels.contains(job_format_label)) return false;
+        return !spec.settings.progress.refused_at_ms.contains(each.host->daemon) && each.fits(spec) && job_ahead_on(each, spec) == nullptr;
+    });
+    if (is_replica_id(spec.id)) note_crowding(open, spec, round.jobs);
+    const bool fits_old_daemons = has_ranks(spec) && !place_job(open, job).empty();
+    if (has_ranks(spec)) std::erase_if(open, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; });
+    const std::optional<rank_range> ranks = spec.settings.ranks;
+    if (ranks) spec.settings.ranks = {ranks->min, static_cast<unsigned>(std::min<std::uint64_t>(ranks->max, allowed))};
+    std::vector<job_share> shares = place_job(open, job);
+    const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(spec).max;
+    spec.settings.ranks = ranks;
+    if (shares.empty() && was_refused) return {};                              // its reason says so
+    if (is_small && round.now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
+    if (shares.empty())
+        job.reason = fits_old_daemons && !is_small ? "waits for daemons whose peerd is new enough for --ranks" : explain_wait(job, round);
+    return shares;
+}
+
+/// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
+std::string job_scheduler::explain_wait(const job_record& job, placement_round& round) const {
+    const std::string types = types_for(job);
+    const bool has_no_place = types.empty() && place_job(round.idle, job).empty();
+    if (has_no_place && would_fit_faulty_daemon(job.spec)) return "waits for a daemon without a fault; see peerd state";
+    if (!could_ever_run(job.spec, m_wishes.types, round.now)) {
+        const char* const of_nodes = m_wishes.types.empty() ? ""
+                                     : types.empty()        ? ", and no node type suits it"
+                                                            : ", and max allows too few nodes";
+        return make_reason(reason_kind::fits_nowhere, describe_needs(job.spec) + ", even when idle" + of_nodes);
+    }
+    if (has_no_place) {
+        return job.spec.settings.history.storage ? "waits for daemons with the --storage that it started with; see peerd state"
+                                                 : "waits for enough daemons with the same --storage; see peerd state";
+    }
+    std::vector<host_capacity> usable = round.idle;
+    if (!owner_in(job.spec.id).empty()) {
+        std::erase_if(usable, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).confines; });
+        if (types.empty() && place_job(usable, job).empty()) return "waits for daemons that can isolate the jobs of users; see peerd state";
+    }
+    const job_record* const ahead = keep_hosts_for(job, round.hosts, usable);
+    return ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job.spec, types);
+}
+
+void job_scheduler::start(job_record& job, std::vector<job_share> shares, placement_round& round) const {
+    assert_valid_start(job, shares, round.jobs);
+    double nodes = 0;
+    for (const job_share& share : shares) {
+        const host& daemon = m_hosts.at(share.daemon);
+        COVEY_ASSERT(takes_jobs(daemon, round.now) && (daemon.confines || owner_in(job.spec.id).empty()));
+        nodes += part_of_node(job.spec.needs, share.count, daemon.report.capacity, daemon.report.gpus.size());
+    }
+    job.phase = job_phase::running;
+    note_job_history(job, m_hosts.at(shares[0].daemon).report);
+    job.spec.peers = count_peers(shares);
+    job.shares = std::move(shares);
+    // The clock keeps tokens growing when an id is used again after its record is gone.
+    job.token = std::max(job.token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(round.wall_ms, 0)));
+    job.started_ms = round.wall_ms;
+    job.reason.clear();
+    job.spec.settings.progress.withdrawn.reset();
+    job.spec.settings.progress.failed_workers.reset();
+    reserve_shares(round.hosts, job);
+    round.queue.charge(job, nodes);
+}
+
+void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
+    constexpr std::int64_t longest_backoff_ms = restart_backoff.max / time(1);
+    placement_round round{jobs, now, wall_ms, fair_queue(jobs, m_ended, wall_ms)};
+    for (const auto& [id, each] : m_hosts) {
+        if (takes_jobs(each, now)) round.idle.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
+    }
+    round.hosts = round.idle;
+    for (job_record& job : jobs) {
+        if (job.phase == job_phase::running) reserve_shares(round.hosts, job);
+        const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
+        if (job.phase == job_phase::queued && !backs_off && job.spec.settings.after.empty()) round.queue.push(job);
+    }
+    while (job_record* const job = round.queue.pop()) {
+        if (is_array(job->spec) && (startable_tasks(*job) == 0 || jobs.size() == jobs.capacity())) continue;
+        std::vector<job_share> shares = place(*job, round);
+        if (shares.empty()) continue;
+        if (!is_array(job->spec)) {
+            start(*job, std::move(shares), round);
+            continue;
+        }
+        job_record& batch = jobs.emplace_back(make_batch(*job));
+        note_earlier_daemon(job->spec, shares[0]);
+        start(batch, std::move(shares), round);
+        job->spec.settings.history.storage = batch.spec.settings.history.storage;
+        job->token = batch.token;
+        if (job->started_ms == 0) job->started_ms = wall_ms;
+        job->reason.clear();
+        round.queue.push(*job);
+    }
+    std::erase_if(round.hosts, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });
+    mark_crowded_replicas(jobs, round.hosts, wall_ms);
+}
+
+}  // namespace peerd

@@ -1,0 +1,131 @@
+#include <peerd/jobs/task_batch.hpp>
+
+#include <peerd/jobs/job_arrays.hpp>
+#include <peerd/records/record_store.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+
+namespace peerd {
+
+namespace {
+
+constexpr char mark_start = '\036';
+/// The exit code follows a mark as four characters: a thousand more than it is.
+constexpr std::size_t mark_digits = 4;
+constexpr std::size_t max_batch_line_bytes = std::size_t{256} << 10;
+
+/// Returns a word for the shell, in which the placeholders are variables. What those hold is never read as code.
+std::string word_for_task(std::string_view argument, bool has_lines) {
+    std::string word;
+    for (;;) {
+        const std::size_t task = argument.find("{task}"), line = has_lines ? argument.find("{line}") : argument.npos;
+        const std::size_t at = std::min(task, line);
+        word += shell_line({std::string(argument.substr(0, at))});
+        if (at == argument.npos) return word;
+        word += at == task ? R"("$COVEY_TASK")" : R"("$COVEY_TASK_LINE")";
+        argument.remove_prefix(at + std::string_view("{task}").size());
+    }
+}
+
+}  // namespace
+
+task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::string& lines)
+    : m_mark(mark_start + std::to_string(token) + ":"), m_tasks(task_set::parse(spec.settings.array.batch.value_or("")).numbers()) {
+    if (m_tasks.empty()) throw std::runtime_error("the batch has no tasks");
+    if (lines.empty()) return;
+    m_lines = read_task_lines(lines, m_tasks);
+    std::size_t count = 0;
+    for (std::size_t bytes = 0; count < m_lines.size() && bytes < max_batch_line_bytes; ++count) bytes += m_lines[count].size();
+    m_lines.resize(count);
+    m_tasks.resize(count);
+}
+
+/// A task that was asked to end gets no mark, whatever its exit code. Each task has a journal of its own.
+void task_batch::wrap(program& what) const {
+    const bool has_lines = !m_lines.empty();
+    std::string command = shell_line({what.file.empty() ? what.argv[0] : what.file});
+    for (std::size_t i = 1; i < what.argv.size(); ++i) command.append(" ").append(word_for_task(what.argv[i], has_lines));
+    if (has_lines && command.find(R"("$COVEY_TASK_LINE")") == std::string::npos) command += R"( "$COVEY_TASK_LINE")";
+    const std::string mark = "printf %s " + shell_line({m_mark}) + "$covey_code";
+    const std::string clock = "read -r covey_now covey_rest </proc/uptime; covey_now=${covey_now%.*}${covey_now#*.}\n";
+    const std::string script =
+        "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + clock + "covey_end=$((covey_now + " +
+        std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
+        "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" + "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
+        (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + "[ -n \"$covey_stop\" ] || " + command +
+        "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + mark + "; " + mark + " >&2\n" + clock + "done";
+    what.file.clear();
+    what.argv = {"/bin/sh", "-c", script, "peerd task"};
+    for (std::size_t i = 0; i < m_tasks.size(); ++i) {
+        what.argv.push_back(std::to_string(m_tasks[i]));
+        if (has_lines) what.argv.push_back(m_lines[i]);
+    }
+}
+
+void task_batch::emit(bool is_error, std::string text, std::vector<happening>& to) {
+    if (text.empty()) return;
+    stream& from = m_streams.at(is_error ? 1 : 0);
+    from.has_open_line = !text.ends_with('\n');
+    const std::uint32_t task = m_tasks[std::min(from.task, m_tasks.size() - 1)];
+    to.push_back({is_error ? happening::what::error_output : happening::what::output, task, 0, std::move(text)});
+}
+
+void task_batch::end_task(bool is_error, int exit_code, std::vector<happening>& to) {
+    stream& from = m_streams.at(is_error ? 1 : 0);
+    if (from.has_open_line) emit(is_error, "\n", to);
+    if (is_error && exit_code != 0) emit(true, "peerd: this task has failed with exit code " + std::to_string(exit_code) + "\n", to);
+    if (from.task++ != m_exit_codes.size() || m_exit_codes.size() == m_tasks.size()) return;
+    m_exit_codes.push_back(exit_code);
+    m_last_end = steady_ms();
+}
+
+std::vector<happening> task_batch::filter(happening what) {
+    const std::lock_guard lock(m_mutex);
+    std::vector<happening> all;
+    if (what.kind != happening::what::output && what.kind != happening::what::error_output) {
+        for (const bool is_error : {false, true}) {
+            if (what.kind != happening::what::ended) break;
+            emit(is_error, std::exchange(m_streams.at(is_error ? 1 : 0).unread, {}), all);
+            if (m_streams.at(is_error ? 1 : 0).has_open_line) emit(is_error, "\n", all);
+        }
+        all.push_back(std::move(what));
+        return all;
+    }
+    const bool is_error = what.kind == happening::what::error_output;
+    std::string& unread = m_streams.at(is_error ? 1 : 0).unread;
+    const std::string text = std::exchange(unread, {}) + what.text;
+    std::size_t begin = 0;
+    for (std::size_t at = 0; (at = text.find(mark_start, at)) != std::string::npos;) {
+        const std::string_view rest = std::string_view(text).substr(at, m_mark.size() + mark_digits);
+        if (!m_mark.starts_with(rest.substr(0, m_mark.size()))) {
+            ++at;
+        } else if (rest.size() < m_mark.size() + mark_digits) {
+            unread = rest;
+            break;
+        } else {
+            emit(is_error, text.substr(begin, at - begin), all);
+            end_task(is_error, std::clamp(std::atoi(std::string(rest.substr(m_mark.size())).c_str()) - 1000, 0, 255), all);
+            begin = at += rest.size();
+        }
+    }
+    emit(is_error, text.substr(begin, text.size() - begin - unread.size()), all);
+    return all;
+}
+
+std::vector<int> task_batch::exit_codes() const {
+    const std::lock_guard lock(m_mutex);
+    return m_exit_codes;
+}
+
+std::chrono::milliseconds task_batch::last_end() const {
+    const std::lock_guard lock(m_mutex);
+    return m_last_end;
+}
+
+void task_batch::fail_all() {
+    const std::lock_guard lock(m_mutex);
+    std::ranges::replace(m_exit_codes, 0, 1);
+}
+
+}  // namespace peerd

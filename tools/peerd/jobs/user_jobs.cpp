@@ -1,0 +1,61 @@
+#include <peerd/jobs/user_jobs.hpp>
+
+#include <peerd/common/text.hpp>
+
+namespace peerd {
+
+namespace {
+
+template <class Rename>
+void rename_references(job_settings& settings, const Rename& rename) {
+    for (std::string& each : settings.secrets) each = rename(each);
+    for (std::string& each : settings.after) each = rename(each);
+    for (auto& each : settings.volumes) each.second = rename(each.second);
+}
+
+}  // namespace
+
+job_settings adopt_settings(const caller& who, job_settings given) {
+    if (!who.is_user) return given;
+    given.owner.reset();
+    given.setbacks.reset();
+    given.history = {};
+    given.progress = {};
+    given.unknown.clear();
+    const replica_settings of_replica = std::exchange(given.replica, {});
+    given.replica.drain_timeout_s = of_replica.drain_timeout_s;
+    given.replica.health_timeout_s = of_replica.health_timeout_s;
+    for (const std::string& each : given.after) who.own(each);
+    for (const std::string& each : given.secrets) check_job_variable(without_owner(each));
+    rename_references(given, [&who](const std::string& name) { return who.stored(name); });
+    return given;
+}
+
+job_spec adopt_spec(const caller& who, job_spec given) {
+    given.id = who.own(given.id);
+    given.settings = adopt_settings(who, std::move(given.settings));
+    given.settings.owner.reset();
+    if (who.is_user) given.by = who.name;
+    if (!who.is_user && !who.name.empty()) given.settings.owner = who.name;
+    return given;
+}
+
+job_record show_job(const caller& who, job_record job) {
+    if (!who.is_user) return job;
+    job.spec.id = who.shown(job.spec.id);
+    rename_references(job.spec.settings, [&who](const std::string& name) { return who.shown(name); });
+    constexpr std::string_view behind = "waits behind job ";
+    if (job.reason.starts_with(behind) && !who.owns(job.reason.substr(behind.size()))) job.reason = "waits behind another person's job";
+    const std::string own = "job " + with_owner(who.name, "");
+    if (const std::size_t at = job.reason.find(own); at != std::string::npos) job.reason.replace(at, own.size(), "job ");
+    return job;
+}
+
+void require_third_format(const record_store& records) {
+    for (const covey::member& each : records.daemons()) {
+        if (each.is_live() && !each.label(job_format_label))
+            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for users, arrays and --after; upgrade its peerd");
+    }
+}
+
+}  // namespace peerd

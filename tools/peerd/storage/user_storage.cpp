@@ -1,0 +1,127 @@
+#include <peerd/storage/user_storage.hpp>
+
+#include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/shares.hpp>
+#include <peerd/launch/process.hpp>
+
+#include <covey/durable/detail/folder.hpp>
+#include <covey/durable/detail/volume_store.hpp>
+#include <covey/storage/detail/keys.hpp>
+
+#include <filesystem>
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace stored = covey::durable::detail;
+
+bool is_directory_storage(const own_storage& storage) { return storage.location().find("://") == std::string::npos; }
+
+/// A folder in which a job may have put links, pipes and huge files.
+class untrusted_folder final : public covey::storage::backend {
+public:
+    explicit untrusted_folder(std::string path)
+        : m_path(std::move(path)), m_folder(open(m_path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {}
+
+    bool write(const std::string&, covey::bytes_view, covey::bytes_view, covey::storage::write_mode) override {
+        throw std::runtime_error("not allowed: only its jobs write a user's journals");
+    }
+    std::optional<covey::storage::bytes> read(const std::string& key) override {
+        constexpr off_t max_bytes = off_t{1} << 30;
+        struct stat info{};
+        const descriptor file = open_file(key, info);
+        if (!file) return std::nullopt;
+        if (info.st_size > max_bytes) throw std::runtime_error("cannot read " + key + ": it has more than 1 GiB");
+        covey::storage::bytes value(static_cast<std::size_t>(info.st_size));
+        if (covey::util::read_all(file.get(), value) != info.st_size) throw std::runtime_error("cannot read " + key);
+        return value;
+    }
+    bool exists(const std::string& key) override {
+        struct stat info{};
+        return static_cast<bool>(open_file(key, info));
+    }
+    std::vector<std::string> list(const std::string& prefix) override {
+        std::vector<std::string> keys;
+        if (!m_folder) return keys;
+        const auto may_match = [&prefix](const std::string& path) { return path.starts_with(prefix) || prefix.starts_with(path + "/"); };
+        for (const auto& [path, file] : stored::list_folder(m_folder.get(), may_match).files) {
+            if (file.entry.kind == stored::entry_kind::file && path.starts_with(prefix) &&
+                covey::storage::detail::key_fault(path) == nullptr)
+                keys.push_back(path);
+        }
+        return keys;
+    }
+    void remove(const std::string& key) override {
+        const std::size_t slash = key.rfind('/');
+        const descriptor parent = stored::open_below(m_folder.get(), key.substr(0, slash), O_PATH | O_DIRECTORY);
+        if (parent && unlinkat(parent.get(), key.substr(slash + 1).c_str(), 0) != 0 && errno != ENOENT)
+            stored::throw_file_error("remove", key);
+    }
+    std::string location() const override { return m_path; }
+
+private:
+    descriptor open_file(const std::string& key, struct stat& info) const {
+        descriptor file = stored::open_below(m_folder.get(), key, O_RDONLY | O_NONBLOCK);
+        return file && fstat(file.get(), &info) == 0 && S_ISREG(info.st_mode) ? std::move(file) : descriptor();
+    }
+
+    const std::string m_path;
+    const descriptor m_folder;
+};
+
+}  // namespace
+
+storage_key split_storage_key(const std::string& key) {
+    if (!key.starts_with("volumes/") && !key.starts_with("jobs/")) throw std::runtime_error("a daemon serves only volumes and journals");
+    const std::size_t begin = key.find('/') + 1, end = std::min(key.find('/', begin), key.size());
+    return {key.starts_with("volumes/"), key.substr(begin, end - begin), key.substr(end)};
+}
+
+covey::task<std::vector<std::string>> check_storage_rights(caller who, storage_key key, remote_storage::operation what) {
+    using enum remote_storage::operation;
+    auto& records = state_service<record_store>();
+    std::vector<std::string> shared;
+    if (key.is_volume && what == folders && key.name == with_owner(who.name, ""))
+        shared = co_await shared_with(records, who.name, shared_kind::volume);
+    if (who.owns(key.name)) co_return shared;
+    const bool deletes = what == remove || key.rest == "/" + std::string(stored::deleting_key);
+    const bool writes = what == put || what == create || what == remove;
+    // Without a slash, a prefix also matches other names.
+    if (!key.is_volume || key.rest.empty() || (writes && deletes)) who.own(who.shown(key.name));
+    co_await require_access(records, who.name, shared_kind::volume, key.name, writes ? share_access::write : share_access::read);
+    co_return shared;
+}
+
+remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storage::operation what, const storage_key& key,
+                                             const std::string& given_folder) {
+    using enum remote_storage::operation;
+    if (what == put || what == create) throw std::runtime_error("not allowed: only its jobs write a user's journals");
+    const std::string user = owner_in(key.name), folder = "jobs/" + without_owner(key.name);
+    check_user_name(user);
+    std::shared_ptr<covey::storage::backend> from = storage.backend();
+    std::string top = "users/" + user + "/";
+    if (is_directory_storage(storage)) from = std::make_shared<untrusted_folder>(storage.location() + "/" + std::exchange(top, {}));
+    covey::storage::detail::check_key(top + folder + key.rest + (what == list || what == folders ? "x" : ""), "key");
+    remote_storage::reply result = apply_to_storage(*from, what, top + folder + key.rest, {});
+    for (std::string& each : result.keys) {
+        if (what == list) each.replace(0, top.size() + folder.size(), given_folder);
+    }
+    return result;
+}
+
+std::string make_user_storage(const own_storage& storage, const std::string& user, std::uint32_t other_user) {
+    if (!storage.exists()) return no_storage;
+    std::string location = storage.location() + "/users/" + user;
+    if (!is_directory_storage(storage)) return location;
+    if (std::filesystem::create_directories(location)) chmod(location.c_str(), S_IRWXU);
+    if (other_user != 0 && chown(location.c_str(), other_user, other_user) != 0)
+        throw host_fault("cannot change the owner of " + location + "; where root may not do that, run the daemon as another user");
+    return location;
+}
+
+}  // namespace peerd
