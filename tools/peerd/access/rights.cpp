@@ -6,7 +6,6 @@
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
-#include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
 
 #include <algorithm>
@@ -36,9 +35,11 @@ constexpr std::string_view functions_for_users[] = {
 }  // namespace
 
 bool may_call(const covey::net::certified_name& who, const covey::function_entry& function) {
-    const auto is_called = [name = function.general_name.load()](std::string_view each) { return covey::fnv1a(each) == name; };
-    if (terms_of(who)) return is_called("peerd::redeem_invitation");
-    return !has_user_role(who) || std::ranges::any_of(functions_for_users, is_called);
+    const bool is_invited = terms_of(who).has_value();
+    if (!is_invited && !has_user_role(who)) return true;
+    std::string name = function.readable_name();
+    name.erase(std::min(name.find_first_of("[("), name.size()));  // an ABI tag or the parameters
+    return is_invited ? name == "peerd::redeem_invitation" : std::ranges::count(functions_for_users, name) != 0;
 }
 
 covey::task<std::vector<audit_entry>> tell_audit_log(covey::context& ctx, std::uint32_t limit) {

@@ -62,7 +62,8 @@ COVEY_INLINE std::string admission::refusal_of(const net::link& link, const func
     const std::lock_guard lock(m_mutex);
     if (!name || m_call_rule == nullptr || m_call_rule(*name, function)) return {};
     const std::string called = function.readable_name();
-    return concat({"not allowed: ", to_string(*name), " may not call ", called.substr(0, called.find('(')), "; ask an administrator"});
+    return concat(
+        {"not allowed: ", to_string(*name), " may not call ", called.substr(0, called.find_first_of("[(")), "; ask an administrator"});
 }
 
 }  // namespace covey::detail

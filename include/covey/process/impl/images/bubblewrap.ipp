@@ -45,7 +45,7 @@ public:
         for (const auto& [path, each] : m_mounts) {
             constexpr const char* options[] = {"--ro-bind", "--bind", "--dev-bind"};
             if (each.kind == mount_kind::in_memory) add({"--tmpfs", path});
-            if (each.kind == mount_kind::folder && m_has_layer) add({"--dir", path});
+            if (each.kind == mount_kind::folder && m_view.is_writable) add({"--dir", path});
             if (!each.source.empty()) add({options[static_cast<int>(each.kind)], each.source, path});
         }
         if (is_rebuilt && !m_view.sandbox) add({"--remount-ro", "/"});  // what is written there would be lost
@@ -127,6 +127,8 @@ mount_table expose_to_others(const words& files) {
             struct stat info{};
             if (stat(file.substr(0, end).c_str(), &info) != 0 || (info.st_mode & S_IXOTH) != 0) continue;
             mounts.emplace(file.substr(0, end), mount{mount_kind::in_memory});
+            // Bubblewrap would create these as private folders.
+            while ((end = file.find('/', end + 1)) != std::string::npos) mounts.emplace(file.substr(0, end), mount{mount_kind::folder});
             mounts[file] = {mount_kind::writable, file};
             break;
         }
