@@ -164,18 +164,55 @@ def measure_app(repeat: int, directory: str) -> Row:
         return figure("first request to a stopped app", "ms", stopped, 200, "running app", running)
 
 
+def measure_array(role: str, directory: str) -> Row:
+    """Both start the same program 10,000 times, two at a time. The array's time includes its submission."""
+    tasks, rounds = 10_000, 3
+    program = shutil.which("true") or "true"
+    with tempfile.TemporaryDirectory(dir=directory) as folder, contextlib.ExitStack() as running:
+        home = os.environ | {"XDG_CONFIG_HOME": str(Path(folder).absolute())}
+        start = [PEERD, "init", "--json", "--machines", "0", "--bind", "127.0.0.1:0", "--cpus", "2", "--state-dir", f"{folder}/state"]
+        up = running.enter_context(subprocess.Popen(start, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=home))
+        running.callback(up.terminate)
+        assert up.stdout is not None
+        up.stdout.readline()
+        if role == "user":
+            invitation = json.loads(subprocess.check_output([PEERD, "invite", "--json", "user"], env=home))["invitation"]
+            subprocess.run([PEERD, "login", invitation], env=home, check=True, capture_output=True)
+        lines = "".join(f"{number}\n" for number in range(tasks))
+
+        def seconds(command: list[str]) -> float:
+            begin = time.monotonic()
+            subprocess.run(command, input=lines, text=True, env=home, check=True, capture_output=True)
+            return time.monotonic() - begin
+
+        pairs = [(seconds([PEERD, "submit", "--each-line", "-", program]), seconds(["xargs", "-P", "2", "-n", "1", program])) for _ in range(rounds)]
+    ours, theirs = [each[0] for each in pairs], [each[1] for each in pairs]
+    ratio = statistics.median(ours) / statistics.median(theirs)
+    print(f"array as {role}: {statistics.median(ours):.2f} s, xargs {statistics.median(theirs):.2f} s, ratio {ratio:.2f}, goal <= 2")
+    compiler = json.loads((BIN / "jobs_bench.json").read_text())["compiler"]
+    return {
+        "program": "jobs", "benchmark": f"array of 10,000 commands, as {role}", "threads": 2, "unit": "s", "covey": statistics.median(ours),
+        "covey_min": min(ours), "peer": statistics.median(theirs), "peer_min": min(theirs), "peer_name": "xargs -P 2",
+        "goal": "<= 2 x", "met": "yes" if ratio <= 2 else "NO", "compiler": compiler,
+    }  # fmt: skip
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--repeat", type=int, default=11)
     parser.add_argument("--directory", default="build", help="on the disk to measure")
     parser.add_argument("--csv", type=Path, metavar="FILE", help="append the figures")
     parser.add_argument("--only-images", action="store_true")
+    parser.add_argument("--only-arrays", action="store_true")
     given = parser.parse_args()
     rows = []
     if not given.only_images:
+        rows += [measure_array(role, given.directory) for role in ("administrator", "user")]
+    if not given.only_images and not given.only_arrays:
         rows += [row for daemons in (1, 3) for row in measure_submit(daemons, given.repeat, given.directory)]
         rows.append(measure_app(given.repeat, given.directory))
-    rows += measure_images(given.repeat, given.directory)
+    if not given.only_arrays:
+        rows += measure_images(given.repeat, given.directory)
     if given.csv and rows:
         append_rows(given.csv, rows)
 

@@ -63,8 +63,8 @@ endif()
 
 if(has_sqlite)
   covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
-  covey_add_peerd_test(test_scheduler sim SOURCES jobs/formats.cpp jobs/logs.cpp jobs/rank_spread.cpp jobs/scheduler.cpp jobs/simulation.cpp
-    FOLDERS ${job_folders})
+  covey_add_peerd_test(test_scheduler sim SOURCES jobs/formats.cpp jobs/logs.cpp jobs/rank_spread.cpp jobs/scheduler.cpp
+    jobs/sharing.cpp jobs/simulation.cpp FOLDERS ${job_folders})
   covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
   covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
   if(TARGET nightly)
@@ -94,6 +94,7 @@ function(covey_add_peerd_script prefix script label)
 endfunction()
 
 file(GLOB folder_tests CONFIGURE_DEPENDS ${here}/*/*.cmake)
+list(REVERSE folder_tests)  # access/ uses the programs of the others
 foreach(file IN LISTS folder_tests)
   include(${file})
 endforeach()
@@ -104,7 +105,7 @@ if(TARGET hello)
   add_custom_target(test_launch)
   add_dependencies(test_launch peerd peerd-run hello)
   add_dependencies(covey_tests test_launch)
-  foreach(case runs jobs apps init options)
+  foreach(case runs jobs apps init options closed_output unreachable)
     add_test(NAME launch.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/launch/processes.py ${case} $<TARGET_FILE:peerd-run> $<TARGET_FILE:hello>)
     set_tests_properties(launch.${case} PROPERTIES LABELS "cluster;test_launch" SKIP_RETURN_CODE 77 TIMEOUT 600 ENVIRONMENT "${python_environment}")
   endforeach()

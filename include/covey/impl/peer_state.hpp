@@ -319,6 +319,7 @@ struct peer::state final : net::link_events {
         views->on_link_down(*link, text);
         reach->on_link_down(*link);
         if (why == errc::bad_address) refused_address(*link, text);
+        if (why == errc::auth_failed && admitted && link->initiated_by_us()) refused(error(errc::auth_failed, text));
         // A connection that broke without a goodbye: if its port refuses us now, the process is gone.
         if (why == errc::link_lost && !link->is_relayed()) knock(link->peer(), link->address());
     }

@@ -142,9 +142,9 @@ def operations():
     load.finish()
 
 
-def main():
+def enter_network_namespace():
+    """Runs this script again in a new one, unless it is there already."""
     if sys.argv[2:] == ["inside"]:
-        run_case({"failures": failures, "operations": operations}[sys.argv[1]])
         return
     need_state_directories()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
@@ -156,4 +156,5 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    enter_network_namespace()
+    run_case({"failures": failures, "operations": operations}[sys.argv[1]])

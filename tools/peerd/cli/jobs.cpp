@@ -64,11 +64,6 @@ struct jobs_options {
     log_options log;
 };
 
-/// A user has no jobs of `peerd run`.
-bool is_user_of(const mesh_options& mesh) {
-    return !mesh.certificates.empty() && has_user_role(covey::net::certificate::load(mesh.certificates)->name());
-}
-
 /// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
 std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
     try {

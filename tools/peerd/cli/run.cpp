@@ -1,6 +1,7 @@
 // `peerd run`.
 #include <peerd/cli/logins.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/common/callers.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/launch/ranks.hpp>
 #include <peerd/launch/run_options.hpp>
@@ -38,7 +39,10 @@ void add_run(command_line& line) {
         if (!chosen.across.mesh.address.empty())
             chosen.across.mesh.key_file =
                 !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
-        if (!chosen.across.mesh.address.empty()) use_login(chosen.across.mesh, true, is_given("--cluster"));
+        if (!chosen.across.mesh.address.empty()) {
+            use_login(chosen.across.mesh, true, is_given("--cluster"));
+            if (is_user_of(chosen.across.mesh)) throw std::runtime_error("not allowed: a user starts programs with `peerd submit`");
+        }
         if (!chosen.job.ranks.empty()) {
             check_rank_environment(chosen.across.environment);
             check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));

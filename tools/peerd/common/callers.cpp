@@ -30,6 +30,10 @@ std::string caller::own(const std::string& given) const {
 
 bool has_user_role(const covey::net::certified_name& who) { return who.role == covey::net::link_role{3}; }
 
+bool is_user_of(const mesh_options& mesh) {
+    return !mesh.certificates.empty() && has_user_role(covey::net::certificate::load(mesh.certificates)->name());
+}
+
 caller caller_of(const covey::context& ctx) {
     const std::optional<covey::net::certified_name> who = peer_services().get<covey::detail::admission>()->name_of(ctx.caller());
     if (!who && ctx.caller_role() != covey::net::link_role::peer) throw std::runtime_error("not allowed: the caller's link has closed");

@@ -1,6 +1,7 @@
 // Who has called a remote function, and how that person names things.
 #pragma once
 
+#include <peerd/common/options.hpp>
 #include <peerd/common/owners.hpp>
 
 #include <covey/call/context.hpp>
@@ -23,6 +24,8 @@ struct caller {
 };
 
 bool has_user_role(const covey::net::certified_name& who);
+/// Returns whether a command with these options acts as a user.
+bool is_user_of(const mesh_options& mesh);
 /// Call it in a remote function. Throws std::runtime_error if the caller's link has closed, or a user's name is not one for an owner.
 caller caller_of(const covey::context& ctx);
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <charconv>
 #include <climits>
 #include <cstring>
 #include <fstream>
@@ -22,9 +23,24 @@ namespace {
 // exec, setsid and a cleared environment. The low bits are the leader's pid, and the others identify the launcher.
 constexpr int mark_pid_bits = 22;
 
+/// It allocates nothing.
+std::uint64_t read_mark_of(pid_t pid) noexcept {
+    constexpr const char* label = "Max file locks";
+    constexpr std::string_view file_name = "/limits";
+    std::array<char, 32> path{"/proc/"};
+    file_name.copy(std::to_chars(path.data() + std::strlen(path.data()), &path.at(20), pid).ptr, file_name.size());
+    std::array<char, 4096> text{};
+    const descriptor file(open(path.data(), O_RDONLY | O_CLOEXEC));
+    const char* const line = read(file.get(), text.data(), text.size() - 1) > 0 ? std::strstr(text.data(), label) : nullptr;
+    const std::uint64_t mark = line != nullptr ? std::strtoull(line + std::strlen(label), nullptr, 10) : 0;
+    return mark != 0 ? mark : RLIM_INFINITY;
+}
+
+/// Confined processes are another user's, whose limits root in a container may only read as text.
 std::uint64_t mark_of(pid_t pid) noexcept {
     rlimit limit{};
-    return prlimit(pid, RLIMIT_LOCKS, nullptr, &limit) == 0 ? limit.rlim_cur : RLIM_INFINITY;
+    if (prlimit(pid, RLIMIT_LOCKS, nullptr, &limit) == 0) return limit.rlim_cur;
+    return errno == EPERM && geteuid() == 0 ? read_mark_of(pid) : RLIM_INFINITY;
 }
 
 /// Fails under a finite hard limit. Then only the process group is supervised.

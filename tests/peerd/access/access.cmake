@@ -1,0 +1,21 @@
+# Shared clusters: invitations, owners, arrays and the table of rights.
+if(NOT TARGET test_jobs OR NOT TARGET durable_job OR NOT TARGET hello)
+  return()
+endif()
+add_executable(rights_probe ${here}/access/programs/rights_probe.cpp)
+target_link_libraries(rights_probe PRIVATE covey::durable)
+foreach(folder IN LISTS job_folders ITEMS relay apps storage access observe)
+  target_link_libraries(rights_probe PRIVATE peerd_${folder})
+endforeach()
+covey_test_code(rights_probe)
+target_compile_options(rights_probe PRIVATE -O0)  # most of its time would go into the optimization of calls that run once
+
+add_custom_target(test_access)
+add_dependencies(test_access peerd rights_probe durable_job hello)
+add_dependencies(covey_tests test_access)
+covey_add_peerd_script(setup access/setup.py test_access manual invitations removal rotation)
+set_tests_properties(setup.manual PROPERTIES LABELS "hosts;test_access")
+covey_add_peerd_script(owners access/owners.py test_access names sharing isolation without_root image unable_host quotas wrong_secrets_key)
+covey_add_peerd_script(rights access/rights.py test_access commands functions routes)
+covey_add_peerd_script(arrays jobs/arrays.py test_jobs tasks failures order lost_leader fair_turn)
+covey_add_peerd_script(access access/formats.py test_access samples)
