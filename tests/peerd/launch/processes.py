@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -214,4 +215,28 @@ def options():
     assert f"the job of process {job.child.pid}" in peerd("stack", code=1)
 
 
-run_case({"runs": runs, "jobs": jobs, "apps": apps, "init": init, "options": options}[sys.argv[1]])
+def closed_output():
+    for launcher in LAUNCHERS:
+        for count in ("1", "2"):
+            line = ["bash", "-c", '"$@" | head -n 1; exit ${PIPESTATUS[0]}', "bash", *launcher, "--ranks", count, "yes"]
+            result = subprocess.run(line, capture_output=True, text=True, timeout=240, check=False)
+            assert result.returncode == 128 + signal.SIGPIPE, result
+            assert "restart" not in result.stderr
+
+
+def unreachable():
+    """A daemon that advertises a port on which nothing listens is a member through the links that it opens."""
+    start_daemon("open")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        hidden = Process(PEERD, "up", "--deploy", "--name", "hidden", "--bind", "127.0.0.1:0", "--join", os.environ["COVEY_ADDRESS"],
+                         "--advertise", f"127.0.0.1:{closed.getsockname()[1]}")
+        hidden.expect("(up at)")
+        until(lambda: peerd("members"), lambda text: "hidden" in text)
+        job = Process(PEERD, "run", "--address", os.environ["COVEY_ADDRESS"], "-n", "3", HELLO)
+        assert job.child.wait(240) == 0, job.output()
+        assert "leaving out hidden" in job.output()
+        assert "1 here, 2 on" in job.output()
+
+
+run_case({"closed_output": closed_output, "unreachable": unreachable, "runs": runs, "jobs": jobs, "apps": apps, "init": init, "options": options}[sys.argv[1]])

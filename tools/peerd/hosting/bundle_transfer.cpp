@@ -34,7 +34,8 @@ covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
     }
 }
 
-/// Returns 0 for a daemon that predates bundles.
+}  // namespace
+
 covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
     try {
         co_return co_await covey::remote(covey::on(daemon), bundle_format);
@@ -43,8 +44,6 @@ covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
     }
     co_return 0;
 }
-
-}  // namespace
 
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     constexpr std::uint64_t min_reported_bytes = 32 << 20;

@@ -15,6 +15,8 @@ struct sent_bundle {
     std::uint64_t bytes = 0;  ///< 0: everything was cached
 };
 
+/// Returns 0 for a daemon that predates bundles.
+covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon);
 /// Sends the blobs that the daemon lacks. `what` must outlive the task. Throws what `take_program` throws.
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what);
 

@@ -19,6 +19,7 @@ void sink::write_some() noexcept {
         m_waiting.erase(0, static_cast<std::size_t>(n));
     } else if (errno != EINTR && errno != EAGAIN) {
         m_broken = true;
+        m_has_lost_reader = errno == EPIPE;
         m_waiting.clear();
     }
 }

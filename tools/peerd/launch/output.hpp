@@ -21,6 +21,7 @@ public:
     int fd() const noexcept { return m_fd; }
     bool full() const noexcept { return m_waiting.size() >= bytes_max; }
     bool empty() const noexcept { return m_waiting.empty(); }
+    bool has_lost_reader() const noexcept { return m_has_lost_reader; }
     /// Ends a line that `append_open` has left open.
     void append(std::string_view text) {
         if (std::exchange(m_open_line, 0) != 0 && !m_broken) m_waiting += '\n';
@@ -45,7 +46,7 @@ public:
 
 private:
     int m_fd;
-    bool m_broken = false;
+    bool m_broken = false, m_has_lost_reader = false;
     std::uint64_t m_open_line = 0, m_opened_lines = 0;
     std::string m_waiting;
 };

@@ -17,6 +17,12 @@ namespace peerd {
 
 namespace {
 
+/// A rank that writes to it directly has died of that, and would again.
+bool is_unread_pipe(int fd) {
+    pollfd state{fd, 0, 0};
+    return poll(&state, 1, 0) == 1 && (state.revents & POLLERR) != 0;
+}
+
 class rank_job {
 public:
     rank_job(const job_options& options, rank_hosts& hosts)
@@ -82,7 +88,8 @@ int rank_job::run() {
         if (m_exit_code) break;
         if (!m_cause) {
             m_exit_code = 0;
-        } else if (m_start.earlier_starts == m_start.max_restarts || !may_succeed_after_restart(m_cause->exit_code)) {
+        } else if (m_start.earlier_starts == m_start.max_restarts || !may_succeed_after_restart(m_cause->exit_code) ||
+                   is_unread_pipe(STDOUT_FILENO)) {
             const bool differs = !first_cause.empty() && first_cause != m_cause->text;
             say("the job has failed: " + m_cause->text + (differs ? "; at first, " + first_cause : ""));
             m_exit_code = m_cause->exit_code;
@@ -143,6 +150,7 @@ void rank_job::wait_for_events() {
     poll_until(fds, wake_at);
     if (fds[1].revents != 0) m_out.write_some();
     if (fds[2].revents != 0) m_err.write_some();
+    if (m_out.has_lost_reader()) stop(128 + SIGPIPE, "standard output is closed; stopping all ranks");
     // Signals are handled before the end of rank 0, which the same Ctrl-C may have caused.
     const std::vector<happening> events = m_hosts.take_events(has_room);
     read_signals();

@@ -55,20 +55,44 @@ void event_queue::close(covey::peer& self, covey::scope& calls) {
     }
 }
 
+bool machines::leave_out_unreachable() {
+    const auto probe = [](machine each, placement& among) -> covey::task<bool> {
+        try {
+            co_await bundle_format_of(each.id);
+        } catch (const covey::error& e) {
+            if (e.code() != covey::errc::unreachable) co_return false;  // sending the program reports it
+            std::fprintf(stderr, "peerd: leaving out %s: %s\n", each.name.c_str(), words_of(e).c_str());
+            among.leave_out(each.id);
+            co_return true;
+        }
+        co_return false;
+    };
+    std::vector<covey::task<bool>> probes;
+    for (const machine& m : m_placement.all()) {
+        m_looking.wait_for(m.id);
+        probes.push_back(probe(m, m_placement));
+    }
+    const auto has_any = [](std::vector<covey::task<bool>> all) -> covey::task<bool> {
+        const std::vector<bool> found = co_await covey::when_all(std::move(all));
+        co_return std::count(found.begin(), found.end(), true) != 0;
+    };
+    return m_looking.self().run(has_any(std::move(probes)));
+}
+
 unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers) {
     if (!m_options.bundle.has_image()) path_of(argv[0]);  // report a missing program at once
     const covey::mesh::view view = m_looking.view();
     if (m_demand) m_looking.self().run(m_demand->exchange(demand_collectors(view), {}));
-    const std::optional<unsigned> shared = m_placement.share_out(view, peers);
+    std::optional<unsigned> shared;
+    do {
+        shared = m_placement.share_out(view, peers);
+    } while (leave_out_unreachable());
     if (!shared && peers > 1)
         throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address + " accepts jobs; start `peerd up` with --deploy");
     if (!shared) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
     const unsigned here = shared.value_or(1);
     m_first = m_placement.all();
-    for (const machine& m : m_first) {
-        m_peers += m.count;
-        m_looking.wait_for(m.id);
-    }
+    for (const machine& m : m_first) m_peers += m.count;
     m_order.argv = argv;
     m_order.peers = here + m_peers;
     m_order.by = own_name();

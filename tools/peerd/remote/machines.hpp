@@ -64,6 +64,8 @@ public:
     std::optional<happening> next() override { return m_news.pop(); }
 
 private:
+    /// Returns whether a chosen daemon accepts no connection from here, as behind a firewall.
+    bool leave_out_unreachable();
     covey::task<void> bring(machine& to);
     covey::task<void> bring_with_retries(machine& to);
     job_order order_for(const machine& on) const;

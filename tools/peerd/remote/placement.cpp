@@ -62,7 +62,9 @@ std::optional<machine> placement::machine_at(const covey::member& daemon) const 
 std::optional<unsigned> placement::share_out(const covey::mesh::view& view, unsigned peers) {
     const std::lock_guard lock(m_mutex);
     bool is_taken_here = false;
+    m_all.clear();
     for (const covey::member& m : view.members) {
+        if (m_finished.contains(m.id())) continue;
         if (std::optional<machine> found = machine_at(m)) {
             m_all.push_back(std::move(*found));
         } else if (m.is_live() && m.label(deploy_label)) {
@@ -109,6 +111,11 @@ std::vector<machine> placement::spread(const covey::mesh::view& view, std::vecto
         chosen.push_back(std::move(*added));
     }
     return chosen;
+}
+
+void placement::leave_out(covey::peer_id daemon) {
+    const std::lock_guard lock(m_mutex);
+    m_finished.insert(daemon);
 }
 
 void placement::note_end(covey::peer_id daemon, bool was_idle) {

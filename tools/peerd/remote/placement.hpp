@@ -39,6 +39,8 @@ public:
     const std::string& here() const noexcept { return m_here; }
     /// Shares out the first peers; 0: one on each machine. Returns how many run here, or nothing if no daemon accepts jobs.
     std::optional<unsigned> share_out(const covey::mesh::view& view, unsigned peers);
+    /// The next `share_out` gives that daemon nothing.
+    void leave_out(covey::peer_id daemon);
     /// Gives a peer to each machine that has joined since, and numbers them from `next_number`, which moves on.
     std::vector<machine> spread(const covey::mesh::view& view, std::vector<covey::demand> waiting, unsigned& next_number);
     /// A machine gets another peer only if its last one left for lack of work.
